@@ -22,6 +22,7 @@ fn main() {
             id
         }
     };
+
     println!("cargo::rustc-env=POINTSMAN_BUILD_ID={id}");
 }
 
@@ -38,6 +39,7 @@ fn checked_out_commit(root: &Path) -> Option<(String, Vec<PathBuf>)> {
     if !root.join(".git").exists() {
         return None;
     }
+
     let git = |arguments: &[&str]| {
         let output = Command::new("git")
             .args(arguments)
@@ -49,6 +51,7 @@ fn checked_out_commit(root: &Path) -> Option<(String, Vec<PathBuf>)> {
             .success()
             .then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
     };
+
     let id = git(&[
         "log",
         "-1",
@@ -56,6 +59,7 @@ fn checked_out_commit(root: &Path) -> Option<(String, Vec<PathBuf>)> {
         "--abbrev=8",
         "--format=%h %cs",
     ])?;
+
     // A branch has no file of its own once git has packed it. The reflog still changes with every
     // commit.
     let branch = git(&["symbolic-ref", "--quiet", "HEAD"]);
@@ -63,6 +67,7 @@ fn checked_out_commit(root: &Path) -> Option<(String, Vec<PathBuf>)> {
     let files = names
         .filter_map(|name| git(&["rev-parse", "--git-path", name]))
         .map(|file| root.join(file));
+
     // Cargo would run this script on every build if a watched file did not exist.
     Some((id, files.filter(|file| file.exists()).collect()))
 }

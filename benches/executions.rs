@@ -44,6 +44,7 @@ fn main() {
     let workflows: usize = wanted.unwrap_or(WORKFLOWS);
     let heard = Heard::default();
     let hook = listen(&heard);
+
     // The region is healthy while this listener accepts connections.
     let region = TcpListener::bind("127.0.0.1:0").unwrap();
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -72,12 +73,14 @@ fn main() {
         if count == workflows {
             break failed.elapsed();
         }
+
         assert!(
             failed.elapsed() < PATIENCE,
             "only {count} of {workflows} have started"
         );
         std::thread::sleep(Duration::from_millis(5));
     };
+
     fails.store(false, Ordering::Relaxed);
     let [before, during] = asking.join().unwrap();
     let seconds = |span: Duration| span.saturating_sub(HOLD).as_secs_f64();
@@ -116,6 +119,7 @@ fn listen(heard: &Heard) -> SocketAddr {
                 let Ok((mut stream, _)) = listener.accept().await else {
                     continue;
                 };
+
                 let heard = Arc::clone(&heard);
                 tokio::spawn(async move {
                     let mut request = vec![0; 4096];
@@ -124,6 +128,7 @@ fn listen(heard: &Heard) -> SocketAddr {
                     if let Some(path) = line.split(' ').nth(1) {
                         heard.lock().unwrap().insert(path.to_owned());
                     }
+
                     let answer =
                         b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
                     let _ = stream.write_all(answer).await;
@@ -149,18 +154,21 @@ fn ask(dns: SocketAddr, workflows: usize, fails: &AtomicBool) -> [Vec<Duration>;
         if now == 0 && !took[1].is_empty() {
             break;
         }
+
         let name = format!("s{}", n % workflows);
         let mut query = vec![1, 2, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
         for label in [name.as_str(), "gtm", "example", "com", ""] {
             query.push(label.len() as u8);
             query.extend_from_slice(label.as_bytes());
         }
+
         query.extend_from_slice(&[0, 1, 0, 1]);
         let sent = Instant::now();
         socket.send(&query).unwrap();
         socket.recv(&mut answer).unwrap();
         took[now].push(sent.elapsed());
     }
+
     took
 }
 
@@ -204,6 +212,7 @@ impl Daemon {
             let text = format!("version: 1\nname: w{n}\nstages: {{call: {call}, dial: {dial}}}\n");
             fs::write(directory.join(format!("w/{n}.yaml")), text).unwrap();
         }
+
         let check = "defaults: {check: {interval: 1s, timeout: 900ms, fall: 1, rise: 1}}";
         let reach =
             |at: SocketAddr| format!("{{layers: {{reach: [{{tcp: {{address: \"{at}\"}}}}]}}}}");
@@ -251,6 +260,7 @@ impl Daemon {
             );
             std::thread::sleep(Duration::from_millis(50));
         }
+
         // Wait until the checks have found both regions healthy.
         std::thread::sleep(Duration::from_secs(2));
         assert!(TcpStream::connect(other).is_ok());

@@ -118,6 +118,7 @@ fn main() {
         });
         println!("| {description} | {flips} | {baseline} | {ratio} |");
     }
+
     println!("\n{REGIONS} regions per scenario (etcd: one), {seconds} s.");
 }
 
@@ -163,6 +164,7 @@ fn configuration(net: &Net, etcd: &Etcd, agent: &str) -> String {
             let _ = writeln!(text, "  {scenario}{n}: {{layers: {{service: {layer}}}}}");
         }
     }
+
     text
 }
 

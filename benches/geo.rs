@@ -52,6 +52,7 @@ fn main() {
         classed = classed.min(cpu().saturating_sub(started));
         kept = Some((world, classes));
     }
+
     let (world, by_country) = kept.expect("there was a round");
     drop(bytes);
     let seconds = |time: Duration| format!("{:.2} s", time.as_secs_f64());
@@ -102,6 +103,7 @@ fn lookup(classes: &Classes, rounds: usize) -> f64 {
         black_box(sum);
         best = best.min(cpu().saturating_sub(started));
     }
+
     best.as_nanos() as f64 / LOOKUPS as f64
 }
 
@@ -135,6 +137,7 @@ fn database() -> Vec<u8> {
             offset
         })
         .collect();
+
     // A complete tree down to /22; every fourth leaf is split once more.
     let leaves = 1u32 << DEPTH;
     let inner = leaves - 1;
@@ -155,10 +158,12 @@ fn database() -> Vec<u8> {
             });
         }
     }
+
     for split in 0..leaves / 4 {
         put(record(split * 4, 0));
         put(record(split * 4, 1));
     }
+
     out.extend([0; 16]);
     out.extend(data);
     out.extend(b"\xab\xcd\xefMaxMind.com");
@@ -176,11 +181,13 @@ fn database() -> Vec<u8> {
         out.push(6 << 5 | 4);
         out.extend(u32::to_be_bytes(value));
     }
+
     text(&mut out, "database_type");
     text(&mut out, "Made-City");
     text(&mut out, "description");
     map(&mut out, 0);
     text(&mut out, "languages");
+
     // An empty array.
     out.extend([0, 11 - 7]);
     out

@@ -144,6 +144,7 @@ fn main() {
         if !named.is_empty() && !named.iter().any(|wanted| *wanted == name) {
             continue;
         }
+
         let cells = [Loss::Killed, Loss::Stopped].map(|loss| {
             let times: Vec<_> = (0..rounds)
                 .map_while(|_| std::panic::catch_unwind(|| measure(loss)).ok())
@@ -151,6 +152,7 @@ fn main() {
             let Some(first) = times.first() else {
                 return "failed, or not installed".to_owned();
             };
+
             let most = times.iter().map(|times| times.answered).fold(0.0, f64::max);
             let answered = median(times.iter().map(|times| times.answered));
             let mut cell = format!(
@@ -167,10 +169,12 @@ fn main() {
                     first.time_to_truth
                 );
             }
+
             cell
         });
         println!("| {name} | {} |", cells.join(" | "));
     }
+
     println!(
         "\nFrom the loss to the changed answer: median and most of {rounds} losses, and what \
          `pointsman check` promises."
@@ -196,6 +200,7 @@ fn raft_like(system: &str, member: &str, keys: &str, mut fleet: Fleet, loss: Los
             Loss::Stopped => fleet.pause(n),
         }
     }
+
     times.join().unwrap()
 }
 
@@ -217,6 +222,7 @@ fn scened<S: System>(mut scene: Scene<S>, loss: Loss) -> Times {
             Loss::Stopped => scene.pause(host),
         }
     }
+
     times.join().unwrap()
 }
 
@@ -258,6 +264,7 @@ impl Watched {
         until("all to be well", PATIENCE, || {
             daemon.health("here") == "healthy" && daemon.health("there") == "healthy"
         });
+
         // The newest proof of a quorum may be from before everything was healthy: wait for another
         // one, and then for a random point of the interval.
         std::thread::sleep(Duration::from_millis(10_000 + fastrand::u64(..5_000)));
@@ -310,6 +317,7 @@ impl Watched {
                 assert!(now() - start < PATIENCE, "the answer has not changed");
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
+
             let answered = (now() - start).as_secs_f64();
             let noticed = if noticing.is_finished() {
                 noticing.await.ok()

@@ -105,6 +105,7 @@ fn times(wanted: &[usize]) {
             show(&[dispatch])
         );
     }
+
     println!("\nMedians of {ROUNDS} orders and 3 takeovers.");
 }
 
@@ -124,12 +125,14 @@ fn costs(wanted: &[usize]) {
             );
             continue;
         }
+
         let mut world = World::start(sites, LARGE);
         report = world.report();
         let (order, _) = world.cost(World::order);
         let (loss, _) = world.cost(World::lose_a_region);
         println!("| {sites} | {order} | {loss} |");
     }
+
     println!("\nA site's report has {report} octets.");
 }
 
@@ -166,10 +169,13 @@ fn connections(sites: usize, report: usize) -> (f64, f64) {
                     heard.extend(keys.filter(|key| key.starts_with("sites/")));
                 }
             }
+
             store
         };
+
         tasks.spawn_on(task, runtime.handle());
     }
+
     runtime.block_on(async {
         begins.wait().await;
         let before = world.sent();
@@ -223,6 +229,7 @@ impl World {
         });
         let etcd = etcd.collect();
         let region = TcpListener::bind("127.0.0.1:0").unwrap();
+
         // Otherwise the checks would fill the backlog, and the region would be lost before its
         // time.
         let accepting = region.try_clone().unwrap();
@@ -302,12 +309,14 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
             .unwrap();
             world.sites.push(None);
         }
+
         if sites == 0 {
             world.until("etcd to run", |world| {
                 world.metric(world.clients[0], SENT).is_some()
             });
             return world;
         }
+
         (0..sites).for_each(|site| world.launch(site));
         world.until("all sites to serve and one to lead", |world| {
             let status = world.status(0);

@@ -109,6 +109,7 @@ fn main() {
         if !wanted.is_empty() && !wanted.iter().any(|part| name.starts_with(part.as_str())) {
             continue;
         }
+
         let [small, large] = [size, size * 10].map(|size| {
             let home = Home::new();
             write(&home.0, size);
@@ -170,6 +171,7 @@ fn measure(home: &Path, command: &str) -> (f64, f64) {
         if let Some(used) = used(&of("stat")).filter(|used| *used > 0) {
             ticks = used;
         }
+
         let status = of("status");
         let peak = status
             .lines()
@@ -180,12 +182,15 @@ fn measure(home: &Path, command: &str) -> (f64, f64) {
             .max(memory);
         let serves =
             command == "serve" && fs::read_to_string(&log).unwrap().contains("daemon.serving");
+
         // A zombie has released its memory, but its CPU time can still be read.
         if serves || status.contains("State:\tZ") {
             break;
         }
+
         sleep(Duration::from_millis(5));
     }
+
     let _ = child.kill();
     let _ = child.wait();
     let output = fs::read_to_string(&log).unwrap();
@@ -247,6 +252,7 @@ fn changed(home: &Path, size: usize) {
             &format!("{regions}\nservices:\n{}", each.collect::<String>()),
         );
     };
+
     config("e, d, c, b, a");
     fs::rename(home.join("pointsman.yaml"), home.join("new.yaml")).unwrap();
     config("a, b, c, d, e");
@@ -286,6 +292,7 @@ fn regions(home: &Path, size: usize) {
         let _ = writeln!(answers, "      r{nth}: [192.0.2.{}]", nth + 1);
         policy.push(format!("r{nth}: 1"));
     }
+
     let policy = policy.join(", ");
     let rest = format!(
         "regions:\n{regions}services:\n  s:\n    names: [s.x.test]\n    \
@@ -305,6 +312,7 @@ fn workflows(home: &Path, size: usize) {
         )
         .unwrap();
     }
+
     let each: String = (0..size)
         .map(|nth| format!("  - {{file: w{nth}.yaml}}\n"))
         .collect();
@@ -376,6 +384,7 @@ fn latency(home: &Path, size: usize) {
             .collect::<Vec<_>>()
             .join(", ")
     };
+
     let regions = each(|nth, name| {
         format!(
             "{name}: {{location: {{latitude: 40, longitude: {}}}}}",
@@ -406,8 +415,10 @@ fn latency(home: &Path, size: usize) {
         for (rank, name) in names.iter().enumerate() {
             let _ = write!(map, " {name}={}", rank * 50 + rng.usize(1..50));
         }
+
         map.push('\n');
     }
+
     let _ = writeln!(map, "end {size}");
     fs::write(home.join("latency.map"), map).unwrap();
 }

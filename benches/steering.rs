@@ -51,6 +51,7 @@ impl Site {
                 wall: Timestamp::UNIX_EPOCH,
             },
         };
+
         // The first round divides the clients of region a.
         (0..2).for_each(|_| _ = site.round(false));
         site
@@ -91,6 +92,7 @@ impl Site {
                 self.now,
             );
         }
+
         let started = Instant::now();
         black_box(self.daemon.conclude(self.now));
         let published = started.elapsed();
@@ -113,6 +115,7 @@ fn setup(services: usize, keys: &str) -> Arc<Setup> {
              {layers}}}"
         );
     }
+
     text += "services:\n";
     for nth in 0..services {
         let host = format!("{}.{}", nth >> 8, nth & 255);
@@ -122,6 +125,7 @@ fn setup(services: usize, keys: &str) -> Arc<Setup> {
             "  s{nth}: {{names: [s{nth}.example.com], {keys}, answers: {answers}}}"
         );
     }
+
     let config = Arc::new(zoo::config(&text));
     let (image, _) =
         Image::build(&[zoo::zone("example.com", zoo::ZONE)], &config).expect("it is valid");
@@ -157,6 +161,7 @@ fn query_cost(table: &Table) -> f64 {
         };
         black_box(answer(&query, &mut out, table, &asker, &mut worker));
     }
+
     started.elapsed().as_secs_f64() * 1e9 / f64::from(QUERIES)
 }
 

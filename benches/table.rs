@@ -81,6 +81,7 @@ fn million_records(rounds: usize) {
             n & 255
         );
     }
+
     println!(
         "a zone of {RECORDS} A records, {:.1} MB of text",
         text.len() as f64 / 1e6
@@ -103,13 +104,16 @@ fn million_records(rounds: usize) {
         for (best, time) in best.iter_mut().zip([parsed, all - parsed, all]) {
             *best = time.min(*best);
         }
+
         drop(source);
+
         // The previous table is dropped once the new one is live, as in a reload.
         live = Some(built);
         if round == 0 {
             first = pss() - before;
         }
     }
+
     let image = live.expect("there was a round");
     let [parse, build, all] = best.map(|time| time.as_secs_f64() * 1e3);
     println!("  parse {parse:.0} ms, build {build:.0} ms, together {all:.0} ms");
@@ -139,6 +143,7 @@ fn ten_thousand_services(rounds: usize) {
              [10.1.{high}.{low}]}}}}}}"
         );
     }
+
     let config = zoo::config(&text);
     let zone = zoo::zone("example.com", zoo::ZONE);
     let started = Instant::now();
@@ -169,6 +174,7 @@ fn ten_thousand_services(rounds: usize) {
             for (position, slot) in answers.iter_mut().enumerate().take(changed) {
                 *slot = compile(ServiceId::from_position(position), region);
             }
+
             let next = Table::new(
                 table.generation().next(),
                 Arc::clone(table.image()),
@@ -177,6 +183,7 @@ fn ten_thousand_services(rounds: usize) {
             live.store(Arc::new(next));
             times.push(started.elapsed());
         }
+
         println!(
             "  a flip of {changed}: new table live after {}",
             percentiles(times)
@@ -216,6 +223,7 @@ fn a_region_fails(rounds: usize, policy: &str, signed: bool) {
              [10.0.{high}.{low}], aaaa: ['2001:db8::{n:x}']}}, us: {{a: [10.1.{high}.{low}]}}}}}}"
         );
     }
+
     let (setup, signatures) = load(&text, signed);
     let config = &setup.config;
     let mut times = Vec::new();
@@ -246,9 +254,11 @@ fn a_region_fails(rounds: usize, policy: &str, signed: bool) {
         let table = daemon.conclude(now).publish.expect("every answer changes");
         let before = live.swap(table);
         times.push(started.elapsed());
+
         // The daemon also drops the old table only when the new one is live.
         drop(before);
     }
+
     let zone = if signed { "signed" } else { "unsigned" };
     println!(
         "  a region fails under {SERVICES} services (`{policy}`, {zone}): verdict to live table {}",
@@ -320,6 +330,7 @@ fn an_address_fails(rounds: usize, at_most: usize) {
             "  {region}: {{addresses: {addresses:?}, check: {check}, answer_at_most: {at_most}}}"
         );
     }
+
     text += "services:\n";
     let keys = "policy: {failover: [eu, us]}, answers: {eu: {pool: eu}, us: {pool: us}}";
     text.extend((0..SERVICES).map(|n| format!("  s{n}: {{names: [s{n}.example.com], {keys}}}\n")));
@@ -354,10 +365,12 @@ fn an_address_fails(rounds: usize, at_most: usize) {
             drop(daemon.aftermath(now));
             slices.push(conclude(&mut daemon));
         }
+
         delays.push(started.elapsed());
         daemon.sample(&finds(CheckId(0), true), now);
         flips.push(conclude(&mut daemon));
     }
+
     println!("  an address fails under {SERVICES} signed names, {at_most} of 8 in an answer:");
     for (what, times) in [
         ("all names changed", delays),

@@ -66,6 +66,7 @@ fn main() {
     if let Some(kind) = after("--serve") {
         return serve(kind);
     }
+
     let number =
         |key: &str| after(key).map(|text| text.parse::<f64>().expect("options take numbers"));
     let options = Options {
@@ -81,6 +82,7 @@ fn run(options: &Options) {
     if std::thread::available_parallelism().map_or(1, usize::from) < 2 {
         return println!("this takes two cores");
     }
+
     pin_to_client_core();
     let servers = ["pointsman", "echo", "counting"].map(Running::start);
     let group = options.quota.map(Group::new);
@@ -94,6 +96,7 @@ fn run(options: &Options) {
         }
         None => "light".to_owned(),
     };
+
     println!(
         "{} rounds of {:?}, window {}, {load}",
         options.rounds, options.leg, options.window
@@ -109,6 +112,7 @@ fn run(options: &Options) {
             engine_ns(&table(false), &queries)
         );
     }
+
     let queries = queries("dynamic");
     let rounds = compare([&servers[0], &servers[2]], &queries, options);
     let (ratio, error) = spread(
@@ -137,11 +141,13 @@ fn compare(servers: [&Running; 2], queries: &[Vec<u8>], options: &Options) -> Ve
             let which = (nth + round) & 1;
             legs[which] = measure(servers[which], queries, options);
         }
+
         // Drop the first round, which warms up the servers.
         if round > 0 {
             rounds.push(legs);
         }
     }
+
     rounds
 }
 
@@ -165,8 +171,10 @@ fn engine_ns(table: &Table, queries: &[Vec<u8>]) -> f64 {
                 &mut worker,
             ));
         }
+
         started.elapsed().as_nanos() as f64 / queries.len() as f64
     };
+
     // The fastest of many turns: other load on the machine can only add to the time.
     (0..1000).map(|_| turn()).fold(f64::MAX, f64::min)
 }
@@ -186,6 +194,7 @@ fn report(kind: &str, rounds: &[[Leg; 2]]) {
             rate / 1e3
         );
     }
+
     println!("  ratio {:.3} ± {:.3}", ratio.0, ratio.1);
 }
 
@@ -220,6 +229,7 @@ fn measure(server: &Running, queries: &[Vec<u8>], options: &Options) -> Leg {
     };
     prime(&mut || query().clone());
     let mut leg = Leg::default();
+
     // Let the window settle before the measurement starts.
     let mut started = None;
     let begun = Instant::now();
@@ -230,6 +240,7 @@ fn measure(server: &Running, queries: &[Vec<u8>], options: &Options) -> Leg {
             // Queries or answers were lost: fill the window again.
             Err(_) => prime(&mut || query().clone()),
         }
+
         let replies = batch.answer(|_, _, _, out| {
             let query = query();
             out.get_mut(..query.len())?.copy_from_slice(query);
@@ -319,8 +330,10 @@ fn serve(kind: &str) {
         for (counter, count) in odd {
             eprintln!("{count} {}", counter.as_str());
         }
+
         return;
     }
+
     // A copy of the socket that Pointsman's server would have had, so that its options are the
     // same.
     let socket = sockets.udp_socket(0).expect("one was bound");
@@ -364,9 +377,11 @@ fn table(counts_answers: bool) -> Table {
              [10.1.{high}.{low}]}}}}}}"
         );
     }
+
     if counts_answers {
         text += "dns: {count_answers: {}}\n";
     }
+
     let config = zoo::config(&text);
     let (image, _) = Image::build(&[zoo::zone("example.com", &zone)], &config)
         .unwrap_or_else(|wrong| panic!("{wrong}"));

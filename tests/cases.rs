@@ -60,6 +60,7 @@ fn case(file: &Path) -> Result<(), Failed> {
     if std::env::var_os("POINTSMAN_BLESS").is_some() {
         return bless(file, &text, &trace);
     }
+
     if trace.trim_end() == scenario.expect.trim_end() {
         Ok(())
     } else {
@@ -90,8 +91,10 @@ fn difference(expected: &str, found: &str) -> String {
     for line in expected.iter().skip(same).take(12) {
         out.push_str(&format!("- {line}\n"));
     }
+
     for line in found.iter().skip(same).take(12) {
         out.push_str(&format!("+ {line}\n"));
     }
+
     out
 }

@@ -43,6 +43,7 @@ impl Checker {
             )
             .unwrap();
         }
+
         let mut command = Command::new("taskset");
         command.args(["-c", SERVER_CORE, program]);
         command.args(
@@ -93,8 +94,10 @@ impl Checker {
                     check(n)
                 );
             }
+
             text.push_str("]}}\n");
         }
+
         Self::configured(program, &text, interval)
     }
 
@@ -109,6 +112,7 @@ impl Checker {
                 "  p{pool}: {{addresses: {addresses:?}, check: {{tcp: '${{address}}:{port}'}}}}"
             );
         }
+
         text += "services:\n";
         text.extend(pools.map(|n| {
             format!("  s{n}: {{names: [s{n}.test], policy: r, answers: {{r: {{pool: p{n}}}}}}}\n")
@@ -145,6 +149,7 @@ impl Checker {
             }
             resources.push_str("service_types => web }\n");
         }
+
         let config = format!(
             "options => {{ listen => [ 127.0.0.1:{} ], udp_threads => 1, tcp_threads => 1, \
              run_dir => DIRECTORY/run, state_dir => DIRECTORY/state }}\n\

@@ -35,6 +35,7 @@ fn main() {
     if args.iter().any(|arg| arg == "--target") {
         return target::serve();
     }
+
     let named = |name: &str| args.iter().any(|arg| arg == name);
     if named("--install") {
         let installed = Command::new("apt-get")
@@ -45,6 +46,7 @@ fn main() {
             "gdnsd cannot be installed"
         );
     }
+
     let after = |key: &str| args.iter().skip_while(|arg| *arg != key).nth(1);
     let number =
         |key: &str| after(key).map(|text| text.parse::<f64>().expect("options take numbers"));
@@ -61,6 +63,7 @@ fn main() {
             rounds.min(3),
         );
     }
+
     if named("pools") || all {
         tcp(
             &target,
@@ -69,6 +72,7 @@ fn main() {
             rounds.min(3),
         );
     }
+
     if named("http") || all {
         http(&target, rounds, leg);
     }
@@ -76,6 +80,7 @@ fn main() {
 
 fn tcp(target: &Target, checker: Checker, owners: &str, rounds: usize) {
     let interval = Duration::from_secs(TCP_INTERVAL.into());
+
     // Wait out the first round, in which all checks begin at once and reach their first verdicts.
     std::thread::sleep(interval * 2);
     let mut shares = Vec::new();
@@ -88,6 +93,7 @@ fn tcp(target: &Target, checker: Checker, owners: &str, rounds: usize) {
         );
         made.push((target.counts()[SILENT] - before.1) as f64);
     }
+
     let (share, wide) = spread(shares);
     let (made, _) = spread(made);
     let memory = pss(&checker.processes()) as f64 / 1e6;
@@ -95,6 +101,7 @@ fn tcp(target: &Target, checker: Checker, owners: &str, rounds: usize) {
     println!(
         "{share:.1} ± {wide:.1} % of a core, {memory:.0} MB, {made:.0} connections in each round"
     );
+
     // The accept backlog takes a while to fill; after that no connection is answered.
     target.signal(Signal::STOP);
     let shares: Vec<f64> = (0..4)
@@ -144,6 +151,7 @@ fn http(target: &Target, rounds: usize, leg: Duration) {
             ));
         }
     }
+
     println!(
         "\n## {HTTP_CHECKS} HTTP checks every {HTTP_INTERVAL} s ({rounds} rounds of {leg:?})\n"
     );
@@ -162,5 +170,6 @@ fn http(target: &Target, rounds: usize, leg: Duration) {
         );
         println!("| {name} | {cost:.1} ± {wide:.1} | {rate:.0} | {ratio:.3} ± {ratio_wide:.3} |");
     }
+
     println!("\n{}", ours.end_of_log());
 }

@@ -30,6 +30,7 @@ pub fn serve() {
             let Ok((mut stream, _)) = listener.accept().await else {
                 continue;
             };
+
             let counts = Arc::clone(&counts);
             tokio::spawn(async move {
                 let mut asked = [0; 1024];

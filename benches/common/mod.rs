@@ -102,6 +102,7 @@ pub fn spread(values: impl IntoIterator<Item = f64>) -> (f64, f64) {
         .map(|value| (value - mean).powi(2))
         .sum::<f64>()
         / (n - 1.0).max(1.0);
+
     // Student's t for two to ten values. It is smaller for more, so that the interval is then too
     // wide rather than too narrow.
     const T: [f64; 9] = [12.71, 4.30, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26];
@@ -150,6 +151,7 @@ impl Group {
         } else {
             group.write("cpu.max", &format!("{quota} {PERIOD_US}"));
         }
+
         group
     }
 

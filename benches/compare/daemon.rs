@@ -132,6 +132,7 @@ impl Daemon {
         let socket = self.socket();
         let began = Instant::now();
         let mut reply = [0; 512];
+
         // The query has no EDNS, so the address ends the reply.
         while !(socket
             .send(&query(host))
@@ -163,6 +164,7 @@ impl Daemon {
                 .filter(|socket| socket.recv(&mut [0; 512]).is_ok())
                 .count() as u64;
         }
+
         answers
     }
 

@@ -41,6 +41,7 @@ fn main() -> ExitCode {
             _ => operands.push(arg),
         }
     }
+
     let names = CASES.map(|case| case.name);
     let is_known = |name: &String| names.contains(&name.as_str());
     let Some((baseline, wanted)) = operands
@@ -54,6 +55,7 @@ fn main() -> ExitCode {
         );
         return ExitCode::FAILURE;
     };
+
     let programs = [&program, baseline].map(|path| {
         let path = std::fs::canonicalize(path).unwrap_or_else(|why| panic!("{path}: {why}"));
         path.to_string_lossy().into_owned()
@@ -69,6 +71,7 @@ fn main() -> ExitCode {
     {
         compare(case, &programs, rounds);
     }
+
     ExitCode::SUCCESS
 }
 
@@ -80,10 +83,12 @@ fn compare(case: &Case, programs: &[String; 2], rounds: usize) {
             runs[build].push((case.measure)(&programs[build]));
         }
     }
+
     for (nth, Figure { name, unit, .. }) in runs[0][0].iter().enumerate() {
         let [ours, theirs] = runs
             .each_ref()
             .map(|runs| runs.iter().map(move |run| run[nth].value));
+
         // Logarithms make "twice" and "half" cancel out.
         let (mean, margin) = spread(ours.clone().zip(theirs.clone()).map(|(a, b)| (a / b).ln()));
         let [low, ratio, high] = [mean - margin, mean, mean + margin].map(f64::exp);

@@ -38,6 +38,7 @@ pub fn run(rounds: usize) {
             results.push(attempts);
         }
     }
+
     println!("\n| longest time without a commit | median | least | most |\n|---|---|---|---|");
     for ((name, _), moves) in CASES.iter().zip(results) {
         let failed: usize = moves.iter().map(|it| failures(it).len()).sum();
@@ -113,6 +114,7 @@ fn with_patroni(lead: Duration) -> Vec<Attempt> {
             body,
         )
     };
+
     let listed = || ask("GET", "/cluster", "").unwrap().1;
     until("Patroni to know its standby", PATIENCE, || {
         listed().matches("\"running\"").count() == 2

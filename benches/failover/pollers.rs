@@ -29,6 +29,7 @@ pub fn run(rounds: usize) {
             200
         )
     };
+
     let mut alone = Vec::new();
     let mut polled = Vec::new();
     let mut polls = Vec::new();
@@ -42,6 +43,7 @@ pub fn run(rounds: usize) {
             polls.extend(pollers.into_iter().flat_map(|it| it.join().unwrap()));
         });
     }
+
     println!("\n| request | per second | median | 99th percentile |\n|---|---|---|---|");
     for (name, mut times) in [
         ("DNS alone", alone),

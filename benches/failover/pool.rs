@@ -49,5 +49,6 @@ services: {{shop: {{names: [{SHOP}], policy: eu, answers: {{eu: {{pool: web}}}}}
         assert!(now() - killed < PATIENCE, "the answer is {:?}", answer());
         sleep(Duration::from_millis(5));
     }
+
     (now() - killed).as_secs_f64()
 }

@@ -67,6 +67,7 @@ pub fn run(rounds: usize) {
     for (n, (phase, _)) in ours[0].iter().enumerate() {
         print_row(phase, ours.iter().map(|phases| phases[n].1).collect());
     }
+
     print_row(
         "Pointsman, in all",
         ours.iter()
@@ -130,6 +131,7 @@ workflows:
 fn with_pointsman(round: usize, rounds: usize) -> Phases {
     let net = Net::start(CLIENT + 1);
     let mut west = Postgres::primary_on("eu-west", &net.host(0));
+
     // The manual's value, and PostgreSQL's default in place of the tests' short one. The standby
     // copies both.
     west.sql("ALTER SYSTEM SET wal_receiver_timeout = '10s'");
@@ -197,12 +199,14 @@ fn write_until_moved(
         let Answer::Address(address, _) = client::query(resolver, NAME) else {
             return None;
         };
+
         let server = servers
             .iter()
             .position(|(own, _)| *own == address.to_string())?;
         if server == 1 {
             resolved.get_or_insert_with(Timestamp::now);
         }
+
         query(
             &format!(
                 "{} user=app password=apples dbname=postgres",
@@ -214,6 +218,7 @@ fn write_until_moved(
         if server != 1 {
             return None;
         }
+
         Some((resolved?, Timestamp::now()))
     })
 }
@@ -321,6 +326,7 @@ fn with_patroni(round: usize, rounds: usize) -> f64 {
                     writer.filter(|writer| *writer != old).map(|_| now())
                 })
             });
+
             // The leader renews its key once in each loop.
             let cycle = Duration::from_secs(Timing::DEFAULT.loop_wait);
             sleep(cycle + random_point(cycle, round, rounds));

@@ -41,6 +41,7 @@ pub fn run(rounds: usize) {
             runtime.block_on(application.stop());
         }
     }
+
     let [small, large] = times.map(|times| median(times).unwrap().0);
     println!(
         "{} MB: {small:.2} s\n{} MB: {large:.2} s",
@@ -56,6 +57,7 @@ impl Database {
     fn start(megabytes: u32) -> Self {
         let west = Postgres::primary_with("west", &["fsync = on", "autovacuum = off"]);
         west.sql(GRANTS);
+
         // Four rows fill a page of 8 kB.
         west.sql(
             "CREATE TABLE ballast (text text); ALTER TABLE ballast ALTER text SET STORAGE PLAIN",
@@ -65,6 +67,7 @@ impl Database {
                 "INSERT INTO ballast SELECT repeat('x', 2000) FROM generate_series(1, 50 * 512)",
             );
         }
+
         west.sql("CHECKPOINT");
         let east = west.standby("east");
         west.wait_for(&east);

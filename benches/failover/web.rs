@@ -49,6 +49,7 @@ pub fn run(args: &[String]) {
     if let Some(at) = args.iter().position(|arg| arg == "--target") {
         return target(args[at + 1].parse().unwrap(), args[at + 2].parse().unwrap());
     }
+
     if args.iter().any(|arg| arg == "--install") {
         let installed = Command::new("apt-get")
             .args([
@@ -66,9 +67,11 @@ pub fn run(args: &[String]) {
             "the peers cannot be installed"
         );
     }
+
     if !args.iter().any(|arg| arg == "--inside") {
         return inside(args);
     }
+
     let rounds = rounds::wanted(args, 12);
     let mut deaths: Vec<&str> = ["refused", "silent"]
         .into_iter()
@@ -110,12 +113,14 @@ pub fn run(args: &[String]) {
                     server.name
                 );
             }
+
             let interval = Duration::from_secs(INTERVAL.into());
             std::thread::sleep(2 * interval + random_point(interval, round, rounds));
             match death {
                 "refused" => drop(first.kill()),
                 _ => first.signal(Signal::STOP),
             }
+
             for (server, times) in until_all(&servers, OTHER, NOTICED_MAX)
                 .into_iter()
                 .enumerate()
@@ -126,11 +131,13 @@ pub fn run(args: &[String]) {
                         .map(|time| time.unwrap_or(NOTICED_MAX).as_secs_f64()),
                 );
             }
+
             match death {
                 "refused" => first = Target::start(FIRST, port),
                 _ => first.signal(Signal::CONT),
             }
         }
+
         let of = |times: &[f64]| median(times.iter().copied()).expect("a round has names");
         let cells = took.iter().map(|times| {
             let (middle, _) = of(times);
@@ -159,11 +166,13 @@ pub fn run(args: &[String]) {
             }
             None => "|".to_owned(),
         };
+
         println!(
             "| {words} | {} | {compared} |",
             cells.collect::<Vec<_>>().join(" | ")
         );
     }
+
     println!(
         "\nFrom the death to the changed answer, asked for every {POLL:?}: median with its 95 % \
          interval over {rounds} deaths of {NAMES} web servers."
@@ -203,6 +212,7 @@ fn until_all(servers: &[Server], kind: u8, within: Duration) -> Vec<Vec<Option<D
                     }
                     std::thread::sleep(next.saturating_duration_since(Instant::now()));
                 }
+
                 times
             })
         });
@@ -243,6 +253,7 @@ fn target(kind: u8, port: u16) {
                 }
             });
         }
+
         println!("ready");
         std::future::pending::<()>().await;
     });
@@ -261,6 +272,7 @@ async fn serve(stream: tokio::net::TcpStream) -> Option<()> {
                 .ok()
                 .filter(|octets| *octets > 0)?;
         }
+
         let head = head.to_ascii_lowercase();
         let closes = head.contains(" http/1.0\r\n") || head.contains("\r\nconnection: close\r\n");
         let connection = if closes { "close" } else { "keep-alive" };
@@ -325,6 +337,7 @@ impl Server {
             eprintln!("{name} is not installed; --install gets it");
             return None;
         }
+
         let directory =
             std::env::temp_dir().join(format!("pointsman-bench-{}-{name}", std::process::id()));
         let _ = fs::remove_dir_all(&directory);
@@ -335,6 +348,7 @@ impl Server {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
+
         let log = fs::File::create(directory.join("log")).unwrap();
         let mut command = Command::new(program);
         command
@@ -366,14 +380,17 @@ impl Server {
             query.push(label.len() as u8);
             query.extend(label.as_bytes());
         }
+
         query.extend([0, 1, 0, 1]);
         self.socket.send_to(&query, self.address).ok()?;
         let mut answer = [0; 512];
         let mut octets = self.socket.recv(&mut answer).ok()?;
+
         // Skip late answers to earlier queries.
         while answer[..2] != id {
             octets = self.socket.recv(&mut answer).ok()?;
         }
+
         let has = |kind: &u8| {
             let record = [0, 4, 10, *kind, 0, n + 1];
             answer[..octets]
@@ -403,6 +420,7 @@ impl Server {
                              'http://{address}:{port}/'}}}}]}}}}"
                         );
                     }
+
                     let _ = writeln!(
                         services,
                         "  s{n}: {{names: [www{n}.example.com], policy: {{failover: [first{n}, \
@@ -410,6 +428,7 @@ impl Server {
                          [{other}]}}}}, failback: {{auto: {{after: 1s}}}}}}"
                     );
                 }
+
                 let config = format!(
                     "version: 1\nmode: answer\nsite: {{name: bench}}\n\
                      listen: {{dns: [\"{at}\"], control: control.sock}}\n\
@@ -444,6 +463,7 @@ impl Server {
                     );
                     let _ = writeln!(names, "www{n} 5 DYNA simplefo!r{n}");
                 }
+
                 let config = format!(
                     "options => {{ listen => [ {at} ], udp_threads => 1, tcp_threads => 1, run_dir \
                      => {place}/run, state_dir => {place}/state }}\n\
@@ -478,6 +498,7 @@ impl Server {
                          {{{{'{first}'}}, {{'{other}'}}}}, {{timeout={TIMEOUT}}})\""
                     );
                 }
+
                 let config = format!(
                     "launch=bind\nbind-config={place}/named.conf\nlocal-address={}\nlocal-port={}\n\
                      socket-dir={place}\n\

@@ -39,6 +39,7 @@ impl Queries {
         for name in &names {
             let _ = writeln!(text, "{name} A");
         }
+
         let file =
             std::env::temp_dir().join(format!("pointsman-bench-{}-{kind}", std::process::id()));
         fs::write(&file, text).unwrap();
@@ -49,6 +50,7 @@ impl Queries {
         if content.is_located() {
             edns.extend(["-E", SUBNET]);
         }
+
         let options = content
             .is_located()
             .then(|| (option_code::CLIENT_SUBNET, SUBNET_DATA.to_vec()));
@@ -65,6 +67,7 @@ impl Queries {
                 Some(&asked),
             )
         };
+
         Self {
             file,
             edns,
@@ -140,6 +143,7 @@ fn dnsperf(server: SocketAddr, queries: &Queries, pace: Pace) -> Load {
         let number = line.and_then(|rest| rest.split_whitespace().next()?.parse::<f64>().ok());
         number.unwrap_or_else(|| panic!("dnsperf did not say `{key}`:\n{output}"))
     };
+
     let codes = output
         .lines()
         .find_map(|line| line.trim().strip_prefix("Response codes:"))
@@ -178,6 +182,7 @@ fn flood(server: SocketAddr, queries: &Queries, pace: Pace) -> Load {
         while in_flight < pace.window && socket.send(messages.next().expect("endless")).is_ok() {
             in_flight += 1;
         }
+
         while let Ok(octets) = socket.recv(&mut buffer) {
             assert!(
                 octets > 3 && buffer[3] & 0xf == 0,
@@ -187,11 +192,13 @@ fn flood(server: SocketAddr, queries: &Queries, pace: Pace) -> Load {
             answered += 1;
             heard = Instant::now();
         }
+
         if heard.elapsed() > PATIENCE {
             lost += u64::from(std::mem::take(&mut in_flight));
             heard = Instant::now();
         }
     }
+
     assert!(answered > 0, "no answer at all");
     Load {
         answered,
@@ -276,6 +283,7 @@ pub fn steady(
     let began = Instant::now();
     let mut second = 0;
     let mut message = Vec::new();
+
     // Wait a tenth of a second for the last answers.
     while began.elapsed() < Duration::from_secs(seconds.into()) + Duration::from_millis(100) {
         let now = began.elapsed();
@@ -283,6 +291,7 @@ pub fn steady(
             every_second(second);
             second += 1;
         }
+
         let due = gap * sent as u32;
         if sent < total && now >= due {
             message.clear();
@@ -293,6 +302,7 @@ pub fn steady(
             let _ = socket.send(&message);
             sent += 1;
         }
+
         while let Ok(len) = socket.recv(&mut buffer) {
             let Some(id) = buffer[..len].first_chunk::<2>() else {
                 continue;
@@ -302,6 +312,7 @@ pub fn steady(
             }
         }
     }
+
     let sorted = |mut micros: Vec<f32>| {
         micros.sort_by(f32::total_cmp);
         Latencies {
@@ -309,5 +320,6 @@ pub fn steady(
             micros,
         }
     };
+
     micros.into_iter().map(sorted).collect()
 }

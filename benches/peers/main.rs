@@ -84,6 +84,7 @@ fn main() {
     if args.iter().any(|arg| arg == "--install") {
         server::install();
     }
+
     let after = |key: &str| args.iter().skip_while(|arg| *arg != key).nth(1);
     let number =
         |key: &str| after(key).map(|text| text.parse::<f64>().expect("options take numbers"));
@@ -93,6 +94,7 @@ fn main() {
     if parts.is_empty() {
         parts = PARTS.map(str::to_owned).to_vec();
     }
+
     let options = Options {
         parts,
         rounds: number("--rounds").map_or(10, |rounds| rounds as usize),
@@ -114,6 +116,7 @@ fn main() {
     if std::thread::available_parallelism().map_or(1, usize::from) < 2 {
         return println!("this takes two cores");
     }
+
     pin_to_client_core();
     for part in &options.parts {
         match part.as_str() {
@@ -199,20 +202,24 @@ fn rates(title: &str, content: zone::Content, dnssec_ok: bool, options: &Options
             let which = (nth + round) % servers.len();
             legs[which] = Some(leg(&servers[which], &queries, options));
         }
+
         // Drop the first round, which warms up the servers.
         if round > 0 {
             rounds.push(legs.into_iter().flatten().collect::<Vec<_>>());
         }
     }
+
     let mut held = held(options);
     if options.pace.core == SERVER_CORE {
         held = "client on the same core".to_owned();
     }
+
     if options.pace.flood {
         held += ", a client that never sleeps";
     } else if options.pace.sockets > 1 {
         held += &format!(", from {} sockets", options.pace.sockets);
     }
+
     println!(
         "\n## {title} ({held}; {} in flight; {} rounds of {:?})\n",
         options.pace.window, options.rounds, options.pace.leg
@@ -272,6 +279,7 @@ fn signed(options: &Options) {
                     rounds.push(if first == 0 { (a, b) } else { (b, a) });
                 }
             }
+
             let (signed, _) = spread(rounds.iter().map(|(signed, _)| 1e6 / signed));
             let (unsigned, _) = spread(rounds.iter().map(|(_, unsigned)| 1e6 / unsigned));
             let (ratio, interval) =
@@ -334,6 +342,7 @@ fn latency(options: &Options) {
                 of_round = of(false);
                 if round > 0 {
                     swapping.push(of(true));
+
                     // Stolen time from the middle of the second before each pair to the middle of
                     // the second after it.
                     marks.push(stolen());
@@ -354,11 +363,13 @@ fn latency(options: &Options) {
                 let all = client::steady(address, &queries, per_second, seconds, |_| {});
                 of_round = Latencies::together(&all);
             }
+
             if round > 0 {
                 seen[which].push(of_round);
             }
         }
     }
+
     let ours = servers
         .iter()
         .position(|server| server.kind == Kind::Pointsman)
@@ -367,6 +378,7 @@ fn latency(options: &Options) {
         const SHARES: [f64; 3] = [0.5, 0.99, 0.999];
         let all = Latencies::together(of);
         let [a, b, c] = SHARES.map(|share| all.percentile(share));
+
         // Use medians: with few rounds, one in which the machine was busy would dominate a mean.
         let [d, e, f] = SHARES.map(|share| {
             let rounds = of.iter().zip(ours.into_iter().flatten());
@@ -380,9 +392,11 @@ fn latency(options: &Options) {
             all.lost
         );
     };
+
     for (server, of) in servers.iter().zip(&seen) {
         row(server.kind.name(), of);
     }
+
     if !swapping.is_empty() {
         row("pointsman, seconds with a new table", &swapping);
         let whole = ratios.len();
@@ -416,6 +430,7 @@ fn start(options: &Options) {
                 .as_ref()
                 .is_none_or(|only| only.iter().any(|name| name == kind.name()))
     };
+
     let kinds: Vec<_> = Kind::ALL.into_iter().filter(wanted).collect();
     let mut seen = vec![Vec::new(); kinds.len()];
     for round in 0..options.rounds {
@@ -424,15 +439,18 @@ fn start(options: &Options) {
             let Some(place) = server::Place::prepare(kinds[which], content, RECORDS) else {
                 continue;
             };
+
             let began = Instant::now();
             let Some(server) = place.start() else {
                 continue;
             };
+
             let first = began.elapsed();
             std::thread::sleep(Duration::from_secs(1));
             seen[which].push((first.as_secs_f64(), pss(&server.processes()) as f64 / 1e6));
         }
     }
+
     // A server that does not start in the first round does not start in any.
     let ours = kinds
         .iter()
@@ -451,6 +469,7 @@ fn start(options: &Options) {
                 format!("{ratio:.2} ± {wide:.2}")
             })
         };
+
         let [time, space] = [ratio(|seen| seen.0), ratio(|seen| seen.1)];
         println!(
             "| {} | {first:.2} ± {spread_of:.2} s | {memory:.0} MB | {time} | {space} |",

@@ -56,6 +56,7 @@ pub fn install() {
         fs::write(policy, "#!/bin/sh\nexit 101\n").expect("--install takes root");
         let _ = Command::new("chmod").arg("755").arg(policy).status();
     }
+
     let apt = Command::new("apt-get")
         .args(["install", "-y", "-qq", "--no-install-recommends"])
         .args(PACKAGES)
@@ -63,6 +64,7 @@ pub fn install() {
     if ours {
         let _ = fs::remove_file(policy);
     }
+
     assert!(
         apt.is_ok_and(|status| status.success()),
         "apt-get could not install {PACKAGES:?}"
@@ -143,6 +145,7 @@ impl Place {
             eprintln!("{} is not installed; --install gets it", kind.name());
             return None;
         }
+
         let directory = std::env::temp_dir().join(format!(
             "pointsman-bench-{}-{}",
             std::process::id(),
@@ -171,6 +174,7 @@ impl Place {
             Kind::PowerDns => place.powerdns(content, names),
             Kind::Bind => place.bind(content, names),
         }
+
         Some(place)
     }
 
@@ -212,6 +216,7 @@ impl Place {
                 .args(["-f", "-n", "1", "-c"])
                 .arg(self.file("named.conf")),
         };
+
         command
             .stdin(Stdio::null())
             .stdout(file.try_clone().unwrap())
@@ -228,6 +233,7 @@ impl Place {
         if server.answers() {
             return Some(server);
         }
+
         let output = fs::read_to_string(&log).unwrap_or_default();
         let from = output.len().saturating_sub(2000);
         eprintln!(
@@ -260,6 +266,7 @@ impl Place {
         if content.is_signed() {
             text += "    dnssec: {}\n";
         }
+
         let mut policy = "{weighted: {eu: 2, us: 1}}".to_owned();
         if content.is_located() {
             let _ = writeln!(text, "geo: {{databases: [\"{}\"]}}", database().display());
@@ -268,9 +275,11 @@ impl Place {
                  eu]}}}}}}"
             );
         }
+
         if content.is_dynamic() {
             text += "regions: {eu: {}, us: {}}\nservices:\n";
         }
+
         for n in 0..names * usize::from(content.is_dynamic()) {
             let [_, a, b, c] = (n as u32).to_be_bytes();
             let _ = writeln!(
@@ -279,6 +288,7 @@ impl Place {
                  [10.{a}.{b}.{c}]}}, us: {{a: [11.{a}.{b}.{c}]}}}}, policy: {policy}}}"
             );
         }
+
         self.write("config.yaml", &text);
     }
 
@@ -312,6 +322,7 @@ impl Place {
                      11.{a}.{b}.{c}, 1 ] }}"
                 );
             }
+
             text += "plugins => { ";
             if content.is_located() {
                 let _ = write!(
@@ -322,8 +333,10 @@ impl Place {
                     database().display()
                 );
             }
+
             let _ = writeln!(text, "weighted => {{\n{weights}}} }}");
         }
+
         self.write("config", &text);
         for name in ["run", "state"] {
             fs::create_dir_all(self.file(name)).unwrap();
@@ -350,6 +363,7 @@ impl Place {
                      - geo: \"US\"\n    A: 11.{a}.{b}.{c}"
                 );
             }
+
             self.write("geo.conf", &geo);
             let _ = write!(
                 text,
@@ -361,9 +375,11 @@ impl Place {
             text = text.replace("module:\n  - id: geoip\n", "");
             further.push_str("    module: mod-geoip/default\n");
         }
+
         if content.is_signed() {
             further.push_str("    dnssec-signing: on\n");
         }
+
         let edns = if content.is_dynamic() {
             "    edns-client-subnet: on\n"
         } else {
@@ -407,6 +423,7 @@ impl Place {
                  \"pickwrandom({{{{2,'10.{a}.{b}.{c}'}},{{1,'11.{a}.{b}.{c}'}}}})\""
             ))
         };
+
         self.write("example.com.zone", &zone::text(content, names, dynamic));
         let directory = self.directory.display();
         self.write(
@@ -457,6 +474,7 @@ impl Server {
             let rest = stat.rsplit(')').next().unwrap_or_default();
             rest.split_whitespace().nth(2) == Some(&group)
         };
+
         let all = fs::read_dir("/proc").unwrap();
         all.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
             .filter(is_ours)
@@ -478,6 +496,7 @@ impl Server {
             },
             _ => OrderKind::Release { region },
         };
+
         let order = Order {
             owner: "bench".to_owned(),
             reason: "bench".to_owned(),
@@ -525,10 +544,12 @@ impl Server {
                 // Refused or not ready: wait a little before the next query.
                 _ => std::thread::sleep(Duration::from_millis(5)),
             }
+
             if !Path::new(&format!("/proc/{}", self.child.id())).exists() {
                 return false;
             }
         }
+
         false
     }
 }
@@ -543,6 +564,7 @@ impl Drop for Server {
             }
             let _ = kill_process_group(group, Signal::KILL);
         }
+
         let _ = self.child.wait();
         let _ = fs::remove_dir_all(&self.place.directory);
     }

@@ -52,5 +52,6 @@ pub fn text(content: Content, names: usize, dynamic: impl Fn(usize) -> Option<St
             let _ = writeln!(text, "{line}");
         }
     }
+
     text
 }

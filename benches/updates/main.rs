@@ -84,8 +84,10 @@ fn round(server: &Server, clients: usize) -> (f64, Vec<f64>) {
             );
             latencies.push(sent.elapsed().as_secs_f64());
         }
+
         latencies
     };
+
     let latencies: Vec<f64> = std::thread::scope(|scope| {
         let clients: Vec<_> = (0..clients).map(|_| scope.spawn(client)).collect();
         clients
@@ -143,6 +145,7 @@ fn rates(sizes: &[usize], signings: &[bool]) {
             );
         }
     }
+
     println!(
         "\nUpdates per second (median of {ROUNDS} rounds), then the median and the 99th percentile \
          of the latency."
@@ -181,6 +184,7 @@ fn costs(sizes: &[usize], signings: &[bool]) {
                     Rcode::NOERROR
                 );
             }
+
             let rounds = (0..3).map(|_| {
                 let cpu = cpu_ns(&[server.pid()]);
                 let written = server.written();

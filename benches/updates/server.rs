@@ -49,6 +49,7 @@ impl Server {
             .unwrap()
             .local_addr()
             .unwrap();
+
         // Below the target directory, because /tmp may be in memory, where a sync costs nothing.
         let home =
             PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("updates-{}", address.port()));
@@ -71,6 +72,7 @@ impl Server {
             Product::Bind => ("/usr/sbin/named", &["-g", "-c", "server.conf"]),
             Product::Knot => ("/usr/sbin/knotd", &["-c", "server.conf"]),
         };
+
         let log = fs::File::create(home.join("log")).unwrap();
         let mut command = Command::new(program);
         command

@@ -40,6 +40,7 @@ impl Account {
         else {
             return Self::named(SERVICE_USER);
         };
+
         let process = peer.pid().map(|pid| format!("/proc/{pid}").into());
         Some(Self {
             uid: peer.uid(),
@@ -60,6 +61,7 @@ impl Account {
                 .parse()
                 .ok()
         };
+
         Some(Self {
             uid: number("Uid:")?,
             gid: number("Gid:")?,
@@ -98,6 +100,7 @@ impl Account {
         if geteuid().as_raw() == self.uid {
             return Ok(work());
         }
+
         let groups: Vec<_> = self.groups().into_iter().map(Gid::from_raw).collect();
         let as_user = || {
             set_thread_groups(&groups)?;
@@ -125,6 +128,7 @@ impl Account {
         {
             return ids.split_whitespace().flat_map(str::parse).collect();
         }
+
         let user = self.user();
         let own = entries("/etc/group")
             .into_iter()

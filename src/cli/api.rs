@@ -61,6 +61,7 @@ fn revoked(common: &Common) -> Done {
         .map(Into::into)
         .into()
     };
+
     match common.output {
         Output::Json => print_json(&records),
         Output::Text if records.is_empty() => print("nothing is revoked\n"),
@@ -69,6 +70,7 @@ fn revoked(common: &Common) -> Done {
             &Vec::from_iter(records.iter().map(row)),
         )),
     }
+
     Ok(())
 }
 
@@ -92,6 +94,7 @@ fn token(common: &Common, arguments: TokenArguments) -> Done {
             .and_then(|mut file| writeln!(file, "{token}"))
             .map_err(|why| Exit::Missing(format!("cannot create {}: {why}", path.display())))?;
     }
+
     let kind = if person.is_some() {
         "person"
     } else {
@@ -109,6 +112,7 @@ fn token(common: &Common, arguments: TokenArguments) -> Done {
         );
         return Ok(());
     }
+
     let place = match file {
         Some(path) => format!("The token is in {}.", path.display()),
         None => format!("The token is shown only once:\n\n    {token}"),
@@ -130,6 +134,7 @@ fn whoami(common: &Common) -> Done {
         print_json(&holder);
         return Ok(());
     }
+
     let until = holder
         .expires
         .map(|expires| format!(", valid until {expires}"))
@@ -151,6 +156,7 @@ fn whoami(common: &Common) -> Done {
             }
         }
     }
+
     print(&format!("{}\n", legible_lines(&lines.join("\n"))));
     Ok(())
 }

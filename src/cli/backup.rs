@@ -28,11 +28,13 @@ pub(super) fn backup(common: &Common, file: &Path) -> Done {
                 "a backup is not text: redirect the output, or name a file".to_owned(),
             ));
         }
+
         return out
             .write_all(&client::backup(common)?)
             .and_then(|()| out.flush())
             .map_err(unwritten);
     }
+
     if fs::symlink_metadata(file)
         .is_ok_and(|found| !found.is_file() || (found.len() > 0 && !is_gzip(file)))
     {
@@ -40,6 +42,7 @@ pub(super) fn backup(common: &Common, file: &Path) -> Done {
             "{shown} exists and is not a backup: name another file, or `-` for standard output"
         )));
     }
+
     let archive = client::backup(common)?;
     replace(file, &archive).map_err(unwritten)?;
     let message = format!(

@@ -24,6 +24,7 @@ pub(super) fn reload(common: &Common, arguments: &ReloadArguments) -> Done {
         reason,
         owner,
     } = arguments;
+
     // Separate routes, because an older daemon would ignore a new parameter and simply reload.
     let route = match confirm_within {
         _ if *confirm => "/v1/reload/confirm",
@@ -32,6 +33,7 @@ pub(super) fn reload(common: &Common, arguments: &ReloadArguments) -> Done {
         Some(_) => "/v1/reload/trial",
         None => "/v1/reload",
     };
+
     let query = [
         ("zone", zone.clone()),
         ("accept", Some(accept.join(","))),
@@ -57,6 +59,7 @@ pub(super) fn reload(common: &Common, arguments: &ReloadArguments) -> Done {
         })),
         Output::Text => print(&format!("{}\n", pasted(common, message))),
     }
+
     Ok(())
 }
 

@@ -16,6 +16,7 @@ pub(super) fn run(common: &Common, ChannelCommand::Test { channel }: ChannelComm
             "nobody is notified, because the configuration has no `channels`".to_owned(),
         ));
     }
+
     let rows = errors.iter().map(|(name, error)| match error {
         None => vec![
             name.as_str().into(),
@@ -32,6 +33,7 @@ pub(super) fn run(common: &Common, ChannelCommand::Test { channel }: ChannelComm
         Output::Json => print_json(&errors),
         Output::Text => print(&table(&["CHANNEL", "RESULT", "WHY"], &Vec::from_iter(rows))),
     }
+
     if errors.values().all(Option::is_none) {
         Ok(())
     } else {

@@ -46,6 +46,7 @@ pub(super) fn run(common: &Common, arguments: &CheckArguments) -> Done {
             ));
         }
     };
+
     if fail_on == CheckFailOn::Warning && !warnings.is_empty() {
         let count = count(warnings.iter().len(), "warning");
         return Err(Exit::unusable(
@@ -53,6 +54,7 @@ pub(super) fn run(common: &Common, arguments: &CheckArguments) -> Done {
             format!("{}: {count}", file.display()),
         ));
     }
+
     let setup = &setups[0];
     complain(&warnings.render(colour(true)));
     warn_of_updates(common, setup);
@@ -62,6 +64,7 @@ pub(super) fn run(common: &Common, arguments: &CheckArguments) -> Done {
         sys::load_to_serve(file)
             .map_err(|diagnostics| Exit::No(String::new()).caused_by(&diagnostics))?;
     }
+
     let resolved = if resolve {
         Some(resolve_aliases(setup)?)
     } else {
@@ -81,6 +84,7 @@ pub(super) fn run(common: &Common, arguments: &CheckArguments) -> Done {
             ));
         }
     }
+
     Ok(())
 }
 
@@ -91,6 +95,7 @@ fn warn_of_updates(common: &Common, setup: &Setup) {
     if config.zones.iter().all(|zone| zone.updates.is_empty()) {
         return;
     }
+
     let control = common
         .control
         .clone()
@@ -120,6 +125,7 @@ fn warn_of_updates(common: &Common, setup: &Setup) {
         }
         Some(Err(why)) => return complain(&format!("stored updates were not checked: {why}\n")),
     };
+
     let image = setup.image.with_updates(&updates);
     for line in (0..config.zones.len() as u16).flat_map(|zone| decide::conflicts(&image, zone)) {
         complain(&format!("warning: {line}\n"));
@@ -233,6 +239,7 @@ fn report(
             inventory(other)
         ));
     }
+
     let absent = config
         .tls
         .iter()
@@ -243,6 +250,7 @@ fn report(
             "{key} is not on this machine, so its certificate was not checked\n"
         ));
     }
+
     if !config.secrets.is_empty() {
         let description = if secrets_read {
             "can be read by the current user"
@@ -254,6 +262,7 @@ fn report(
             count(config.secrets.len(), "secret")
         ));
     }
+
     match (resolved, setup.alias_targets().len()) {
         (_, 0) => {}
         (None, targets) => {
@@ -270,6 +279,7 @@ fn report(
             }
         }
     }
+
     if !guarantees.is_empty() {
         let jitter = (JITTER * 100.0).round();
         let together = together_max(config);
@@ -280,6 +290,7 @@ fn report(
             "\nguaranteed times, including {jitter} % jitter{together}\n"
         ));
     }
+
     out.push_str(&services(setup, guarantees, all_services));
     out.push_str(&capacity(setup));
     for (id, cluster) in config.clusters.iter() {
@@ -295,6 +306,7 @@ fn report(
             ));
         }
     }
+
     for (id, cluster) in config.clusters.iter() {
         if cluster.kind.is_experimental() {
             let name = config.clusters.name(id);
@@ -312,6 +324,7 @@ fn report(
             ));
         }
     }
+
     out.push_str(&orders(config));
     out.push_str(&sites(setup));
     out
@@ -323,6 +336,7 @@ fn sites(setup: &Setup) -> String {
     let Some(etcd) = &config.store.etcd else {
         return String::new();
     };
+
     let mut workflows: BTreeMap<_, BTreeSet<&str>> = BTreeMap::new();
     for (workflow, use_) in setup.workflows.iter().zip(&config.workflows) {
         for trigger in &use_.when {
@@ -332,6 +346,7 @@ fn sites(setup: &Setup) -> String {
                 .insert(&workflow.name);
         }
     }
+
     let mut out = String::new();
     if config.sites.len() > 1 {
         for (region, workflows) in workflows {
@@ -348,6 +363,7 @@ fn sites(setup: &Setup) -> String {
             ));
         }
     }
+
     out.push_str(&match etcd.retain_history {
         Some(retain) => format!(
             "  the leader compacts the whole etcd cluster, and keeps {} of history\n",
@@ -382,6 +398,7 @@ fn orders(config: &Config) -> String {
             .or_default()
             .insert(file);
     }
+
     let differ = cooldowns.len() > 1;
     for ((cooldown, is_own), files) in cooldowns {
         let exception = if is_own {
@@ -404,6 +421,7 @@ fn orders(config: &Config) -> String {
             )
         });
     }
+
     if config
         .services
         .values()
@@ -414,6 +432,7 @@ fn orders(config: &Config) -> String {
              a standby: `--even-if-unfit` and `--even-if-standby` override that\n",
         );
     }
+
     out
 }
 
@@ -437,6 +456,7 @@ fn services(setup: &Setup, guarantees: &[Guarantee], separately: bool) -> String
             None => groups.push(vec![guarantee]),
         }
     }
+
     let mut out = String::new();
     for group in &groups {
         let names: Vec<&str> = group
@@ -450,11 +470,14 @@ fn services(setup: &Setup, guarantees: &[Guarantee], separately: bool) -> String
                 ANY_SERVICE,
             ),
         };
+
         out.push_str(&format!("  {title} {}", bounds(setup, group[0], name)));
     }
+
     if groups.len() < guarantees.len() {
         out.push_str("  `check --all-services` lists every service separately\n");
     }
+
     out
 }
 
@@ -475,6 +498,7 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
         };
         out.push_str(&format!("    {what:<46} {value:>10}{note}\n"));
     };
+
     for (region, detection) in &guarantee.detection {
         let refused = rounded_up_span(detection.refused);
         let check = match detection.check.strip_prefix(&guarantee.service) {
@@ -488,6 +512,7 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
             &note,
         );
     }
+
     match (guarantee.switched_by, guarantee.hold) {
         (SwitchedBy::Workflow, Some(hold)) => {
             line(
@@ -501,6 +526,7 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
         }
         (SwitchedBy::Health, _) => {}
     }
+
     let waits = promotion.as_ref().map_or(Duration::ZERO, |(wait, _)| *wait);
     if let Some((wait, cluster)) = &promotion {
         let failover = setup
@@ -519,6 +545,7 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
             &note,
         );
     }
+
     line(
         "answers may be cached (TTL) for at most",
         rounded_up_span(guarantee.ttl),
@@ -538,6 +565,7 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
             "plus the time of the workflow's stages",
         ),
     }
+
     if let Some(times) = promotion::power_cut(setup, guarantee) {
         line(
             "a silent writer starts the workflow within",
@@ -553,6 +581,7 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
                 note,
             );
         }
+
         if let Some(outage) = times.guarded_outage_max {
             line(
                 "with guards, clients can commit again within",
@@ -561,6 +590,7 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
             );
         }
     }
+
     match guarantee.dwell_min {
         Some(dwell) => line(
             "a failed region stays out for at least",
@@ -573,6 +603,7 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
             "until an operator or a workflow releases it",
         ),
     }
+
     out
 }
 
@@ -592,6 +623,7 @@ fn capacity(setup: &Setup) -> String {
     if total == 0 || !all_known || config.regions.len() < 2 {
         return String::new();
     }
+
     let each = config.regions.iter().map(|(id, region)| {
         let left = total - u64::from(region.capacity.unwrap_or(0));
         format!(

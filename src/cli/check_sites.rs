@@ -19,10 +19,12 @@ pub(super) fn load(
             .check(None)
             .map(|(setup, warnings)| (vec![setup], warnings));
     }
+
     let others = sites
         .listed
         .iter()
         .filter(|site| sites.own.as_ref() != Some(site));
+
     // Sites without overrides have the same result.
     let mut groups: Vec<Vec<&str>> = Vec::new();
     for site in sites.own.iter().chain(others) {
@@ -34,6 +36,7 @@ pub(super) fn load(
             None => groups.push(vec![site]),
         }
     }
+
     let mut setups = Vec::new();
     let mut found: BTreeMap<String, (Diagnostic, Vec<usize>)> = BTreeMap::new();
     for (nth, group) in groups.iter().enumerate() {
@@ -58,6 +61,7 @@ pub(super) fn load(
                 .push(nth);
         }
     }
+
     let mut all = Diagnostics::default();
     for (mut diagnostic, at) in found.into_values() {
         if at.len() < groups.len() {
@@ -66,5 +70,6 @@ pub(super) fn load(
         }
         all.push(diagnostic);
     }
+
     all.sorted().unless_fatal(Some(setups))
 }

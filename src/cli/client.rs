@@ -193,6 +193,7 @@ fn deliver(
                 .to_owned(),
         ));
     }
+
     let answered = if common.remote.is_used() {
         runtime.block_on(remote::send(&common.remote, &request, timeout))
     } else {
@@ -242,6 +243,7 @@ async fn send(
         may_have_acted = !request.method().is_safe();
         exchange(stream, request).await
     };
+
     let exchanged = tokio::time::timeout(timeout, exchanged).await;
     exchanged
         .unwrap_or_else(|_| Err("no answer in time".to_owned()))
@@ -267,6 +269,7 @@ fn request(
     if !query.is_empty() {
         url.query_pairs_mut().extend_pairs(query);
     }
+
     let target = match url.query() {
         Some(query) => format!("{}?{query}", url.path()),
         None => url.path().to_owned(),

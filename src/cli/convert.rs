@@ -51,6 +51,7 @@ impl Files for Disk {
 pub(super) fn run(common: &Common, command: &ConvertCommand) -> Done {
     let ConvertCommand::Gdnsd { directory, to } = command;
     let missing = |path: &Path, why: io::Error| Exit::Missing(format!("{}: {why}", path.display()));
+
     // Paths in the new files must be absolute, so that the geo databases are found from any
     // directory.
     let home = directory
@@ -62,6 +63,7 @@ pub(super) fn run(common: &Common, command: &ConvertCommand) -> Done {
             to.display()
         )));
     }
+
     let site = common.site.as_deref().unwrap_or(SITE);
     let converted = convert::gdnsd(&Disk, &home, site)
         .map_err(|why| Exit::No(String::new()).caused_by(&why))?;
@@ -76,6 +78,7 @@ pub(super) fn run(common: &Common, command: &ConvertCommand) -> Done {
         fs::create_dir_all(directory).map_err(|why| missing(directory, why))?;
         fs::write(&path, text).map_err(|why| missing(&path, why))?;
     }
+
     complain(
         &notes
             .iter()
@@ -83,6 +86,7 @@ pub(super) fn run(common: &Common, command: &ConvertCommand) -> Done {
             .collect::<String>(),
     );
     let config = to.join("pointsman.yaml");
+
     // gdnsd serves some zones with errors that Pointsman refuses.
     if let Err(diagnostics) = sys::load(&config) {
         let description = "was written, but has errors: correct them there, or in gdnsd's files \

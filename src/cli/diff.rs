@@ -53,9 +53,11 @@ pub(super) fn run(common: &Common, arguments: &DiffArguments) -> Done {
                     "note: this is the result at {site}; `diff OLD NEW` compares every site\n"
                 ));
             }
+
             vec![Group::of(&old, new.compare(None, &old, &conditions)?)]
         }
     };
+
     match common.output {
         Output::Json => {
             let mut result = json!(groups[0].report);
@@ -65,6 +67,7 @@ pub(super) fn run(common: &Common, arguments: &DiffArguments) -> Done {
         }
         Output::Text => print(&text(&groups, arguments.all)),
     }
+
     let fails = |Group { report, .. }: &Group| match arguments.fail_on {
         Some(FailOn::Change) => report.refusal.is_some() || !report.changes.is_empty(),
         Some(FailOn::Hazard) => report.refusal.is_some() || !report.hazards.is_empty(),
@@ -101,10 +104,12 @@ fn of_files(
             .or(in_both)
             .map(String::as_str),
     };
+
     let first = only.or(first);
     let mut groups = vec![compare(first, &*old.analyse(first)?)?];
     let first = groups[0].names[0].clone();
     let is_plain = |site: &str| !before.overrides(site) && !after.overrides(site);
+
     // Large zones take long to load, and sites without overrides have the same result.
     let mut plain = is_plain(&first).then(|| groups[0].report.clone());
     for site in after
@@ -131,6 +136,7 @@ fn of_files(
                 }
             },
         };
+
         plain = plain.or_else(|| is_plain(site).then(|| report.clone()));
         match groups.iter_mut().find(|group| group.report == report) {
             Some(group) => group.names.push(site.clone()),
@@ -140,6 +146,7 @@ fn of_files(
             }),
         }
     }
+
     Ok(groups)
 }
 
@@ -227,6 +234,7 @@ fn text(groups: &[Group], all: bool) -> String {
     if let [group] = groups {
         return group.report.text(all);
     }
+
     let each = groups.iter().map(|group| {
         format!(
             "\n== {} ==\n{}",

@@ -112,6 +112,7 @@ pub(super) fn run(
             // The daemon may be restarting, and the measurement survives that.
             Ok(_) | Err(_) => last_drained = now,
         }
+
         if waited >= timeout {
             let exit = Exit::TimedOut(format!(
                 "{region} stays drained, but after {} {progress}",
@@ -119,6 +120,7 @@ pub(super) fn run(
             ));
             return Err(exit.with_field("load", json!(fetched.ok())));
         }
+
         if printed.is_none_or(|(was_known, at)| {
             was_known != left.is_some() || now.since(at) >= PRINT_EVERY
         }) {
@@ -128,6 +130,7 @@ pub(super) fn run(
             ));
             printed = Some((left.is_some(), now));
         }
+
         std::thread::sleep(POLL_EVERY);
     }
 }

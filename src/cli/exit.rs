@@ -123,8 +123,10 @@ impl Exit {
             {
                 error[name] = value;
             }
+
             print_json(&error);
         }
+
         ExitCode::from(code)
     }
 

@@ -23,6 +23,7 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
         print_json(&service);
         return Ok(());
     }
+
     if service.regions.is_empty() {
         let name = text::both_ways(&service.name);
         let ttl = service.ttl;
@@ -33,6 +34,7 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
         ));
         return Ok(());
     }
+
     let mut out = format!(
         "{} answers {} with TTL {} s: {}\n  names        {}\n  switched by  {}\n  \
          policy       {}\n",
@@ -55,6 +57,7 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
     if let Some(why) = &service.blind {
         out.push_str(&format!("  held         this site is blind: {why}\n"));
     }
+
     match &service.client {
         Some(client) => {
             out.push_str(&format!(
@@ -67,6 +70,7 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
                     if nth == 0 { "branch" } else { "" }
                 ));
             }
+
             out.push_str(&format!("  scope        /{}\n", client.scope));
         }
         None if !service.elsewhere.is_empty() => {
@@ -76,6 +80,7 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
         }
         None => {}
     }
+
     for elsewhere in service.elsewhere.iter().take(ELSEWHERE_MAX) {
         let answers = describe_answers(&elsewhere.answers);
         out.push_str(&format!(
@@ -84,12 +89,14 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
             if elsewhere.classes == 1 { "" } else { "es" }
         ));
     }
+
     if let Some(more) = service.elsewhere.len().checked_sub(ELSEWHERE_MAX + 1) {
         out.push_str(&format!(
             "               and {} more; --output json has them all\n",
             more + 1
         ));
     }
+
     out.push('\n');
     let rows: Vec<_> = service
         .regions
@@ -117,12 +124,14 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
     for pool in &service.pools {
         out.push_str(&format!("\n{}", super::status_pools::addresses(pool)));
     }
+
     if !service.aliases.is_empty() {
         out.push_str(&format!(
             "\n{}",
             aliases(&service.aliases, Clock.now().wall, true)
         ));
     }
+
     print(&out);
     Ok(())
 }

@@ -34,6 +34,7 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>, at: When)
         Output::Json => print_json(&view),
         Output::Text => print(&text(name, &view)),
     }
+
     view.answer.map(drop).ok_or(Exit::No(String::new()))
 }
 
@@ -75,6 +76,7 @@ fn describe(answer: &PastAnswer) -> String {
     for caveat in &answer.caveats {
         line("note", &caveat.to_string());
     }
+
     for PastOutcome {
         clients,
         rule,
@@ -91,11 +93,14 @@ fn describe(answer: &PastAnswer) -> String {
             }
             Clients::Located => line("clients", "in other locations"),
         }
+
         for response in responses {
             line("answer", &describe_response(response, responses.len() > 1));
         }
+
         line("rule", rule);
     }
+
     if answer.outcomes.len() > OUTCOMES_MAX {
         line(
             "",
@@ -105,6 +110,7 @@ fn describe(answer: &PastAnswer) -> String {
             ),
         );
     }
+
     line(
         "names",
         &answer
@@ -118,6 +124,7 @@ fn describe(answer: &PastAnswer) -> String {
     if answer.blind {
         line("held", "this site was blind");
     }
+
     let row = |region: &PastRegion| {
         let answered = if region.answered {
             painted("yes", Paint::Good)
@@ -130,11 +137,13 @@ fn describe(answer: &PastAnswer) -> String {
             one_line(&describe_region(region, answer)).into(),
         ]
     };
+
     let rows: Vec<_> = answer.regions.iter().map(row).collect();
     let _ = write!(out, "\n{}", table(&["REGION", "ANSWERED", "STATE"], &rows));
     if !answer.causes.is_empty() {
         let _ = write!(out, "\ncaused by:\n{}", history::entries(&answer.causes));
     }
+
     out
 }
 
@@ -173,6 +182,7 @@ fn describe_region(region: &PastRegion, answer: &PastAnswer) -> String {
         (Some(health), true) => format!("unknown, last known {health}"),
         (None, _) => "not measured".to_owned(),
     };
+
     let share = answer
         .dial
         .as_ref()

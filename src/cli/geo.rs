@@ -20,6 +20,7 @@ pub(super) fn run(common: &Common, addresses: &[IpAddr]) -> Done {
             common.config.display()
         )));
     }
+
     match common.output {
         Output::Json => {
             let each: Vec<Value> = addresses
@@ -36,6 +37,7 @@ pub(super) fn run(common: &Common, addresses: &[IpAddr]) -> Done {
             print(&format!("{}\n{}", each.join("\n"), databases(&world)));
         }
     }
+
     Ok(())
 }
 
@@ -80,12 +82,14 @@ fn text(address: IpAddr, world: &GeoWorld) -> String {
     if let Some(embedded) = embedded {
         row("stands for", &embedded.to_string());
     }
+
     row("network", &network.to_string());
     let rows = rows(facts);
     let measured = world.measured(address);
     if rows.is_empty() && measured.is_none() {
         row("known", "nothing");
     }
+
     rows.iter().for_each(|(what, value)| row(what, value));
     if let Some(entry) = measured {
         let times: Vec<_> = entry
@@ -102,6 +106,7 @@ fn text(address: IpAddr, world: &GeoWorld) -> String {
             ),
         );
     }
+
     out
 }
 
@@ -125,6 +130,7 @@ fn object(address: IpAddr, world: &GeoWorld) -> Value {
     if let Some(embedded) = embedded {
         object["stands_for"] = json!(embedded);
     }
+
     for (what, value) in rows(facts) {
         object[what] = match what {
             "asn" => json!(facts.asn),
@@ -133,6 +139,7 @@ fn object(address: IpAddr, world: &GeoWorld) -> Value {
             _ => json!(value),
         };
     }
+
     if let Some(entry) = world.measured(address) {
         let regions: Value = entry
             .times()
@@ -141,5 +148,6 @@ fn object(address: IpAddr, world: &GeoWorld) -> Value {
         object["latency"] =
             json!({"group": entry.group.to_string(), "samples": entry.samples, "regions": regions});
     }
+
     object
 }

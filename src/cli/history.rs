@@ -33,6 +33,7 @@ pub(super) fn run(common: &Common, arguments: HistoryArguments) -> Done {
         Output::Json => print_json(&history),
         Output::Text => print(&text(&history)),
     }
+
     Ok(())
 }
 
@@ -64,6 +65,7 @@ fn text(history: &History) -> String {
             "these are the newest {shown} of {all} entries; raise --limit, or use --until"
         );
     }
+
     let _ = match history.recorded_from.map(precise) {
         Some(from) if history.pruned => {
             writeln!(
@@ -79,9 +81,11 @@ fn text(history: &History) -> String {
         ),
         None => writeln!(out, "the journal of {} is empty", history.site),
     };
+
     for warning in &history.warnings {
         let _ = writeln!(out, "warning: {warning}");
     }
+
     out
 }
 

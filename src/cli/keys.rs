@@ -195,6 +195,7 @@ impl KeyContext {
                     .join("; ");
             }
         }
+
         directory.save(&ring).map_err(Exit::Missing)?;
         drop(directory);
         let view = ZoneKeysView::of(zone, &ring, &dnssec.policy, self.now);
@@ -210,9 +211,11 @@ impl KeyContext {
                         dnssec.directory.display()
                     ));
                 }
+
                 print(&format!("\n{}", show_zones(&[view], self.now, false)));
             }
         }
+
         Ok(())
     }
 
@@ -222,6 +225,7 @@ impl KeyContext {
             .build();
         let runtime = runtime
             .map_err(|why| Exit::Missing(format!("cannot start the async runtime: {why}")))?;
+
         // A first installation may generate its keys before etcd runs.
         if let Err(why) = runtime.block_on(pointsman_control::fetch_keys(&self.config)) {
             complain(&format!(
@@ -230,12 +234,14 @@ impl KeyContext {
                  reject them\n"
             ));
         }
+
         self.change(zone, |directory, ring, dnssec| {
             let mut made = Vec::new();
             while let Some(role) = ring.wants(&dnssec.policy, self.now) {
                 let tag = directory.generate(ring, dnssec.policy.algorithm, role, self.now)?;
                 made.push(format!("{role} {tag}"));
             }
+
             if made.is_empty() {
                 Err("it already has its keys; `pointsman keys roll` replaces one".to_owned())
             } else {
@@ -255,6 +261,7 @@ impl KeyContext {
             if !roles.contains(&role) {
                 return Err(format!("it has no {role}"));
             }
+
             ring.can_roll(role).map_err(|why| why.to_string())?;
             let tag = directory.generate(ring, dnssec.policy.algorithm, role, self.now)?;
             Ok(format!("has a new {role}: {tag}"))
@@ -319,6 +326,7 @@ impl KeyContext {
                 .to_string(),
             );
         }
+
         if records.is_empty() {
             let coming = ring.keys.iter().find(|key| key.role.is_entry());
             let until =
@@ -335,6 +343,7 @@ impl KeyContext {
                 ),
             }));
         }
+
         let ttl = dnssec.policy.timing.ds_ttl.as_secs();
         match self.output {
             Output::Json => {
@@ -347,6 +356,7 @@ impl KeyContext {
                 print(&lines.collect::<String>());
             }
         }
+
         Ok(())
     }
 }
@@ -369,6 +379,7 @@ pub(super) fn show_zones(zones: &[ZoneKeysView], now: Timestamp, with_parent: bo
             waits(zone, key, now).into(),
         ]
     };
+
     let rows: Vec<_> = zones
         .iter()
         .flat_map(|zone| zone.keys.iter().map(move |key| row(zone, key)))
@@ -381,6 +392,7 @@ pub(super) fn show_zones(zones: &[ZoneKeysView], now: Timestamp, with_parent: bo
         if let Some(trouble) = &zone.trouble {
             out.push_str(&format!("{}: {trouble}\n", zone.zone));
         }
+
         match (zone.unsign, zone.unsigned_from) {
             (None, _) => {}
             (Some(_), None) => {
@@ -397,10 +409,12 @@ pub(super) fn show_zones(zones: &[ZoneKeysView], now: Timestamp, with_parent: bo
                 ));
             }
         }
+
         if with_parent {
             out.push_str(&format!("{}: {}\n", zone.zone, parent(&zone.parent, now)));
         }
     }
+
     Table::new(
         &[
             "ZONE",
@@ -436,6 +450,7 @@ fn waits(zone: &ZoneKeysView, key: &KeyView, now: Timestamp) -> String {
     let Some(wait) = key.waits else {
         return "-".to_owned();
     };
+
     let until = wait.until.map_or(String::new(), |until| {
         if until <= now {
             ": due".to_owned()

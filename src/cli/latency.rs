@@ -110,10 +110,12 @@ pub(super) fn run(common: &Common, LatencyCommand::Build(arguments): &LatencyCom
                 .with_field("lines", json!(lines)),
         );
     }
+
     if !arguments.dry_run {
         sys::write_latency_map(&target, &map)
             .map_err(|why| Exit::No(format!("cannot write {}: {why}", target.display())))?;
     }
+
     let report = Report::new(
         &target,
         !arguments.dry_run,
@@ -126,6 +128,7 @@ pub(super) fn run(common: &Common, LatencyCommand::Build(arguments): &LatencyCom
         Output::Json => print_json(&report),
         Output::Text => print(&report.text()),
     }
+
     Ok(())
 }
 
@@ -180,13 +183,16 @@ fn read_all(
             )
         }
     };
+
     for path in &arguments.files {
         read(path)
             .map_err(|why| Exit::Missing(format!("cannot read {}: {why}", path.display())))?;
     }
+
     for Malformed { file, line, error } in &lines.first_malformed {
         complain(&format!("warning: {file}:{line}: {error}"));
     }
+
     Ok(lines)
 }
 
@@ -219,6 +225,7 @@ impl Lines {
             {
                 return Ok(());
             }
+
             line += 1;
             let added = if text.len() == LINE_MAX && !text.ends_with(b"\n") {
                 input.skip_until(b'\n')?;
@@ -228,6 +235,7 @@ impl Lines {
                     .parse(&text)
                     .and_then(|sample| self.add(sample, window, samples))
             };
+
             if let Err(why) = added {
                 self.malformed += 1;
                 if self.malformed <= MALFORMED_SHOWN {
@@ -319,6 +327,7 @@ impl Report {
                 .entry(entry.first().unwrap_or_default())
                 .or_default() += 1;
         }
+
         Self {
             file: file.display().to_string(),
             written,
@@ -386,6 +395,7 @@ impl Report {
                 ),
             );
         }
+
         out
     }
 }

@@ -73,6 +73,7 @@ pub fn run() -> ExitCode {
     if let Some(site) = &common.site {
         sys::name_site(site.clone());
     }
+
     progress::start(&command);
     let done = match command {
         Command::Init(arguments) => init::run(&common, *arguments),
@@ -197,6 +198,7 @@ pub fn run() -> ExitCode {
             })
         }
     };
+
     let code = done.map_or_else(|exit| exit.report(&common), |()| ExitCode::SUCCESS);
     progress::end();
     sys::flush_log();

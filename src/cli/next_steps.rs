@@ -53,6 +53,7 @@ pub(super) fn after_run(common: &Common, reply: &str) {
         }
         Err(_) => "The workflow runs in the background.".to_owned(),
     };
+
     print(
         common,
         &(next + &disconnected_sites(common).unwrap_or_default()),
@@ -101,6 +102,7 @@ pub(super) fn after_decision(common: &Common, subject: &Subject, decision: Order
             "list",
         );
     };
+
     let next = match decision {
         OrderVerb::Approve => {
             "The stage continues once it has all its approvals, and asks again if it finds a risk \
@@ -122,6 +124,7 @@ pub(super) fn after_decision(common: &Common, subject: &Subject, decision: Order
             "The stage counts as not applied, and runs again unless the execution is ending."
         }
     };
+
     print(common, next, &format!("show {id}"));
 }
 

@@ -88,6 +88,7 @@ pub(super) fn give_or_preview(
     if !dry_run {
         return give(common, why, what);
     }
+
     let preview = client::preview(common, &request(common, why, what))?;
     let refused =
         |why: &String| Exit::No(paste(common, &format!("the order would be refused: {why}")));
@@ -100,6 +101,7 @@ pub(super) fn give_or_preview(
             text::print("Nothing was changed, because this is a dry run.\n");
         }
     }
+
     Ok(())
 }
 
@@ -144,6 +146,7 @@ pub(super) fn send(common: &Common, why: Why, what: OrderKind) -> Result<OrderAn
     {
         require_support(common)?;
     }
+
     let answer = client::order(common, &request(common, why, what))
         .map_err(|exit| exit.map_refusal(pasted))?;
     Ok(OrderAnswer {
@@ -171,6 +174,7 @@ fn options(common: &Common) -> String {
     if common.config != Path::new(CONFIG) && !is_set(CONFIG_VARIABLE, common.config.as_ref()) {
         say("--config", &common.config);
     }
+
     if let Some(control) = common
         .control
         .as_ref()
@@ -178,6 +182,7 @@ fn options(common: &Common) -> String {
     {
         say("--control", control);
     }
+
     arguments.extend(common.remote.words());
     arguments
         .iter()

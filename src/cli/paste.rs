@@ -18,14 +18,17 @@ pub(super) fn options(common: &Common) -> String {
     if common.config != Path::new(CONFIG) {
         options.push_str(&format!("-c {} ", quoted(&common.config.to_string_lossy())));
     }
+
     if let Some(control) = &common.control {
         options.push_str(&format!(
             "--control {} ",
             quoted(&control.to_string_lossy())
         ));
     }
+
     for word in common.remote.words() {
         options.push_str(&format!("{} ", quoted(&word)));
     }
+
     options
 }

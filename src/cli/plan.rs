@@ -99,6 +99,7 @@ pub(super) fn run(
             ));
         }
     }
+
     Ok(())
 }
 
@@ -134,6 +135,7 @@ fn plan(
             )
         })
     };
+
     let wish = Wish {
         activate: to.map(region).transpose()?,
         deactivate: Some(region(from)?),
@@ -224,6 +226,7 @@ fn lasts(stages: &[PlannedStage], earlier: &[Option<Earlier>]) -> Option<Duratio
         });
     let took: Vec<Duration> = took.collect::<Option<_>>()?;
     let mut ends = took.clone();
+
     // A stage may need a later stage in the file. No chain of needs is longer than the number of
     // stages.
     for _ in &took {
@@ -237,6 +240,7 @@ fn lasts(stages: &[PlannedStage], earlier: &[Option<Earlier>]) -> Option<Duratio
             ends[at] = begins + took[at];
         }
     }
+
     Some(ends.into_iter().max().unwrap_or_default())
 }
 
@@ -265,12 +269,14 @@ fn text(plan: &Plan, earlier: &[Option<Earlier>], total: Option<Duration>) -> St
             rows(&plan.finally, last, plan)
         ));
     }
+
     if !rollback.is_empty() {
         let rows = rows(&rollback, undos, plan);
         text.push_str(&format!(
             "If a failed stage causes a rollback, in this order:\n\n{rows}\n"
         ));
     }
+
     text.push_str(&format!(
         "{time} If the workflow takes longer than {}, it waits for an operator.\n",
         show_span(plan.timeout)
@@ -295,6 +301,7 @@ fn rows(stages: &[PlannedStage], earlier: &[Option<Earlier>], plan: &Plan) -> St
             }
             (None, None) => format!("at most {}", show_span(stage.policy.timeout)),
         };
+
         let does = match &stage.left_out {
             Some(why) => format!("is skipped: {why}"),
             None if stage.only.is_empty() => stage.op.describe(),
@@ -303,6 +310,7 @@ fn rows(stages: &[PlannedStage], earlier: &[Option<Earlier>], plan: &Plan) -> St
                 format!("{} ({only})", stage.op.describe())
             }
         };
+
         vec![
             stage.name.as_str().into(),
             needs.join(", ").into(),
@@ -310,6 +318,7 @@ fn rows(stages: &[PlannedStage], earlier: &[Option<Earlier>], plan: &Plan) -> St
             does.into(),
         ]
     };
+
     let rows: Vec<_> = stages.iter().zip(earlier).map(row).collect();
     table(&["STAGE", "AFTER", "TAKES", "WHAT IT DOES"], &rows)
 }

@@ -52,6 +52,7 @@ pub(super) fn run(common: &Common, names: &[String]) -> Done {
             }
         }
     }
+
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
@@ -82,6 +83,7 @@ pub(super) fn run(common: &Common, names: &[String]) -> Done {
                 probe_load::measure(common, &runtime, &net, &config, id),
             ),
         };
+
         worst = worst.max(end);
         match common.output {
             // Printed at once, because the next check may take its whole timeout.
@@ -89,10 +91,13 @@ pub(super) fn run(common: &Common, names: &[String]) -> Done {
             Output::Json => objects.push(object),
         }
     }
+
     if common.output == Output::Json {
         print_json(&objects);
     }
+
     runtime.block_on(net.cleanups().run_all(Clock.deadline(CLEANUP_MAX)));
+
     // The findings are already on standard output.
     match worst {
         End::Passed => Ok(()),
@@ -128,6 +133,7 @@ fn find(config: &Config, name: &str) -> Result<Vec<Wanted>, Exit> {
             _ => found.push(Wanted::Check(id)),
         }
     }
+
     found.extend(
         config
             .groups
@@ -147,6 +153,7 @@ fn find(config: &Config, name: &str) -> Result<Vec<Wanted>, Exit> {
     if !found.is_empty() {
         return Ok(found);
     }
+
     let names: Vec<String> = (config
         .checks
         .iter()
@@ -220,6 +227,7 @@ fn phases(notes: &[ContactNote]) -> (String, Vec<Value>) {
         let detail = detail.replace('\n', &format!("\n{:24}", ""));
         text.push_str(&format!("  {:>9}  {phase:<10} {detail}\n", show(*at)));
     }
+
     let objects = notes.iter().map(
         |note| json!({"at_ms": millis(note.at), "phase": note.phase, "words": note.description}),
     );
@@ -268,6 +276,7 @@ fn reported_verdict(common: &Common, config: &Config, id: CheckId) -> (End, Stri
         ),
         Err(exit) => (Verdict::Unknown, exit.message().replace('\n', "; ")),
     };
+
     let (end, colours) = match verdict {
         Verdict::Pass => (End::Passed, Paint::Good),
         Verdict::Fail => (End::Failed, Paint::Bad),
@@ -285,6 +294,7 @@ fn reported_verdict(common: &Common, config: &Config, id: CheckId) -> (End, Stri
         }
         _ => "others report on it".to_owned(),
     };
+
     let label = paint(verdict.as_str(), colours, colour(false));
     let text = format!(
         "{name}\n  not probed: {how}; the running daemon's verdict is\n  {label}: {description}\n"
@@ -346,6 +356,7 @@ async fn group(net: &Net, config: &Arc<Config>, id: GroupId) -> (End, String, Va
         took,
         ..Round::of(id, views)
     };
+
     // A single round: there are no earlier rounds that could soften its result.
     let mut memory = Memory::default();
     let now = Clock.mono();
@@ -435,6 +446,7 @@ fn group_text(config: &Config, id: GroupId, round: &Round, judgement: &Judgement
             describe_linearizable(group, probe)
         ));
     }
+
     let colours = match judgement.verdict {
         Standing::Quorum => Paint::Good,
         Standing::NoQuorum | Standing::SplitBrain | Standing::ReadOnly => Paint::Bad,
@@ -452,6 +464,7 @@ fn group_text(config: &Config, id: GroupId, round: &Round, judgement: &Judgement
             text.push_str(&format!("  {region} {}: {reason}\n", of_region.as_str()));
         }
     }
+
     text
 }
 
@@ -470,5 +483,6 @@ fn describe_linearizable(group: &pointsman_config::Group, probe: &Linearizable) 
             format!("could not be measured through {through}: {description}")
         }
     };
+
     legible(&description).into_owned()
 }

@@ -38,6 +38,7 @@ pub(super) fn measure(
     else {
         return pushed(common, config.regions.name(region));
     };
+
     let settings = &config.regions[region];
     let stale_after = settings
         .load
@@ -68,6 +69,7 @@ pub(super) fn measure(
         }
         Err(why) => (None, why),
     };
+
     Measured {
         value,
         description,

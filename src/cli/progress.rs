@@ -66,6 +66,7 @@ pub(super) fn start(command: &Command) {
     if !can_erase || !is_watched() {
         return;
     }
+
     let began = Clock.mono();
     std::thread::spawn(move || {
         for pause in std::iter::once(SHOWN_AFTER).chain(std::iter::repeat(REFRESH_EVERY)) {

@@ -99,6 +99,7 @@ pub(super) fn with_waits(setup: &Setup, guarantees: &[Guarantee]) -> Vec<Value> 
         if let Some(times) = power_cut(setup, guarantee) {
             object["power_cut"] = serde_json::json!(times);
         }
+
         object
     });
     each.collect()

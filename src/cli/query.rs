@@ -65,12 +65,14 @@ pub(super) fn run(common: &Common, query: &Query) -> Done {
         ),
         None => config_table(&common.config, &name, query)?,
     };
+
     let over_tcp = query.tcp;
     let mut answered = exchange(&table, query, &name, rtype, over_tcp)?;
     let retried = answered.is_truncated() && !query.udp && !over_tcp;
     if retried {
         answered = exchange(&table, query, &name, rtype, true)?;
     }
+
     if common.output == Output::Json {
         let mut json = answered.json();
         if !latency.is_empty() {
@@ -79,9 +81,11 @@ pub(super) fn run(common: &Common, query: &Query) -> Done {
         print_json(&json);
         return Ok(());
     }
+
     if retried {
         print(RETRIED);
     }
+
     print(&answered.message.to_string());
     print(&format!("\n;; MSG SIZE  rcvd: {}\n", answered.octets));
     if query.zone.is_some()
@@ -93,13 +97,16 @@ pub(super) fn run(common: &Common, query: &Query) -> Done {
     {
         print(ALONE);
     }
+
     // A zone file without a configuration has no keys.
     if query.dnssec && query.zone.is_none() {
         print(UNSIGNED);
     }
+
     for line in latency {
         print(&format!(";; {line}\n"));
     }
+
     print(assumption);
     Ok(())
 }
@@ -258,6 +265,7 @@ fn config_table(
         fastrand::Rng::with_seed(1),
     );
     daemon.resolved(lookups, Clock.now());
+
     // The TTL depends on how soon an answer could change, and that on results of checks.
     let checks: Vec<CheckId> = daemon.setup().config.checks.ids().collect();
     for check in checks {
@@ -272,6 +280,7 @@ fn config_table(
         };
         (0..PASSES).for_each(|_| daemon.sample(&pass, Clock.now()));
     }
+
     let effects = daemon.conclude(Clock.now());
     Ok((
         effects
@@ -289,6 +298,7 @@ fn resolve_aliases(setup: &Setup, name: &Name) -> Result<Vec<Lookup>, Exit> {
         .into_iter()
         .flat_map(|service| service.aliases.values())
         .map(|(target, _)| target);
+
     // The services after those of the configuration answer for ALIAS records.
     let nth = setup
         .image
@@ -306,6 +316,7 @@ fn resolve_aliases(setup: &Setup, name: &Name) -> Result<Vec<Lookup>, Exit> {
     if targets.is_empty() {
         return Ok(Vec::new());
     }
+
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
@@ -318,6 +329,7 @@ fn resolve_aliases(setup: &Setup, name: &Name) -> Result<Vec<Lookup>, Exit> {
             complain(&format!("alias target {target}: {why}\n"));
         }
     }
+
     Ok(lookups)
 }
 
@@ -338,6 +350,7 @@ fn zone_table(file: &Path, origin: Option<&str>, name: &Name) -> Result<Arc<Tabl
             )
         }
     };
+
     let is_open = stated.is_none();
     let candidates = stated
         .into_iter()
@@ -358,7 +371,9 @@ fn zone_table(file: &Path, origin: Option<&str>, name: &Name) -> Result<Arc<Tabl
             Err(diagnostics) => troubles.push(diagnostics),
         }
     }
+
     let first = troubles.first().cloned().unwrap_or_default();
+
     // If the errors are the same under every candidate, the apex is not the cause.
     let depends = troubles.iter().any(|other| *other != first);
     let message = if is_open && depends {

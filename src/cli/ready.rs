@@ -40,6 +40,7 @@ pub(super) fn run(common: &Common, workflow: Option<&str>) -> Done {
         let known: Vec<_> = known.collect();
         return Err(Exit::Missing(no_such("workflow", name, &known)));
     }
+
     let wanted = |of: &Readiness| workflow.is_none_or(|name| name == of.workflow);
     let ready: Vec<Readiness> = status.readiness.into_iter().filter(wanted).collect();
     if common.output == Output::Json {
@@ -62,6 +63,7 @@ pub(super) fn run(common: &Common, workflow: Option<&str>) -> Done {
             ));
         }
     }
+
     if ready
         .iter()
         .all(|of| would_work(of) && of.postponed.is_none())
@@ -86,6 +88,7 @@ fn show(ready: &[Readiness], now: Timestamp, mode: Mode) -> String {
         } else {
             paint("not ready", Paint::Bad, colour(false))
         };
+
         out.push_str(&format!(
             "{}  {state}  tested {} ago\n",
             of.workflow,
@@ -108,9 +111,11 @@ fn show(ready: &[Readiness], now: Timestamp, mode: Mode) -> String {
                 .map(|what| format!("  taken on trust: {}\n", legible_in_full(what))),
         );
     }
+
     if mode != Mode::Act {
         out.push_str("no workflow runs yet: that needs `mode: act` in the configuration\n");
     }
+
     let rows: Vec<_> = ready
         .iter()
         .flat_map(|of| of.findings.iter().map(move |finding| (of, finding)))
@@ -132,11 +137,13 @@ fn show(ready: &[Readiness], now: Timestamp, mode: Mode) -> String {
         out.push('\n');
         out.push_str(&table(&["WORKFLOW", "STAGE", "FOUND", "WHAT"], &rows));
     }
+
     let script = script(ready.iter().flat_map(|of| &of.findings));
     if !script.is_empty() {
         out.push_str(&format!(
             "\nto be pasted into the database's SQL client:\n\n{script}"
         ));
     }
+
     out
 }

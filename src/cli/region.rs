@@ -57,6 +57,7 @@ pub(super) fn run(common: &Common, region: Region) -> Done {
                 drain_wait::require_load(common, &target.region)?;
                 waits = Some((target.region.clone(), percent, timeout));
             }
+
             if moves && (target.dry_run.dry_run || evacuation::is_supported(common)) {
                 let mut what = OrderKind::evacuate(
                     &target.region,
@@ -73,11 +74,14 @@ pub(super) fn run(common: &Common, region: Region) -> Done {
                         what
                     };
                 }
+
                 return evacuation::drain(common, target, what, DrainWait { wait, timeout });
             }
+
             if moves {
                 evacuation::move_out(common, &target.region, &target.why)?;
             }
+
             (OverrideKind::Drain, target)
         }
         Region::Force(target) => (OverrideKind::Force, target),
@@ -102,6 +106,7 @@ pub(super) fn run(common: &Common, region: Region) -> Done {
             return order::give_or_preview(common, why, dry_run, OrderKind::Release { region });
         }
     };
+
     let RegionOverride {
         region,
         expires,

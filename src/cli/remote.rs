@@ -53,6 +53,7 @@ pub(super) async fn send(
     if let Some(token) = authorization(remote)? {
         request.headers_mut().insert(AUTHORIZATION, token);
     }
+
     let is_read = request.method().is_safe();
     let mut failures = Vec::new();
     let in_turn = remote
@@ -74,6 +75,7 @@ pub(super) async fn send(
                 continue;
             }
         };
+
         request
             .headers_mut()
             .extend(HeaderValue::try_from(server.to_string()).map(|host| (HOST, host)));
@@ -92,6 +94,7 @@ pub(super) async fn send(
             Err(why) => return Err(Exit::outcome_unknown(server, &why)),
         }
     }
+
     Err(Exit::Missing(format!(
         "the API cannot be reached:\n{}",
         failures.join("\n")
@@ -108,6 +111,7 @@ async fn connector(remote: &Remote) -> Result<TlsConnector, Exit> {
         (None, None) => None,
         (Some(certificate), key) => Some((certificate.clone(), key.unwrap_or(certificate))),
     };
+
     let files = TrustFiles {
         ca: remote.server_ca.clone(),
         identity,
@@ -140,6 +144,7 @@ fn authorization(remote: &Remote) -> Result<Option<HeaderValue>, Exit> {
             )));
         }
     };
+
     let header = HeaderValue::try_from(format!("Bearer {}", token.trim()));
     header
         .map(Some)

@@ -31,6 +31,7 @@ pub(super) fn run(common: &Common, execution: Option<&str>, html: Option<&Path>)
     } else {
         print(&text(common, &report));
     }
+
     Ok(())
 }
 
@@ -72,6 +73,7 @@ fn text(common: &Common, report: &Report) -> String {
     for (what, value) in figures {
         let _ = writeln!(out, "  {what:width$}  {value}");
     }
+
     if !report.execution.decisions.is_empty() {
         let _ = write!(
             out,
@@ -79,6 +81,7 @@ fn text(common: &Common, report: &Report) -> String {
             pasted(common, &decisions(&report.execution))
         );
     }
+
     out.push('\n');
     let rows: Vec<_> = report
         .steps

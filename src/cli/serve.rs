@@ -49,20 +49,24 @@ pub(super) fn run(common: &Common, log: LogFormat, accepted: &[String]) -> Done 
             format!("{config} {what}; nothing was started"),
         )
     };
+
     // Each thread's heap would round up to huge pages, which multiplies the memory of a small
     // daemon by five.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     let starting = Systemd::new().starting();
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
+
     // Health checkers must be answered while the control loop occupies one worker.
     if std::thread::available_parallelism().map_or(1, usize::from) < 2 {
         runtime.worker_threads(2);
     }
+
     let runtime = runtime
         .enable_all()
         .thread_name("control")
         .build()
         .map_err(|why| Exit::Missing(format!("cannot start the async runtime: {why}")))?;
+
     // Installed first: by default these signals end the process, and loading large zones takes a
     // while. Signals that arrive meanwhile are handled once the daemon serves.
     let signals = {
@@ -88,6 +92,7 @@ pub(super) fn run(common: &Common, log: LogFormat, accepted: &[String]) -> Done 
         let shown = diagnostics.render(colour(true));
         complain(&format!("{shown}{zone} {}\n", setup.in_place_of(zone)));
     }
+
     sys::start_logging(log).map_err(Exit::Missing)?;
     for directory in restored.iter().map(|directory| directory.display()) {
         warn!(
@@ -96,11 +101,13 @@ pub(super) fn run(common: &Common, log: LogFormat, accepted: &[String]) -> Done 
              they are private again"
         );
     }
+
     sys::raise_descriptor_limit(&setup.config);
     let (predecessor, passed) = match Predecessor::find().map_err(Exit::Missing)? {
         Some((predecessor, passed)) => (Some(predecessor), passed),
         None => (None, PassedSockets::take().map_err(Exit::Missing)?),
     };
+
     // Sockets are opened first, so that an address in use or a forbidden port ends the start at
     // once.
     let opened = listen::open(common, &setup.config, passed)?;
@@ -108,11 +115,13 @@ pub(super) fn run(common: &Common, log: LogFormat, accepted: &[String]) -> Done 
     if predecessor.is_some() && !setup.awaits_keys.is_empty() {
         ensure_no_keys_are_lost(common, &setup)?;
     }
+
     let (setup, made) = sys::make_keys(&setup, None).map_err(refused)?;
     ensure_no_zone_is_lost(&setup).map_err(refused)?;
     for warning in made.iter() {
         warn!("{warning}");
     }
+
     runtime.block_on(serve(
         common,
         (setup, start, stamps),
@@ -207,6 +216,7 @@ async fn serve(
     let metrics = admin::install_metrics().map_err(Exit::Missing)?;
     let succession = succession(sockets.as_ref(), &ports)
         .map_err(|why| Exit::Missing(format!("sockets cannot be copied for a successor: {why}")))?;
+
     // Sign before taking the store: the previous daemon cannot do without its store for as long as
     // a large zone takes.
     let to_sign = Arc::clone(&setup);
@@ -221,6 +231,7 @@ async fn serve(
     let succession = Some(Arc::new(succession));
     let succeeds = predecessor.is_some();
     let systemd = Systemd::new();
+
     // The daemon may report that it is ready as soon as it has started, and then be asked to stop.
     let mut terminate = signal(SignalKind::terminate()).map_err(no_signal)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(no_signal)?;
@@ -246,12 +257,15 @@ async fn serve(
             "the daemon ended before it could serve; its log says why".to_owned(),
         ));
     }
+
     // During a trial the daemon starts from its saved configuration, without loading the files.
     if matches!(start.origin, Origin::Files) {
         reloader.started_with(stamps);
     }
+
     // If the daemon has ended, the loop below reports that.
     let _ = reloader.started(start).await;
+
     // Before the ports open, so that `/readyz` is right from the start.
     listeners.report(&handle).await;
     handle.keep_running("listeners", move |handle| listeners.clone().watch(handle));
@@ -280,6 +294,7 @@ async fn serve(
             handle.established().await;
         });
     }
+
     let mut asked_to_stop = false;
     let mut delay_ends: Option<Pin<Box<Sleep>>> = None;
     loop {
@@ -356,6 +371,7 @@ fn delay_stop(handle: &Handle, systemd: Systemd) -> Option<Pin<Box<Sleep>>> {
     if delay.is_zero() || !handle.is_serving() {
         return None;
     }
+
     handle.report_stopping();
     systemd.stopping_within(delay + STOP_TIMEOUT);
     let shown = show_span(delay);
@@ -380,6 +396,7 @@ fn succession(sockets: Option<&Sockets>, ports: &Ports) -> io::Result<Succession
     {
         descriptors.push(listener.as_fd().try_clone_to_owned()?);
     }
+
     Succession::of_this_process(descriptors)
 }
 

@@ -61,12 +61,14 @@ fn anycast(common: &Common) -> Done {
             why.replace('\n', "; "),
         ),
     };
+
     match common.output {
         Output::Json => {
             text::print_json(&json!({"state": state, "cause": cause, "reason": reason}))
         }
         Output::Text => text::print(&format!("{}: {reason}\n", state.as_str())),
     }
+
     match state {
         Advice::Announce => Ok(()),
         Advice::LastResort => Err(Exit::LastResort),

@@ -23,6 +23,7 @@ pub(super) fn run(common: &Common, filter: &Filter) -> Done {
             &show_status(&status, &listed, &work(common)?, filter),
         )),
     }
+
     let unfit: Vec<_> = status
         .regions
         .iter()
@@ -82,5 +83,6 @@ fn show_status(
             filter.names.join(" or ")
         ));
     }
+
     out + &tables
 }

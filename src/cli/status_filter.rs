@@ -80,12 +80,14 @@ impl Filter {
             if is_named {
                 used_pools.extend(service.parts.iter().filter_map(|it| it.pool.clone()));
             }
+
             let is_selected = is_named && self.admits(&Routing::of(service, &regions));
             for place in &mut service.places {
                 place
                     .checks
                     .retain(|check| (is_named || self.matches(&check.name)) && self.admits(check));
             }
+
             is_selected || service.places.iter().any(|place| !place.checks.is_empty())
         });
         status.pools.retain(|pool| {

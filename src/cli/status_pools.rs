@@ -22,6 +22,7 @@ pub(super) fn pools(status: &Status, in_full: bool) -> Option<Table> {
              them\n"
         );
     }
+
     let rows = pools.iter().map(|pool| {
         let paint = pool.severity().map_or(Paint::Good, severity_paint);
         vec![

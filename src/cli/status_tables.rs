@@ -73,6 +73,7 @@ fn shortened<'a, T: Entry>(
     if in_full || entries.len() - shown <= HEALTHY_MAX {
         return (entries, String::new());
     }
+
     let count = entries.split_off(shown).len();
     let which = if shown == 0 {
         format!("{count} {plural}")
@@ -103,6 +104,7 @@ fn sites(status: &Status) -> Table {
                 (true, true) if site.leads => ("leads", Paint::Good),
                 (true, true) => ("serves", Paint::Good),
             };
+
             let since = site
                 .away_since
                 .map(|since| format!("no contact for {}", ago(since, status.at)));
@@ -169,6 +171,7 @@ pub(super) fn store_usage(status: &Status) -> String {
             100.0 * used / quota
         );
     }
+
     out
 }
 
@@ -205,6 +208,7 @@ fn databases(geo: &GeoView, now: Timestamp) -> Table {
             database.networks.to_string().into(),
         ]
     };
+
     let rows: Vec<_> = geo.databases.iter().map(row).collect();
     Table::new(&["GEO", "KIND", "BUILT", "AGE", "NETWORKS"], rows)
 }
@@ -237,6 +241,7 @@ fn zones(status: &Status) -> Table {
              shows them\n"
         ));
     }
+
     Table::new(&["ZONE", "SERIAL", "RECORDS", "TRANSFERS"], rows).with_notes(out)
 }
 
@@ -252,6 +257,7 @@ fn regions(status: &Status) -> Table {
             if !region.measured && region.since.is_some() {
                 why.push_str(" (from before the daemon's start, not measured since)");
             }
+
             let agrees = |together: &&String| together.starts_with(&format!("{}:", region.health));
             if let Some(together) = region
                 .together
@@ -260,9 +266,11 @@ fn regions(status: &Status) -> Table {
             {
                 why.push_str(&format!(" · the sites together: {together}"));
             }
+
             if let Some(duty) = &region.duty_why {
                 why.push_str(&format!(" · {duty}"));
             }
+
             // Green would suggest that a drained region takes clients.
             let paint = match health_paint(region.health) {
                 Paint::Good if region.duty != Duty::Active => Paint::Plain,
@@ -311,6 +319,7 @@ fn checks(status: &Status, in_full: bool) -> Table {
             if check.monitoring_only {
                 description.push_str(" · monitors only");
             }
+
             vec![check.name.as_str().into(), verdict, description.into()]
         })
         .collect();
@@ -337,6 +346,7 @@ fn groups(status: &Status, in_full: bool) -> Table {
             }
             None => ("-".to_owned(), "-".to_owned()),
         };
+
         rows.push(vec![
             group.name.as_str().into(),
             group.kind.as_str().into(),
@@ -347,6 +357,7 @@ fn groups(status: &Status, in_full: bool) -> Table {
             parts(group.evidence.as_ref()).into(),
             group.reason.as_str().into(),
         ]);
+
         // Each voter's report matters when something is wrong. While all is well it is only in the
         // JSON output.
         let reports = group.evidence.iter().flat_map(|evidence| &evidence.told);
@@ -359,6 +370,7 @@ fn groups(status: &Status, in_full: bool) -> Table {
                 )
             }));
         }
+
         if let Some(proof) = group
             .proof
             .as_ref()
@@ -370,6 +382,7 @@ fn groups(status: &Status, in_full: bool) -> Table {
                 format!("proof: {}", proof.reason),
             ));
         }
+
         let is_detailed = in_full || status.groups.len() <= 2 || group.has_problem();
         if is_detailed {
             rows.extend(group.regions.iter().map(|(region, standing, reason)| {
@@ -381,6 +394,7 @@ fn groups(status: &Status, in_full: bool) -> Table {
             }));
         }
     }
+
     Table::new(
         &[
             "CLUSTER",
@@ -550,6 +564,7 @@ pub(super) fn aliases(views: &[AliasView], now: Timestamp, in_full: bool) -> Tab
             if !view.why.is_empty() {
                 description.push_str(&format!(" · {}", view.why));
             }
+
             vec![
                 text::both_ways(&view.target).into(),
                 painted(view.state.as_str(), paint),

@@ -20,6 +20,7 @@ pub(super) fn systemctl(arguments: &[&str]) -> Result<String, String> {
     if std::env::var("MANAGERPID").is_ok_and(|manager| manager != "1") {
         command.arg("--user");
     }
+
     // Recent versions would send their exit status to the guard's socket.
     let output = command.env_remove("NOTIFY_SOCKET").args(arguments).output();
     let output = output.map_err(|why| format!("systemctl cannot be run: {why}"))?;
@@ -102,6 +103,7 @@ pub(super) fn quoted(word: &str) -> String {
     if word.chars().all(|c| is_plain(c) || "/=:@".contains(c)) {
         return word.to_owned();
     }
+
     let escapes = [
         ('\\', r"\\"),
         ('"', "\\\""),

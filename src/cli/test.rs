@@ -30,6 +30,7 @@ pub(super) fn run(common: &Common, arguments: &TestArguments) -> Done {
         }
         Output::Text => print(&describe(&tested, failed)),
     }
+
     if failed == 0 {
         Ok(())
     } else {
@@ -74,6 +75,7 @@ fn describe(tested: &[Tested], failed: usize) -> String {
             let _ = writeln!(out, "{}\n", details.trim());
         }
     }
+
     let _ = writeln!(
         out,
         "{}, {failed} failed. `pointsman what-if` shows the timeline of a loss, and what the \

@@ -61,6 +61,7 @@ pub(super) fn harmless(text: &str, colours: bool) -> String {
             pointsman_base::push_escaped(char, &mut out);
         }
     }
+
     out
 }
 
@@ -158,6 +159,7 @@ pub(super) fn table(headings: &[&str], rows: &[Vec<Cell>]) -> String {
             *width = (*width).max(cell.text.chars().count());
         }
     }
+
     let colour = colour(false);
     let mut out = String::new();
     let headings: Vec<Cell> = headings
@@ -175,8 +177,10 @@ pub(super) fn table(headings: &[&str], rows: &[Vec<Cell>]) -> String {
             out.push_str(&paint(&cell.text, cell.paint, colour));
             out.push_str(&" ".repeat(pad));
         }
+
         out.push('\n');
     }
+
     out
 }
 

@@ -35,6 +35,7 @@ pub(super) fn run(common: &Common, wait: Duration) -> Done {
         }
         Err(other) => return Err(other),
     };
+
     text::print_message(common.output, &message);
     Ok(())
 }
@@ -85,6 +86,7 @@ fn wait_for_earlier_release(common: &Common, progress: &mut Progress) -> Done {
     struct Status {
         site: String,
     }
+
     let Status { site } = client::get(common, "/v1/status", &[])?;
     loop {
         let executions: Vec<ExecutionView> = client::get(common, "/v1/executions", &[])?;
@@ -93,9 +95,11 @@ fn wait_for_earlier_release(common: &Common, progress: &mut Progress) -> Done {
         else {
             return Ok(());
         };
+
         if Clock.mono().since(progress.began) >= progress.limit {
             return Err(Exit::No(obstacle.refusal(progress.limit)));
         }
+
         progress.show(&obstacle);
         std::thread::sleep(POLL_EVERY);
     }
@@ -127,6 +131,7 @@ impl Progress {
         {
             return;
         }
+
         let left = Duration::from_secs(self.limit.saturating_sub(now.since(self.began)).as_secs());
         text::complain(&format!(
             "waiting for {obstacle} ({} left)",

@@ -54,11 +54,13 @@ pub(super) fn run(common: &Common, arguments: &WhatIfArguments) -> Done {
         }
         loads.insert(region.clone(), *load);
     }
+
     let prediction = predict(&setup, start, &losses, &loads).map_err(Exit::No)?;
     match common.output {
         Output::Json => print_json(&prediction),
         Output::Text => print(&describe(&prediction, arguments.live)),
     }
+
     Ok(())
 }
 
@@ -131,6 +133,7 @@ fn verdict(prediction: &Prediction) -> String {
             listed(&failing)
         );
     }
+
     let moved = prediction
         .services
         .iter()
@@ -146,6 +149,7 @@ fn verdict(prediction: &Prediction) -> String {
         }
         None => writeln!(out, "No answer changes."),
     };
+
     if let Some(forecast) = &prediction.forecast {
         let hint = if forecast.shortfall.is_none() {
             " (it needs `capacity`, and `--live` or `--load`)"
@@ -159,6 +163,7 @@ fn verdict(prediction: &Prediction) -> String {
         );
         let _ = writeln!(out, "Forecast: {}{hint}.", forecast.verdict());
     }
+
     out
 }
 
@@ -166,6 +171,7 @@ fn timeline(prediction: &Prediction) -> Vec<Vec<Cell>> {
     let moments = prediction
         .timeline
         .chunk_by(|one, next| (one.at, one.kind) == (next.at, next.kind));
+
     // Many changes at one moment must not push later events out of the table.
     let rows = moments.flat_map(|entries| {
         let (shown, rest) = entries.split_at(entries.len().min(SIMULTANEOUS_MAX));
@@ -187,6 +193,7 @@ fn timeline(prediction: &Prediction) -> Vec<Vec<Cell>> {
             EntryKind::Stage => "stage",
             EntryKind::Site => "site",
         };
+
         // The table of workflows has the question.
         let why = if entry.state == WorkflowState::WaitingForApproval.as_str() {
             None
@@ -253,6 +260,7 @@ fn section(title: &str, headings: &[&str], mut rows: Vec<Vec<Cell>>, rows_max: u
     if rows.is_empty() {
         return format!("\n{title}: nothing happens\n");
     }
+
     let more = match rows.len().saturating_sub(rows_max) {
         0 => String::new(),
         more => format!("and {more} more; -o json lists all\n"),
@@ -266,6 +274,7 @@ pub(super) fn list(title: &str, items: &[String]) -> String {
     if items.is_empty() {
         return String::new();
     }
+
     let mut out = items
         .iter()
         .take(ROWS_MAX)
@@ -279,5 +288,6 @@ pub(super) fn list(title: &str, items: &[String]) -> String {
             items.len() - ROWS_MAX
         );
     }
+
     out
 }

@@ -179,6 +179,7 @@ fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
             })
             .collect()
     };
+
     let mut bad = 0;
     let mut found = Diagnostics::default();
     for use_ in &uses {
@@ -204,11 +205,13 @@ fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
             }
         }
     }
+
     let found = json!(found.located());
     if bad > 0 {
         let message = format!("{bad} of {} workflow files have errors", uses.len());
         return Err(Exit::No(message).with_field("diagnostics", found));
     }
+
     if common.output == Output::Json {
         let files: Vec<String> = uses
             .iter()
@@ -216,6 +219,7 @@ fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
             .collect();
         print_json(&json!({"files": files, "diagnostics": found}));
     }
+
     Ok(())
 }
 
@@ -274,6 +278,7 @@ fn list(common: &Common, team: Option<&str>, state: Option<&str>) -> Done {
         }));
         return Ok(());
     }
+
     let rows: Vec<_> = status
         .workflows
         .iter()
@@ -297,6 +302,7 @@ fn list(common: &Common, team: Option<&str>, state: Option<&str>) -> Done {
     if !rows.is_empty() || executions.is_empty() {
         out.push_str(&table(&["WORKFLOW", "STARTED WHEN", "STATE", "WHY"], &rows));
     }
+
     if !executions.is_empty() {
         let rows: Vec<_> = executions
             .iter()
@@ -319,6 +325,7 @@ fn list(common: &Common, team: Option<&str>, state: Option<&str>) -> Done {
                  shows older ones\n"
             ));
         }
+
         for view in executions.iter().filter(|view| !view.decisions.is_empty()) {
             out.push_str(&format!(
                 "\n{} waits for an operator\n{}",
@@ -327,6 +334,7 @@ fn list(common: &Common, team: Option<&str>, state: Option<&str>) -> Done {
             ));
         }
     }
+
     if !obligations.is_empty() {
         let rows: Vec<_> = obligations
             .iter()
@@ -354,6 +362,7 @@ fn list(common: &Common, team: Option<&str>, state: Option<&str>) -> Done {
             &rows,
         ));
     }
+
     print(&pasted(common, &out));
     Ok(())
 }
@@ -377,6 +386,7 @@ fn headlines<'a>(views: impl Iterator<Item = &'a ExecutionView>) -> String {
             lines.push(&view.headline);
         }
     }
+
     let more = lines
         .len()
         .checked_sub(HEADLINES_MAX)
@@ -400,6 +410,7 @@ fn why(view: &ExecutionView) -> Option<&str> {
             .map_or(decision.what.as_str(), |(_, message)| message);
         decision.what.contains(why) || why.ends_with(message)
     };
+
     (!view.decisions.iter().any(explains)).then_some(why)
 }
 
@@ -427,6 +438,7 @@ fn show(common: &Common, execution: Option<&str>) -> Done {
                 .ok_or_else(|| Exit::No("no workflow has run yet".to_owned()))
         }),
     };
+
     let view = match asked {
         Ok(view) => view,
         Err(Exit::Missing(why)) => from_journal(common, execution).ok_or(Exit::Missing(why))?,
@@ -436,6 +448,7 @@ fn show(common: &Common, execution: Option<&str>) -> Done {
         print_json(&view);
         return Ok(());
     }
+
     print(&pasted(common, &show_execution(&view, Clock.now().wall)));
     Ok(())
 }
@@ -445,6 +458,7 @@ fn from_journal(common: &Common, execution: Option<&str>) -> Option<ExecutionVie
     if common.remote.is_used() {
         return None;
     }
+
     let (config, _) = sys::load_config(&common.config).ok()?;
     let views = control::executions_on_disk(config.state_directory(), Clock.now()).ok()?;
     let is_meant = |view: &ExecutionView| {
@@ -473,10 +487,12 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
     if let Some(why) = why(view) {
         out.push_str(&format!("  now      {why}\n"));
     }
+
     out.extend(view.strands.as_ref().map(|it| format!("Warning: {it}\n")));
     if let Some(why) = &view.stays_because {
         out.push_str(&format!("  but      {why}\n"));
     }
+
     for loss in &view.losses {
         out.push_str(&format!(
             "  counted  {}\n           {}\n",
@@ -484,9 +500,11 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
             loss.detail
         ));
     }
+
     if !view.decisions.is_empty() {
         out.push_str(&format!("\n{}", decisions(view)));
     }
+
     out.push('\n');
     let rows: Vec<_> = view
         .stages
@@ -501,9 +519,11 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
             if !stage.waits_for.is_empty() {
                 why = format!("waits for {}", stage.waits_for.join(", "));
             }
+
             for (key, value) in &stage.outputs {
                 why.push_str(&format!(" · {key} {value}"));
             }
+
             let took = match (stage.began, stage.ended) {
                 (Some(began), Some(ended)) => {
                     rounded_span(ended.duration_since(began).try_into().unwrap_or_default())
@@ -513,6 +533,7 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
                 }
                 _ => "-".to_owned(),
             };
+
             vec![
                 stage.name.as_str().into(),
                 stage.agent.as_str().into(),
@@ -580,6 +601,7 @@ fn steer_if(
             subject(view.id, stage)
         }
     };
+
     if let (Subject::Execution(id) | Subject::Stage { execution: id, .. }, None) = (&of, &question)
         && verb.answers_a_question()
         && common.remote.is_used()
@@ -591,6 +613,7 @@ fn steer_if(
             return Err(Exit::No(format!("{rule}\n{}", decisions(&view))));
         }
     }
+
     let question = question.map(pointsman_workflow::QuestionId);
     order::give(
         common,
@@ -613,6 +636,7 @@ fn steer_if(
         );
         complain(&pasted(common, &format!("{waits}\n{}", decisions(&view))));
     }
+
     Ok(())
 }
 
@@ -626,6 +650,7 @@ fn only_candidate(common: &Common, verb: OrderVerb) -> Result<ExecutionId, Exit>
             .iter()
             .any(|decision| decision.choices.contains(&verb)),
     };
+
     let open = executions.iter().filter(|view| !view.state.is_over());
     let mut meant: Vec<_> = open.clone().filter(takes).collect();
     if meant.is_empty() && verb == OrderVerb::Skip {
@@ -638,6 +663,7 @@ fn only_candidate(common: &Common, verb: OrderVerb) -> Result<ExecutionId, Exit>
             })
             .collect();
     }
+
     match meant.as_slice() {
         [one] => Ok(one.id.clone()),
         [] => Err(Exit::No(format!(

@@ -100,6 +100,7 @@ async fn store(mood: Arc<Mutex<Mood>>) -> u16 {
                     assert!(n > 0);
                     continue;
                 };
+
                 let length = head
                     .lines()
                     .find_map(|line| line.strip_prefix("content-length: "));
@@ -107,6 +108,7 @@ async fn store(mood: Arc<Mutex<Mood>>) -> u16 {
                     break (head.to_owned(), body.to_owned());
                 }
             };
+
             assert!(head.contains("authorization: Bearer wJalr"), "{head}");
             let mood = *mood.lock().unwrap();
             let (status, told) = match (mood, head.starts_with("PUT /v1/kv/canary HTTP")) {
@@ -135,6 +137,7 @@ async fn store(mood: Arc<Mutex<Mood>>) -> u16 {
                     ("200 OK", format!("[{{\"Value\":\"{value}\"}}]"))
                 }
             };
+
             let answer = format!(
                 "HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{told}",
                 told.len()
@@ -173,6 +176,7 @@ async fn an_http_store_in_every_state() {
     assert!(why.contains(" 503") && why.contains("no leader"), "{why}");
     assert!(failed(within(Mood::Forgets).await).contains("a read does not return it"));
     assert!(failed(within(Mood::Stale).await).contains("returns a value that is"));
+
     // A store that takes the request and never answers has failed; one that denies access says
     // nothing about its health.
     assert_eq!(within(Mood::Hangs).await, canary(CanaryFacts::Hung));
@@ -200,6 +204,7 @@ fn dynalite(port: u16, scratch: &Scratch) -> Program {
             lacks("dynalite, which npm could not fetch");
         }
     }
+
     let mut command = Command::new(node);
     command.arg(program).args([
         "--port",
@@ -235,6 +240,7 @@ async fn a_local_dynamodb() {
     until("dynalite to listen", Duration::from_secs(30), || {
         std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
     });
+
     // The table is missing: a setup error, which says nothing about DynamoDB's health.
     let view = ask(&config).await;
     assert!(
@@ -308,6 +314,7 @@ async fn each_site_has_an_item_of_its_own_in_dynamodb() {
             "{request}"
         );
     }
+
     assert_eq!(asked.len(), 2);
 }
 
@@ -368,7 +375,9 @@ async fn a_postgresql_in_every_state() {
             secret(&scratch, "points", "points")
         )
     };
+
     let config = configured(&system(server.port), scratch.path());
+
     // A missing table or privilege is a setup error, not a failure.
     let view = ask(&config).await;
     assert!(
@@ -383,6 +392,7 @@ async fn a_postgresql_in_every_state() {
     for _ in 0..3 {
         assert_eq!(ask(&config).await, passed());
     }
+
     assert_eq!(
         server
             .sql("SELECT count(*), min(site) FROM pointsman_canary")
@@ -408,6 +418,7 @@ async fn a_postgresql_in_every_state() {
     for _ in 0..4 {
         assert_eq!(ask(&config).await, hung());
     }
+
     let left = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pointsman canary'";
     until(
         "the server to give up on all but one",
@@ -560,6 +571,7 @@ async fn a_mariadb_in_every_state() {
     for _ in 0..3 {
         assert_eq!(ask(&config).await, passed());
     }
+
     assert_eq!(
         server.sql("SELECT count(*), min(site) FROM pointsman.canary"),
         "1\tfra1"
@@ -584,6 +596,7 @@ async fn a_mariadb_in_every_state() {
             9007 => denied(&ask(&config).await, "error 9007"),
             _ => failed(&ask(&config).await, description),
         }
+
         server.sql("DROP TRIGGER pointsman.refuses");
     }
 
@@ -601,6 +614,7 @@ async fn a_mariadb_in_every_state() {
     for _ in 0..3 {
         assert_eq!(ask(&config).await, hung());
     }
+
     // The server ends the sessions of clients that hung up.
     let left = "SELECT count(*) FROM information_schema.processlist WHERE user = 'canary'";
     until("no session to be left", Duration::from_secs(10), || {
@@ -678,10 +692,12 @@ async fn a_redis_with_and_without_its_replica() {
         );
         configured(&system, scratch.path())
     };
+
     let with = of(first, 1);
     let without = of(first, 0);
     until_passed(&with).await;
     read_only(&ask(&of(second, 1)).await, "READONLY");
+
     // The replica is stopped: the master still says OK and returns the value, but no replica has
     // it.
     replica.signal(rustix::process::Signal::STOP);
@@ -693,6 +709,7 @@ async fn a_redis_with_and_without_its_replica() {
     );
     replica.signal(rustix::process::Signal::CONT);
     until_passed(&with).await;
+
     // A master set to refuse writes without replicas reports that itself.
     let cli = |words: &[&str]| {
         let mut command = Command::new("redis-cli");
@@ -707,6 +724,7 @@ async fn a_redis_with_and_without_its_replica() {
             .args(words);
         assert!(command.output().unwrap().status.success(), "{words:?}");
     };
+
     cli(&["CONFIG", "SET", "min-replicas-to-write", "3"]);
     failed(&ask(&with).await, "NOREPLICAS");
     cli(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
@@ -750,7 +768,9 @@ async fn etcd_with_authentication_and_a_full_quota() {
     for _ in 0..4 {
         assert_eq!(ask().await, passed());
     }
+
     assert_eq!(etcd.logins(0), before + 1, "one token for all");
+
     // An etcd whose storage quota is used up still reads, and calls itself healthy.
     let ballast = "x".repeat(100_000);
     let root = |words: &[&str]| {
@@ -760,9 +780,11 @@ async fn etcd_with_authentication_and_a_full_quota() {
             .collect();
         etcd.ctl(0, &whole).0
     };
+
     let full = (0..200).any(|n| !root(&["put", &format!("ballast{n}"), &ballast]));
     assert!(full && root(&["get", "ballast0", "--keys-only"]));
     failed(&ask().await, "database space exceeded");
+
     // With two of three members killed there is no quorum.
     etcd.kill(1);
     etcd.kill(2);
@@ -801,6 +823,7 @@ async fn a_program_reports_by_its_exit_code() {
         );
         configured(&system, scratch.path())
     };
+
     assert_eq!(ask(&of("well")).await, passed());
     failed(&ask(&of("lost")).await, "exited with 1");
     failed(&ask(&of("lost")).await, "no majority");
@@ -877,6 +900,7 @@ fn spanner_fake(scratch: &Scratch, port: u16) -> Program {
             lacks("the gateway to Google's fake of Spanner, which Go could not build");
         }
     }
+
     let mut command = Command::new(program);
     command.args([&format!("127.0.0.1:{port}"), SPANNER_TABLE]);
     let fake = Program::start(&mut command, "spanner", &scratch.path().join("spanner.log"));
@@ -902,6 +926,7 @@ async fn a_spanner_and_its_sessions() {
         );
         configured(&system, scratch.path())
     };
+
     let curl = |words: &[&str], path: &str| {
         let url = format!("http://127.0.0.1:{port}{path}");
         let output = Command::new("curl")
@@ -912,6 +937,7 @@ async fn a_spanner_and_its_sessions() {
             .unwrap();
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
+
     let config = of("pointsman_canary");
     let net = Net::new();
     let (_, group) = config.groups.iter().next().unwrap();
@@ -920,6 +946,7 @@ async fn a_spanner_and_its_sessions() {
             .await
             .remove(0)
     };
+
     // All rounds share one session.
     until_async("the canary to pass", Duration::from_secs(20), async || {
         ask().await == passed()
@@ -928,16 +955,20 @@ async fn a_spanner_and_its_sessions() {
     for _ in 0..4 {
         assert_eq!(ask().await, passed());
     }
+
     assert_eq!(curl(&[], "/sessions"), "1");
+
     // The session is deleted when the daemon stops.
     net.cleanups()
         .run_all(Clock.deadline(Duration::from_secs(2)))
         .await;
     assert_eq!(curl(&[], "/sessions"), "0");
+
     // A session that was deleted on the server is replaced, once.
     tokio::time::sleep(Duration::from_secs(11)).await;
     assert_eq!(ask().await, passed());
     assert_eq!(curl(&[], "/sessions"), "1");
+
     // A missing table is a setup error, not a failure.
     let other = of("no_such_table");
     let view = self::ask(&other).await;
@@ -976,6 +1007,7 @@ async fn sessions(took: Duration) -> (u16, Arc<Mutex<Vec<bool>>>) {
                 while !request[..n].ends_with(b"}") {
                     n += stream.read(&mut request[n..]).await.unwrap();
                 }
+
                 let request = String::from_utf8_lossy(&request[..n]).into_owned();
                 let path = request.split(' ').nth(1).unwrap();
                 let rest = path
@@ -1011,6 +1043,7 @@ async fn sessions(took: Duration) -> (u16, Arc<Mutex<Vec<bool>>>) {
                         (200, format!(r#"{{"rows":[["{written}"]]}}"#))
                     }
                 };
+
                 let answer = format!(
                     "HTTP/1.1 {status} x\r\ncontent-length: {}\r\n\r\n{body}",
                     body.len()
@@ -1045,6 +1078,7 @@ async fn a_spanner_that_all_regions_reach_by_one_endpoint() {
         let (here, there) = tokio::join!(ask(), ask());
         assert_eq!((here, there), (vec![passed(); 2], vec![passed(); 2]));
     }
+
     assert_eq!(
         sessions.lock().unwrap().len(),
         4,
@@ -1088,6 +1122,7 @@ async fn serve(
             break;
         }
     }
+
     let (status, body) = desk
         .lock()
         .unwrap()
@@ -1150,6 +1185,7 @@ fn service_account(scratch: &Scratch, token_uri: &str) -> (PathBuf, Vec<u8>) {
         );
         output.stdout
     };
+
     let key = key.to_str().unwrap();
     let public = public.to_str().unwrap();
     run(&[
@@ -1161,6 +1197,7 @@ fn service_account(scratch: &Scratch, token_uri: &str) -> (PathBuf, Vec<u8>) {
         "-out",
         key,
     ]);
+
     // PKCS #1, which the verification wants: SubjectPublicKeyInfo without its wrapping.
     run(&[
         "rsa",
@@ -1216,6 +1253,7 @@ async fn spanner_with_a_service_account() {
             .await
             .remove(0)
     };
+
     // The token endpoint fails, which says nothing about Spanner's health.
     tokens.lock().unwrap().answers = [(503, "")].into();
     let view = views(&[]).await;
@@ -1258,6 +1296,7 @@ async fn spanner_with_a_service_account() {
         assert!(spanner.asked[1].contains(r#""singleUseTransaction":{"readWrite":{}}"#));
         assert!(spanner.asked[2].contains(r#""singleUse":{"readOnly":{"strong":true}}"#));
     }
+
     // The signed token request passes the check that Google makes.
     let asked = tokens.lock().unwrap().asked[1].clone();
     let (_, body) = asked.split_once("\r\n\r\n").unwrap();
@@ -1320,9 +1359,11 @@ async fn spanner_with_a_service_account() {
     denied(&views(&[(429, quota)]).await, "RESOURCE_EXHAUSTED");
     let unknown = r#"{"error":{"code":401,"message":"no","status":"UNAUTHENTICATED"}}"#;
     denied(&views(&[(401, unknown)]).await, "UNAUTHENTICATED");
+
     // A new token has just been fetched, so that the next is not fetched at once.
     denied(&views(&[]).await, "the next login is in");
     assert_eq!(tokens.lock().unwrap().asked.len(), 2);
+
     // After a denied token request the same key is not tried again at once, but a changed key is.
     let another = std::fs::read_to_string(&account)
         .unwrap()
@@ -1337,7 +1378,9 @@ async fn spanner_with_a_service_account() {
     for _ in 0..3 {
         denied(&views(&[]).await, "400 invalid_grant bad");
     }
+
     assert_eq!(tokens.lock().unwrap().asked.len(), 3);
+
     // A token endpoint without TLS, or a broken key, gets no request.
     for (key, complaint) in [
         (
@@ -1356,6 +1399,7 @@ async fn spanner_with_a_service_account() {
         let told = matches!(&view, NodeView::Unmeasured(why) if why.contains(complaint) && !why.contains("hunter2"));
         assert!(told, "{view:?}");
     }
+
     // The session is deleted when the daemon stops, as far as permissions allow.
     let before = spanner.lock().unwrap().asked.len();
     net.cleanups()
@@ -1397,15 +1441,18 @@ async fn spanner_with_a_token_from_the_metadata_server() {
         "{asked}"
     );
     assert!(asked.contains("metadata-flavor: Google"), "{asked}");
+
     // A session that was lost soon after its creation is not replaced at once.
     spanner.lock().unwrap().answers = [(404, lost), (200, "{}")].into();
     denied(&ask().await, "Session not found");
+
     // The session is deleted once, however often the cleanup runs.
     for _ in 0..2 {
         net.cleanups()
             .run_all(Clock.deadline(Duration::from_secs(2)))
             .await;
     }
+
     let spanner = spanner.lock().unwrap();
     let deleted: Vec<&String> = spanner
         .asked

@@ -65,6 +65,7 @@ fn healthy_cut_healed_lost_and_back() {
     for region in [1, 2] {
         served.until_health(region, "degraded", PATIENCE);
     }
+
     net.heal(0);
     served.until("quorum", PATIENCE, &["no_quorum", "split_brain"]);
     served.until_health(0, "healthy", PATIENCE);
@@ -85,6 +86,7 @@ fn stopped_nodes() {
     cassandra.pause(1);
     served.until("degraded", PATIENCE, &["no_quorum"]);
     cassandra.pause(2);
+
     // The two frozen nodes may be running and merely unreachable for the daemon, so only the third
     // node's region is lost.
     served.until_health(0, "no_quorum", PATIENCE);
@@ -103,6 +105,7 @@ fn two_regions(net: &Net, site: usize) -> Served {
             .collect();
         places.join(", ")
     };
+
     let options: String = OPTIONS
         .lines()
         .map(|line| format!("      {line}\n"))
@@ -150,6 +153,7 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
     for region in [0, 1] {
         served.until_health(region, "healthy", PATIENCE);
     }
+
     let both_healthy = || {
         for region in ["r0", "r1"] {
             let health = served.daemon.health(region);
@@ -165,6 +169,7 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
             net.cut(one, other);
         }
     }
+
     until("the parting to be seen", PATIENCE, || {
         both_healthy();
         sides() == Some(2)
@@ -174,6 +179,7 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
         both_healthy();
         std::thread::sleep(Duration::from_millis(200));
     }
+
     assert_eq!(served.standing(), "degraded", "{}", served.reason());
     assert!(
         served
@@ -181,6 +187,7 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
             .metrics()
             .contains("pointsman_cluster_sides{group=\"watched\"} 2")
     );
+
     // Each side accepts writes that the other does not see.
     let write = |node: usize, words: &str| {
         let statement = format!("UPDATE orders.orders SET words = '{words}' WHERE id = 1");
@@ -197,6 +204,7 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
             other => format!("{other:?}"),
         }
     };
+
     write(0, "from the first");
     write(3, "from the second");
     assert_eq!(
@@ -208,6 +216,7 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
     for one in 0..3 {
         net.heal(one);
     }
+
     until("the datacenters to hear each other", PATIENCE, || {
         both_healthy();
         sides() == Some(1)
@@ -221,6 +230,7 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
     for node in 3..6 {
         net.cut(SITE, node);
     }
+
     let cut = now();
     while now() - cut < Duration::from_secs(45) {
         assert_ne!(
@@ -232,6 +242,7 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
         assert_eq!(served.daemon.health("r0"), "healthy", "{}", served.group());
         std::thread::sleep(Duration::from_millis(200));
     }
+
     assert_eq!(served.daemon.health("r1"), "unknown");
     net.heal(SITE);
     served.until_health(1, "healthy", PATIENCE);

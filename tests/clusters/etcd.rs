@@ -136,6 +136,7 @@ async fn from_healthy_to_lost_and_back() {
         assert!(!facts.cluster.is_empty() && facts.term > 0 && facts.applied > 0 && !facts.learner);
         assert!(facts.errors.is_empty(), "{facts:?}");
     }
+
     let leader = leader_of(&views);
     assert_eq!(
         read(&etcd, (leader + 1) % 3).await,
@@ -236,6 +237,7 @@ async fn frozen_members_time_out_and_do_not_refuse() {
     let leader = leader_of(&ask(&etcd).await);
     let stopped = (leader + 1) % 3;
     let left = (leader + 2) % 3;
+
     // The leader and another member are frozen: TCP still connects to them.
     etcd.pause(leader);
     etcd.pause(stopped);
@@ -253,6 +255,7 @@ async fn frozen_members_time_out_and_do_not_refuse() {
             "{views:?}"
         );
     }
+
     // A member that hangs does not delay the probes of the others.
     let started = now();
     assert_eq!(read(&etcd, stopped).await, LinearizableResult::Hung);
@@ -269,6 +272,7 @@ async fn frozen_members_time_out_and_do_not_refuse() {
     for n in 0..3 {
         etcd.resume(n);
     }
+
     until_all_follow(&etcd).await;
 }
 
@@ -285,6 +289,7 @@ async fn over_tls_with_client_certificates() {
             cluster::views(&Net::new(), &a_cluster(options), &group(&[url]), TIMEOUT).await;
         views.remove(0)
     };
+
     let view = ask(with.access.clone(), etcd.url(0)).await;
     assert!(facts(&view).leader.is_some(), "{view:?}");
     assert_eq!(read(&etcd, 0).await, LinearizableResult::Passed);
@@ -302,6 +307,7 @@ async fn over_tls_with_client_certificates() {
         matches!(&view, NodeView::Denied(why) if why.contains("certificate")),
         "{view:?}"
     );
+
     // An untrusted CA makes the TLS handshake fail.
     let wrong = with.access.identity.clone().unwrap().0;
     let view = ask(
@@ -316,12 +322,14 @@ async fn over_tls_with_client_certificates() {
         matches!(&view, NodeView::Rubbish(why) if why.contains("certificate")),
         "{view:?}"
     );
+
     // Clear text to a TLS port: etcd 3.4 hangs up, later versions answer with an error.
     let view = ask(with.access.clone(), etcd.url(0).replace("https", "http")).await;
     assert!(
         matches!(&view, NodeView::Refused(_) | NodeView::Rubbish(_)),
         "{view:?}"
     );
+
     // A missing file is an error on the daemon's side.
     let view = ask(
         Access {
@@ -343,6 +351,7 @@ async fn with_authentication_switched_on() {
     assert!(etcd.ctl(0, &["user", "add", "root:secret"]).0);
     etcd.ctl(0, &["user", "grant-role", "root", "root"]);
     assert!(etcd.ctl(0, &["auth", "enable"]).0);
+
     // Everybody may read the status. The linearizable read is denied, which does not count as a
     // lost quorum.
     assert!(facts(&ask(&etcd).await[0]).leader.is_some());
@@ -378,6 +387,7 @@ async fn users(mut etcd: Etcd) {
             password: SecretRef::File(file.clone()),
         })
     };
+
     // A user name and password do no harm before authentication is switched on.
     let net = Net::new();
     assert_eq!(
@@ -395,11 +405,13 @@ async fn users(mut etcd: Etcd) {
             LinearizableResult::Passed
         );
     }
+
     for (n, before) in before.into_iter().enumerate() {
         assert_eq!(etcd.logins(n), before + 1, "member {n}");
         // The status needs no login.
         assert!(facts(&ask(&etcd).await[n]).leader.is_some());
     }
+
     // Reads fail without a user name and with a wrong password, and a wrong password is not tried
     // again at once.
     unmeasured(&read_as(&etcd, &net, 0, None).await, "user name is empty");
@@ -413,7 +425,9 @@ async fn users(mut etcd: Etcd) {
             "does not let `probe` log in: etcdserver: authentication failed",
         );
     }
+
     assert_eq!(etcd.logins(0), before + 1);
+
     // A user without permission to read the key is denied. A new password is tried at once.
     std::fs::write(&file, "points").unwrap();
     let root = |arguments: &[&str]| {
@@ -423,6 +437,7 @@ async fn users(mut etcd: Etcd) {
             .collect();
         assert!(etcd.ctl(0, &whole).0, "{arguments:?}");
     };
+
     root(&["user", "add", "nobody:points"]);
     unmeasured(
         &read_as(&etcd, &net, 0, user("nobody")).await,
@@ -456,6 +471,7 @@ async fn users(mut etcd: Etcd) {
     )
     .await;
     let fresh = Net::new();
+
     // One after the other: a login waits for a majority too, and etcd processes such requests one
     // at a time.
     let with = read_as(&etcd, &net, 0, user("probe")).await;
@@ -498,6 +514,7 @@ async fn by_certificate(etcd: Etcd) {
         LinearizableResult::Passed
     );
     let tls = etcd.tls().unwrap().clone();
+
     // A certificate whose name is no user is denied.
     let mut other = options(&etcd);
     other.access.identity = Some(tls.server);
@@ -613,6 +630,7 @@ async fn rounds_lead_to_the_right_verdicts() {
             let ProbeReport::Round(round) = report else {
                 continue;
             };
+
             assert_eq!(round.group, id);
             assert!(round.took < Duration::from_millis(900), "{round:?}");
             let judgement = judge(cluster, group, &round, &mut memory, Clock.mono());
@@ -620,6 +638,7 @@ async fn rounds_lead_to_the_right_verdicts() {
             if judgement.verdict == wanted {
                 return seen.last().unwrap().clone();
             }
+
             assert!(
                 now() - started < within,
                 "not {wanted:?} but {judgement:?} of {:?}",
@@ -627,8 +646,10 @@ async fn rounds_lead_to_the_right_verdicts() {
             );
         }
     };
+
     let round = next(Standing::Quorum, Duration::from_secs(5)).await;
     let leader = leader_of(&round.views);
+
     // Each round brings a linearizable read, through one member after the other.
     let mut through = std::collections::BTreeSet::new();
     for _ in 0..8 {
@@ -641,11 +662,13 @@ async fn rounds_lead_to_the_right_verdicts() {
         );
         through.insert(read.member);
     }
+
     assert_eq!(through.len(), 3, "{through:?}");
 
     etcd.kill((leader + 1) % 3);
     next(Standing::Degraded, Duration::from_secs(5)).await;
     etcd.pause(leader);
+
     // One frozen and one killed: the remaining member knows of no leader.
     next(Standing::NoQuorum, Duration::from_secs(15)).await;
     etcd.resume(leader);

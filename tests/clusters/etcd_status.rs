@@ -125,6 +125,7 @@ async fn status(State(etcd): State<Arc<Imitation>>, headers: HeaderMap) -> (Stat
     if etcd.demands_root.load(SeqCst) {
         return error(StatusCode::FORBIDDEN, 7, "permission denied");
     }
+
     let leader = if lacks_leader { "0" } else { "7" };
     (
         StatusCode::OK,
@@ -179,11 +180,13 @@ fn program(version: &str) -> PathBuf {
 async fn lose_the_quorum(etcd: &Etcd, watchers: &mut [Watcher]) {
     etcd.pause(0);
     etcd.pause(1);
+
     // Long enough for unused tokens to expire.
     tokio::time::sleep(Duration::from_secs(4)).await;
     for watcher in watchers {
         watcher.until(Standing::NoQuorum).await;
     }
+
     etcd.resume(0);
     etcd.resume(1);
 }
@@ -224,6 +227,7 @@ async fn a_version_that_demands_the_role_root_gets_advice_that_works() {
                 Some("probe"),
             )
         };
+
         etcd.enable_auth(login, "read", "health");
         let mut watchers = [Watcher::of(&etcd, user)];
         watchers[0].is_denied("grant-role").await;

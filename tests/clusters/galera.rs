@@ -19,6 +19,7 @@ fn scene(name: &str, members: usize) -> Scene<Galera> {
     let galera = Galera::find(members, false);
     let mut scene = Scene::prepare(name, members, galera);
     Galera::seed(scene.scratch.path());
+
     // The first member must run before the others join.
     scene.start_member(0);
     scene.system.until_synced(scene.scratch.path(), 0);
@@ -40,6 +41,7 @@ fn founding(scene: &Scene<Galera>, approved: &str) -> Outcome {
             },
         )
     };
+
     let op = Op::Bootstrap(Box::new(BootstrapOp {
         cluster: "store".to_owned(),
         members: (0..scene.hosts()).map(member).collect(),
@@ -74,6 +76,7 @@ fn from_healthy_to_cut_off_to_lost_and_back() {
     scene.until_region(0, "no_quorum");
     assert_eq!(scene.verdict(), "degraded");
     scene.until_region(1, "degraded");
+
     // Its failing requests may give the first reason, before the server has left the membership.
     until(
         "the reason to name the membership",
@@ -116,6 +119,7 @@ fn from_healthy_to_cut_off_to_lost_and_back() {
     let [Hazard::Bootstrap { member, stopped }] = hazards.as_slice() else {
         panic!("{hazards:?}")
     };
+
     assert!(
         member.starts_with("r0") && stopped.iter().any(|it| it.starts_with("r1")),
         "{hazards:?}"
@@ -128,6 +132,7 @@ fn from_healthy_to_cut_off_to_lost_and_back() {
     let Outcome::Applied { outputs, .. } = done else {
         panic!("{done:?}")
     };
+
     assert_eq!(outputs["region"], "r0");
     scene.start_member(1);
     scene.start_member(2);
@@ -139,6 +144,7 @@ fn from_healthy_to_cut_off_to_lost_and_back() {
 #[ignore = "long: make test-long"]
 fn frozen_members_and_members_that_shut_down_cleanly() {
     let mut scene = scene("galera-long", 5);
+
     // A majority is frozen. It may be running and merely unreachable for the daemon, so the group
     // is unknown; the other two members notice that they have no quorum.
     (2..5).for_each(|host| scene.pause(host));
@@ -178,11 +184,13 @@ fn frozen_members_and_members_that_shut_down_cleanly() {
         });
         assert_ne!(scene.verdict(), "no_quorum");
     }
+
     scene.until("degraded");
     for host in 2..5 {
         scene.kill(host);
         scene.start_member(host);
     }
+
     scene.until("quorum");
 }
 

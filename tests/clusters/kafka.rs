@@ -47,6 +47,7 @@ fn scene(name: &str) -> (Served, Kafka, Net) {
 fn healthy_cut_healed_lost_and_back() {
     let (served, mut kafka, net) = scene("kafka");
     let evidence = served.group()["evidence"].clone();
+
     // The topic's six partitions, and the metadata log of the controllers.
     assert_eq!(
         (&evidence["parts_total"], &evidence["parts_lost"]),
@@ -62,6 +63,7 @@ fn healthy_cut_healed_lost_and_back() {
     for region in [1, 2] {
         served.until_health(region, "degraded", PATIENCE);
     }
+
     net.heal(0);
     served.until("quorum", PATIENCE, &["no_quorum", "split_brain"]);
     served.until_health(0, "healthy", PATIENCE);
@@ -82,6 +84,7 @@ fn stopped_nodes() {
     kafka.pause(0);
     served.until("degraded", PATIENCE, &["no_quorum"]);
     kafka.pause(1);
+
     // Two nodes may be running and merely unreachable for the daemon; the node that answers has no
     // quorum.
     served.until_health(2, "no_quorum", PATIENCE);
@@ -128,5 +131,6 @@ async fn write_to_every_partition(broker: String) -> Result<(), rskafka::client:
             .produce(vec![record], Compression::NoCompression)
             .await?;
     }
+
     Ok(())
 }

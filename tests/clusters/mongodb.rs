@@ -48,6 +48,7 @@ impl Set {
         if !package.exists() {
             lacks("python3-pymongo");
         }
+
         let python = PathBuf::from("/usr/bin/python3");
         let ports = (0..members).map(|_| ports::free()).collect();
         let members = (0..members).map(|_| None).collect();
@@ -77,6 +78,7 @@ impl Set {
             }
             None => drop(command.args(["", "", ""])),
         }
+
         let log = self.scratch.path().join(format!("member-{member}.log"));
         self.members[member] = Some(Program::start(&mut command, "member", &log));
         let port = self.ports[member];
@@ -310,6 +312,7 @@ async fn through_every_state_of_three_members() {
         );
         use Standing::{Degraded, NoQuorum};
         assert_eq!(standings(&judged), [NoQuorum, Degraded, Degraded]);
+
         // Ten seconds later the old primary has stepped down and names no primary.
         let mut members = [0, 1, 2].map(|n| set.member(n, "SECONDARY", Some(1), 6));
         members[0] = set.member(0, "SECONDARY", None, 5);
@@ -319,6 +322,7 @@ async fn through_every_state_of_three_members() {
             standings(&watcher.settled().await),
             [NoQuorum, Degraded, Degraded]
         );
+
         // The old primary is back, and its log is behind.
         members[0] = set.member(0, "SECONDARY", Some(1), 6);
         members[1]["log"] = json!(START + 9);
@@ -352,6 +356,7 @@ async fn through_every_state_of_three_members() {
         let judged = watcher.round().await;
         assert_eq!(judged.evidence.reached, 1);
         tokio::time::sleep(Duration::from_millis(700)).await;
+
         // They may be running and merely unreachable for the daemon; the member that answers has no
         // quorum.
         let judged = watcher.round().await;
@@ -407,6 +412,7 @@ async fn a_primary_with_an_arbiter_alone() {
         matches!(&read, LinearizableResult::NoQuorum(why) if why.contains("MaxTimeMSExpired")),
         "{read:?}"
     );
+
     // Frozen in the middle of a request: only now does it hang, and only until its timeout.
     set.start(1);
     set.members[0].as_ref().unwrap().signal(Signal::STOP);
@@ -445,10 +451,12 @@ async fn a_removed_member_is_no_voter() {
             (Standing::Quorum, 3, 1)
         );
         assert_eq!(standings(&judged)[3], Standing::Unknown, "{judged:?}");
+
         // All members are removed: by now the configuration lists members of another set.
         for member in &mut members {
             member["role"] = json!("REMOVED");
         }
+
         set.tell(&members);
         assert_eq!(watcher.settled().await.verdict, Standing::Unknown);
     }
@@ -464,6 +472,7 @@ async fn members_are_probed_through_two_horizons() {
     members[2]["hidden"] = json!(true);
     set.tell_more(&members, json!({"horizon": "localhost"}));
     (0..3).for_each(|member| set.start(member));
+
     // A member asked by IP address gets no server name (SNI) in TLS, and reports the internal host
     // names.
     let hosts = |n| if n == 0 { "127.0.0.1" } else { "localhost" };
@@ -504,6 +513,7 @@ async fn logins() {
     let strict = format!("{LOGIN}\n      mechanism: scram_sha_1");
     for login in [LOGIN, veteran, &strict] {
         let facts = Watcher::new(set.config(login)).facts().await;
+
         // A follower's own term is visible only after a login, as is that a hidden member has no
         // vote. A member in recovery may not have the users yet, so that no login is tried.
         assert_eq!(
@@ -520,11 +530,13 @@ async fn logins() {
             [false, false, true]
         );
     }
+
     let facts = Watcher::new(set.config("")).facts().await;
     assert_eq!(
         [0, 1].map(|n: usize| (facts[n].term_of_log, facts[n].learner)),
         [(false, false), (true, false)]
     );
+
     // Configured as `without_vote`, this needs no login.
     let without = format!("      without_vote: [\"localhost:{}\"]", set.ports[1]);
     assert!(Watcher::new(set.config(&without)).facts().await[1].learner);
@@ -534,6 +546,7 @@ async fn logins() {
     assert!(denied(&asked(wrong).await));
     let elsewhere = format!("{LOGIN}\n      database: shop");
     assert!(denied(&asked(&elsewhere).await));
+
     // A SCRAM mechanism that this user does not have.
     let other = format!("{veteran}\n      mechanism: scram_sha_256");
     assert!(denied(&asked(&other).await));
@@ -548,6 +561,7 @@ async fn logins() {
         matches!(&views[0], NodeView::Rubbish(why) if why.contains("does not prove")),
         "{views:?}"
     );
+
     // Another replica set answers at the same addresses.
     set.tell_more(&members, json!({"set": "rs9"}));
     let views = asked("      set: rs0").await;
@@ -593,6 +607,7 @@ async fn over_tls_with_a_client_certificate() {
             .iter()
             .all(|facts| !facts.term_of_log)
     );
+
     // No client certificate, clear text, or an untrusted server: none of it says anything about the
     // set's health.
     let asked = async |more: String| Watcher::new(set.config(&more)).ask().await.remove(0);

@@ -34,6 +34,7 @@ impl System for Mongodb {
              --oplogSize 64 --setParameter diagnosticDataCollectionEnabled=false --dbpath",
             net.address(host)
         );
+
         // A key that the members share turns access control on.
         let key = directory.join(format!("key{host}"));
         std::fs::write(&key, "sharedkey").unwrap();

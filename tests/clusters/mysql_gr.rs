@@ -45,6 +45,7 @@ fn a_cut_off_primary_that_claims_to_be_online_is_not_trusted() {
     let description = scene.description();
     assert!(description.contains("not in membership"), "{description}");
     scene.heal();
+
     // It repeats its old view of the group for some seconds, and then rejoins.
     scene.until("quorum");
     scene.until_region(0, "healthy");
@@ -77,6 +78,7 @@ fn three_of_five_members_may_fail_one_after_another() {
         scene.until(verdict);
         scene.until_region(0, if gone == 2 { "healthy" } else { "degraded" });
     }
+
     assert!(scene.system.commits(0), "two that are left of five");
     commits_with_a_minority(&scene);
 
@@ -84,10 +86,12 @@ fn three_of_five_members_may_fail_one_after_another() {
         scene.start_member(host);
         scene.system.join(host, false);
     }
+
     scene.until("quorum");
     for gone in 2..5 {
         scene.kill(gone);
     }
+
     scene.until("no_quorum");
     scene.until_region(0, "no_quorum");
 }

@@ -126,6 +126,7 @@ fn configuration(net: &Net) -> String {
         );
         answers += &format!("      {name}: {{a: [{}]}}\n", ADDRESSES[n]);
     }
+
     let service = |name: &str, policy: &str, switched_by: &str| {
         format!(
             "  {name}:
@@ -138,6 +139,7 @@ fn configuration(net: &Net) -> String {
 "
         )
     };
+
     complete(&format!(
         "\
 mode: act
@@ -235,6 +237,7 @@ fn serves_as_a_front_end() {
     let Ok(address) = std::env::var(LISTEN) else {
         return;
     };
+
     // Dies with the test that started it, however that ends.
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL)).unwrap();
     let listener = TcpListener::bind(&address).unwrap();
@@ -282,10 +285,12 @@ fn only_the_cut_off_region_leaves_dns_and_it_returns() {
             .unwrap();
         check["verdict"].as_str().unwrap()
     };
+
     assert_eq!(
         (verdict("reach"), verdict("service"), verdict("quorum")),
         ("pass", "pass", "fail")
     );
+
     // The group continues but cannot lose another voter: the other regions are degraded, nothing
     // worse.
     for other in &REGIONS[1..] {
@@ -293,6 +298,7 @@ fn only_the_cut_off_region_leaves_dns_and_it_returns() {
             daemon.health(other) == "degraded"
         });
     }
+
     assert_eq!(scene.dig("first"), ADDRESSES[1..2]);
     until("the ledger to be moved", PATIENCE, || {
         scene.dig("ledger") == ADDRESSES[1..2]
@@ -343,6 +349,7 @@ fn a_voter_that_only_the_daemon_cannot_reach_flips_nothing() {
         }
         std::thread::sleep(Duration::from_millis(100));
     }
+
     let eu_west = daemon.region("eu-west");
     assert_eq!(
         (&eu_west["health"], &eu_west["last_known"]),
@@ -384,6 +391,7 @@ fn a_group_lost_as_a_whole_moves_no_role_and_empties_no_name() {
         scene.daemon.metric(state) == Some(1.0)
     });
     let status = scene.daemon.get("/v1/status");
+
     // Of the reasons that block a trigger, only the loss of a whole cluster names a check.
     let description = status["workflows"][0]["words"].as_str().unwrap();
     assert!(
@@ -405,6 +413,7 @@ fn a_group_lost_as_a_whole_moves_no_role_and_empties_no_name() {
     for (region, program) in [1, 2].into_iter().zip(again) {
         scene.voters[region] = Some(program);
     }
+
     until("every region to be healthy", PATIENCE, || {
         never_empty(&scene);
         REGIONS

@@ -60,11 +60,13 @@ fn commits_that_wait_for_a_standby_are_a_loss() {
     let url = format!("http://{}:8008/config", scene.net.address(first));
     let strict = r#"{"synchronous_mode": true, "synchronous_mode_strict": true}"#;
     scene.run(curl.args(["-sf", "-X", "PATCH", "-d", strict, &url]));
+
     // Both standbys stop with their Patroni, while the etcd members on their hosts keep running:
     // the primary keeps its lease.
     for standby in (0..3).filter(|host| *host != first) {
         scene.kill_last(standby);
     }
+
     scene.until("no_quorum");
     assert_eq!(
         primary(&scene.net, 3),
@@ -126,6 +128,7 @@ fn a_frozen_primary_and_one_that_only_the_daemon_cannot_reach() {
     scene.until("quorum");
     scene.resume(first);
     scene.until_region(first, "healthy");
+
     // A primary that only the daemon cannot reach is not lost.
     let second = primary(&scene.net, 3).unwrap();
     scene.hide(second);
@@ -147,6 +150,7 @@ fn until_another(scene: &Scene<Patroni>, first: usize) {
 fn verdicts_match_the_truth() {
     let scene = scene("patroni-truth");
     let net = &scene.net;
+
     // A frozen primary is `unknown` by design: it may be running and merely unreachable for the
     // daemon.
     let faults = [

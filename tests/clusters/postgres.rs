@@ -225,6 +225,7 @@ async fn a_fence_is_detected() {
     let fenced =
         async |options: &PostgresOptions| facts(&ask_one(options, primary.target()).await).fenced;
     assert!(!fenced(&options).await);
+
     // All application roles lost their login, and a marker says that a fence did it.
     primary.sql("ALTER ROLE app NOLOGIN; ALTER ROLE web NOLOGIN");
     assert!(
@@ -243,6 +244,7 @@ async fn a_fence_is_detected() {
     assert!(!fenced(&options).await);
     primary.sql("INSERT INTO pointsman.fenced_role VALUES ('db', 'app')");
     assert!(fenced(&options).await);
+
     // If the application's roles are configured, only those count.
     options.application.roles = vec!["app".to_owned()];
     primary.sql("ALTER ROLE web LOGIN");
@@ -287,6 +289,7 @@ async fn a_server_that_refuses_the_login_is_not_down() {
         matches!(&view, NodeView::Denied(why) if why.contains("nowhere")),
         "{view:?}"
     );
+
     // `verify-full` against a server without TLS.
     let secure = DatabaseTarget {
         tls: PostgresTls::VerifyFull,
@@ -310,6 +313,7 @@ async fn a_server_that_refuses_the_login_is_not_down() {
             Err(_) => break,
         }
     }
+
     let view = ask_one(&right, primary.target()).await;
     assert!(matches!(view, NodeView::Denied(_)), "{view:?}");
 }
@@ -375,6 +379,7 @@ async fn a_region_that_is_behind_fails_its_replication_layer() {
     let SecretRef::File(password) = password else {
         panic!("{password:?}")
     };
+
     let text = format!(
         "version: 1\nmode: observe\nsite: {{name: a}}\nlisten: {{dns: ['127.0.0.1:53']}}\n\
          defaults: {{check: {{interval: 1s, timeout: 1s, fall: 1, rise: 1}}}}\nclusters:\n  \
@@ -420,6 +425,7 @@ async fn a_region_that_is_behind_fails_its_replication_layer() {
             verdict("west/replication/db"),
         ]
     };
+
     let description =
         |found: &[(Verdict, String); 3]| found.each_ref().map(|(verdict, _)| verdict.as_str());
     assert_eq!(description(&ask().await), ["pass", "pass", "pass"]);
@@ -453,6 +459,7 @@ async fn a_region_that_is_behind_fails_its_replication_layer() {
 async fn starting_up_and_shutting_down_are_reported() {
     let mut primary = Postgres::primary("east");
     let options = options(Some(primary.password("points", "points")));
+
     // A smart shutdown accepts no new sessions and waits for the existing ones to end.
     let string = format!(
         "host=127.0.0.1 port={} user=web dbname=postgres",
@@ -578,18 +585,21 @@ async fn sslmode_behaves_as_in_psql() {
             if ca.is_none() && mode.starts_with("verify") {
                 continue;
             }
+
             let mut target = DatabaseTarget {
                 tls,
                 ..primary.target()
             };
             target.address.host = "localhost".to_owned();
             let mut view = ask_one(&options, target.clone()).await;
+
             // On a busy machine an answer may come too late: try again.
             for _ in 0..5 {
                 if matches!(view, NodeView::Silent(_)) {
                     view = ask_one(&options, target.clone()).await;
                 }
             }
+
             let is_in = matches!(view, NodeView::Answered(_));
             assert_eq!(
                 is_in,
@@ -600,8 +610,10 @@ async fn sslmode_behaves_as_in_psql() {
                 let_in.push(mode);
             }
         }
+
         let_in.join(" ")
     };
+
     // The server has no TLS.
     assert_eq!(
         compare(&primary, None, "no TLS").await,
@@ -617,6 +629,7 @@ async fn sslmode_behaves_as_in_psql() {
             "allow prefer require"
         );
     }
+
     assert_eq!(let_in[0], "allow prefer require verify-ca verify-full");
     assert_eq!(
         let_in[2], "allow prefer require verify-ca",
@@ -640,10 +653,12 @@ async fn over_tls_with_the_name_verified() {
         target.address.host = host.to_owned();
         target
     };
+
     for host in ["127.0.0.1", "localhost"] {
         let view = ask_one(&options, secure(host)).await;
         assert_eq!(facts(&view).timeline, 1, "{view:?}");
     }
+
     // The password file is read again for every request.
     primary.password("points", "hunter2");
     let view = ask_one(&options, secure("localhost")).await;
@@ -652,15 +667,18 @@ async fn over_tls_with_the_name_verified() {
     primary.password("points", "points");
     let view = ask_one(&options, secure("localhost")).await;
     assert_eq!(facts(&view).timeline, 1, "{view:?}");
+
     // The server accepts only TLS connections (`hostssl`).
     let view = ask_one(&options, primary.target()).await;
     assert!(denied(&view, "no encryption"), "{view:?}");
+
     // The server name is verified: the certificate is for localhost and 127.0.0.1.
     let view = ask_one(&options, secure("127.0.0.2")).await;
     assert!(
         matches!(&view, NodeView::Rubbish(why) if why.contains("certificate")),
         "{view:?}"
     );
+
     // The server requires a client certificate for this role.
     let hba = "host all postgres 127.0.0.0/8 trust\n\
                hostssl all all 127.0.0.0/8 scram-sha-256 clientcert=verify-full\n";
@@ -688,6 +706,7 @@ async fn over_tls_with_the_name_verified() {
     options.identity = Some(certificates.client.clone());
     let view = ask_one(&options, client.clone()).await;
     assert_eq!(facts(&view).timeline, 1, "{view:?}");
+
     // The same for canary checks, and for CockroachDB's checks over SQL.
     primary.sql(
         "CREATE TABLE pointsman_canary (site text PRIMARY KEY, written_at_ms bigint NOT NULL)",
@@ -749,6 +768,7 @@ async fn over_tls_with_the_name_verified() {
             "{read:?}"
         );
     }
+
     options.ca = Some(certificates.client.0);
     let view = ask_one(&options, secure("localhost")).await;
     assert!(

@@ -76,6 +76,7 @@ fn cut_off_one(watch: &Served, net: &Net) {
 fn cut_healed_lost_and_back() {
     let (watch, mut rabbitmq, net) = scene("rabbitmq-back");
     cut_off_one(&watch, &net);
+
     // The after-effects of a partition (`cluster_partition_handling = ignore`) end with a restart.
     net.heal(0);
     rabbitmq.kill(0);
@@ -99,6 +100,7 @@ fn stopped_nodes() {
     rabbitmq.pause(2);
     watch.until("degraded", PATIENCE, &["no_quorum"]);
     rabbitmq.pause(1);
+
     // Two nodes may be running and merely unreachable for the daemon; the node that answers has no
     // quorum.
     watch.until_health(0, "no_quorum", PATIENCE);

@@ -212,6 +212,7 @@ fn five_voters_stopped_and_parted(fleet: &mut Fleet, config: &Arc<Config>) {
     for n in [rest[0], rest[1], leader] {
         fleet.resume(n);
     }
+
     let (round, _) = until_all_vote(&mut watch, 5);
 
     // Partition: the leader and one follower against three. The checker reaches all of them.
@@ -288,9 +289,11 @@ pub mod zookeeper {
                 };
                 text += &format!("server.{}={}:2888:3888:{role}\n", n + 1, net.address(n));
             }
+
             if n >= voters {
                 text += "peerType=observer\n";
             }
+
             std::fs::write(&config, text).unwrap();
             let mut command = net.on(n, java.to_str().unwrap());
             command.args([
@@ -313,6 +316,7 @@ pub mod zookeeper {
     #[test]
     fn zookeeper_three_servers_in_every_state() {
         let mut fleet = start(3, 3, "", &[]);
+
         // On a busy machine, the election after the partition can take more than 10 s.
         let config = inside(
             &fleet,
@@ -359,7 +363,9 @@ pub mod zookeeper {
         while seen.1.evidence.voters != 3 {
             seen = watch.until(Standing::Quorum, LOST, PATIENCE);
         }
+
         assert_eq!([3, 4].map(|n| seen.0.views[n].as_str()), ["learner"; 2]);
+
         // Two of three voters are gone: three of five servers are left, but no quorum.
         fleet.kill(0);
         watch.until(Standing::Degraded, LOST, PATIENCE);
@@ -446,12 +452,15 @@ pub mod nats {
                         }
                         std::io::Result::Ok(())
                     };
+
                     let asked = tokio::time::timeout(Duration::from_secs(3), exchange).await;
                     if matches!(asked, Ok(Ok(()))) {
                         return;
                     }
+
                     tokio::time::sleep(Duration::from_millis(200)).await;
                 }
+
                 panic!("no stream could be made");
             })
             .join()
@@ -584,6 +593,7 @@ pub mod etcd {
             for (option, port) in [("listen-client", 2379), ("listen-peer", 2380)] {
                 command.args([format!("--{option}-urls"), url(n, port)]);
             }
+
             command.args(["--advertise-client-urls", &url(n, 2379)]);
             command.args(["--initial-advertise-peer-urls", &url(n, 2380)]);
             command.args(["--initial-cluster", &cluster.join(",")]);
@@ -636,11 +646,13 @@ pub mod etcd {
         for n in 0..3 {
             fleet.start_member(n);
         }
+
         let config = inside(&fleet, "etcd", PORT, KEYS);
         let mut watch = Watch::start(&fleet.net, fleet.checker(), &config);
         watch.until(Standing::Degraded, LOST, PATIENCE);
         let endpoint = format!("{}:2379", fleet.address(0));
         let peer = format!("--peer-urls=http://{}:2380", fleet.address(3));
+
         // etcd accepts no new member until its members have known each other for 5 s.
         until("etcd to take in a learner", PATIENCE, || {
             let mut add = fleet.net.on(fleet.checker(), "etcdctl");
@@ -658,6 +670,7 @@ pub mod etcd {
             (round.views[3].as_str(), judgement.evidence.voters),
             ("learner", 3)
         );
+
         // Two of three voters are gone: with the learner half of the members are left, but no
         // quorum.
         let leader = leader_of(&round);
@@ -716,14 +729,17 @@ pub mod consul {
             for option in ["-bind", "-advertise", "-client"] {
                 command.arg(format!("{option}={own}"));
             }
+
             for other in (0..size).filter(|other| *other != n) {
                 command.arg(format!("-retry-join={}", net.address(other)));
             }
+
             // The value that Consul's documentation advises for production; the default is 5.
             command.args(["-hcl", "performance { raft_multiplier = 1 }"]);
             if !more.is_empty() {
                 command.args(["-hcl", more]);
             }
+
             command
         });
         Fleet::start("consul", size, launch)
@@ -786,6 +802,7 @@ pub mod consul {
                 scratch.path().join(token)
             )
         };
+
         // With permission to read everything.
         let config = inside(&fleet, "consul", PORT, &with(ROOT));
         let mut watch = Watch::start(&fleet.net, fleet.checker(), &config);
@@ -808,6 +825,7 @@ pub mod consul {
                 "{read:?}"
             );
         }
+
         let mut watches = [KEYS.to_owned(), with(ROOT)].map(|keys| {
             Watch::start(
                 &fleet.net,
@@ -821,6 +839,7 @@ pub mod consul {
             }
         };
         until_both(Standing::Quorum, LOST);
+
         // Two of three servers are frozen; the third soon knows of no leader.
         fleet.pause(0);
         fleet.pause(1);
@@ -909,6 +928,7 @@ pub mod nomad {
             put.arg(format!("http://{}:4646{path}", fleet.address(0)));
             String::from_utf8_lossy(&put.output().unwrap().stdout).into_owned()
         };
+
         until("the first token", PATIENCE, || {
             let output = ask(
                 "/v1/acl/bootstrap",
@@ -954,6 +974,7 @@ pub mod nomad {
             watch.until(Standing::Unknown, LOST, PATIENCE);
             watch.only(&[Standing::Unknown], Duration::from_secs(3));
         }
+
         let config = inside(&fleet, "nomad", PORT, &with("right", token));
         let mut watch = Watch::start(&fleet.net, fleet.checker(), &config);
         watch.until(Standing::Quorum, LOST, PATIENCE);
@@ -1059,6 +1080,7 @@ mod tikv {
         let known = |lost| {
             move |_: &Round, judgement: &Judgement| parts(judgement) == Some((REGIONS, lost))
         };
+
         // The only copy of the first region is on a store that has sent no heartbeat for 15 s.
         watch.until_so(
             Standing::Quorum,
@@ -1092,6 +1114,7 @@ mod tikv {
 
         // PD's leader is cut off: the others elect one, and the stores turn to it.
         fleet.part(&[leader]);
+
         // The simulated stores do not find a new leader themselves. Without their heartbeats, it
         // reports every region as lost, so they are restarted whatever the verdict.
         let mut next = leader;
@@ -1183,6 +1206,7 @@ mod search {
                 },
             );
         };
+
         let at_once = "\"index.unassigned.node_left.delayed_timeout\":\"0\"";
         make(
             "orders",
@@ -1229,6 +1253,7 @@ mod search {
             gone.iter().all(|n| round.views[*n].as_str() == "silent"),
             "{round:?}"
         );
+
         // While two nodes are frozen, no request through the third may prove a quorum.
         let proven = watch.seen.iter().rev().take(3).any(|(round, _)| {
             round
@@ -1280,6 +1305,7 @@ mod search {
                 judgement.evidence.voters == 3
             });
         }
+
         // Three of five nodes are left, and the list of voters has only these.
         let (_, judgement) = watch.until(Standing::Quorum, LOST, PATIENCE);
         assert_eq!(
@@ -1384,6 +1410,7 @@ mod vault {
             ask.arg(format!("http://{}:8200/v1/{path}", fleet.address(0)));
             serde_json::from_slice(&ask.output().unwrap().stdout).unwrap_or_default()
         };
+
         let mut made = serde_json::Value::Null;
         until("Vault to be made", PATIENCE, || {
             made = ask(
@@ -1414,6 +1441,7 @@ mod vault {
             std::fs::write(&token, &text).unwrap();
             !text.is_empty()
         });
+
         // A node that joins has no vote for its first 10 s.
         until("all to have a vote", PATIENCE, || {
             let state = ask("GET", &root, "sys/storage/raft/autopilot/state", "");
@@ -1464,6 +1492,7 @@ mod vault {
             taken_over(judgement)
         });
         watch.only(FINE, Duration::from_secs(5));
+
         // The old node may call itself active until it is restarted (seen with 1.21).
         fleet.heal();
         watch.only(FINE, Duration::from_secs(15));
@@ -1499,6 +1528,7 @@ mod vault {
             fleet.kill(n);
             fleet.start_member(n);
         }
+
         let sealed = |round: &Round| {
             gone.iter().all(|n| {
                 matches!(&round.views[*n], NodeView::Answered(_))
@@ -1530,6 +1560,7 @@ mod vault {
         let members: Vec<String> = (0..3)
             .map(|n| PORT.replace("HOST", &net.address(n)))
             .collect();
+
         // The partition comes last, because the old active node recovers from it only with a
         // restart.
         let faults = [

@@ -67,6 +67,7 @@ impl Members {
                         if status == 503 {
                             tokio::time::sleep(Duration::from_millis(patience.load(Relaxed))).await;
                         }
+
                         // Nomad reports the index of its log in this header; the other systems'
                         // checks read no header.
                         let head = format!(
@@ -78,6 +79,7 @@ impl Members {
                 }
             });
         }
+
         Self {
             ports,
             answers,
@@ -235,6 +237,7 @@ async fn cockroachdb_in_every_state() {
         judged.reason
     );
     assert_eq!(standings(&judged), [Unknown, Unknown, NoQuorum]);
+
     // All nodes are cut off from each other.
     nodes.tell(vec![node(0, 0, 0, 0); 3]);
     let judged = watcher.settled().await;
@@ -242,6 +245,7 @@ async fn cockroachdb_in_every_state() {
         (judged.verdict, standings(&judged)),
         (NoQuorum, vec![NoQuorum; 3])
     );
+
     // All nodes are back.
     nodes.tell(vec![
         node(3, 20, 0, 0),
@@ -323,6 +327,7 @@ fn master(ports: &[u16], lease: bool, roles: &[Option<&str>]) -> Answers {
             json!({"error": {"code": "TIMED_OUT", "message": "GetMasterRegistration RPC timed out"}})
         }
     };
+
     let listed: Vec<_> = ports.iter().zip(roles).map(entry).collect();
     let is_leader = if lease {
         (200, r#"{"STATUS":"OK"}"#.to_owned())
@@ -512,6 +517,7 @@ async fn nomad_in_every_state() {
         "{}",
         judged.reason
     );
+
     // The leader is named by its configured endpoint, not by its raft address.
     assert_eq!(
         judged.evidence.leader,
@@ -590,6 +596,7 @@ fn pd(n: u64, leader: Option<u64>, term: u64, stores: &[&str], regions: &[[u64; 
         Some(leader) => status["leader"] = json!(leader.to_string()),
         None => status["errors"] = json!(["etcdserver: no leader"]),
     }
+
     let mut answers: Answers = [("/v3/maintenance/status", Some((200, status.to_string())))].into();
     if !stores.is_empty() {
         let on = |store: u64| {
@@ -619,6 +626,7 @@ fn pd(n: u64, leader: Option<u64>, term: u64, stores: &[&str], regions: &[[u64; 
                 json!({"count": listed.len(), "regions": listed}).to_string(),
             ))
         };
+
         let told = |body: serde_json::Value| Some((200, body.to_string()));
         answers.insert(
             "/pd/api/v1/stores",
@@ -637,6 +645,7 @@ fn pd(n: u64, leader: Option<u64>, term: u64, stores: &[&str], regions: &[[u64; 
         answers.insert("/pd/api/v1/regions/store/3", of(3));
         answers.insert("/pd/api/v1/regions/store/4", of(4));
     }
+
     answers
 }
 
@@ -659,6 +668,7 @@ async fn tikv_in_every_state() {
         "{}",
         judged.reason
     );
+
     // In addition, a linearizable read of the embedded etcd requires a quorum.
     let (_, group) = watcher.config.groups.iter().next().unwrap();
     let kind = &watcher.config.clusters[group.cluster].kind;
@@ -701,6 +711,7 @@ async fn tikv_in_every_state() {
         "{}",
         judged.reason
     );
+
     // The same two stores are away, but no region has replicas on both: nothing is lost.
     let zones = [[1, 2, 4], [1, 3, 4]];
     drivers.tell(vec![
@@ -735,6 +746,7 @@ async fn tikv_in_every_state() {
             judged.reason
         );
     }
+
     // The embedded etcd has a leader and PD has none, as for a short time after each election.
     let mut headless = pd(1, Some(1), 5, &well, &regions);
     headless.insert("/pd/api/v1/stores", Some((503, "no leader".to_owned())));
@@ -742,8 +754,10 @@ async fn tikv_in_every_state() {
     assert_eq!(watcher.round().await.verdict, Electing);
     let judged = watcher.settled().await;
     assert_eq!(judged.verdict, NoQuorum, "{}", judged.reason);
+
     // Without a leader of PD, all data count as one part that is lost.
     assert_eq!(parts(&judged), Some((1, 1, 0)), "{}", judged.reason);
+
     // From 8.2 on PD reports that only after 3 s, when the check may have hung up already: that
     // proves neither a quorum nor its loss.
     let headless = || {
@@ -767,6 +781,7 @@ async fn tikv_in_every_state() {
         "{}",
         judged.reason
     );
+
     // The default timeout is longer than that.
     let group = watcher.config.groups.iter().next().unwrap();
     let of = &watcher.config.clusters[group.1.cluster];
@@ -823,6 +838,7 @@ async fn cockroachdbs_read_over_sql() {
         let kind = &config.clusters[group.cluster].kind;
         cluster::linearizable(&Net::new(), kind, &group.members[0]).await
     };
+
     let asked = async |read: &str, user: &str| asked_for(read, user, "10s").await;
     let unmeasured = |result: &LinearizableResult, description: &str| matches!(result, LinearizableResult::Unmeasured(why) if why.contains(description));
     assert_eq!(
@@ -835,6 +851,7 @@ async fn cockroachdbs_read_over_sql() {
     assert!(unmeasured(&missing, "no_such_table"), "{missing:?}");
     let stranger = asked("SELECT 1", "stranger").await;
     assert!(unmeasured(&stranger, "stranger"), "{stranger:?}");
+
     // The error of a range's circuit breaker.
     postgres.sql(
         "CREATE FUNCTION lost_range() RETURNS int LANGUAGE plpgsql AS $$ BEGIN RAISE 'replica \
@@ -842,6 +859,7 @@ async fn cockroachdbs_read_over_sql() {
     );
     let lost = asked("SELECT lost_range()", "web").await;
     assert!(matches!(lost, LinearizableResult::NoQuorum(_)), "{lost:?}");
+
     // Another session has locked the table: the server's own statement timeout ends the read.
     let _locked = postgres.psql("BEGIN; LOCK TABLE canary; SELECT pg_sleep(20)");
     until_async("a read that hangs", Duration::from_secs(20), async || {

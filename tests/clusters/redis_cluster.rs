@@ -104,6 +104,7 @@ fn scene(name: &str, system: Cluster) -> Scene<Cluster> {
     until("the cluster to form", PATIENCE, || {
         all_say("cluster info", "cluster_state:ok")
     });
+
     // A replica that has never had its master's data does not take over.
     until("the replicas to follow", PATIENCE, || {
         let linked = |node: &String| {

@@ -15,6 +15,7 @@ fn scene(name: &str, hosts: usize, more: &'static str) -> Scene<Redis> {
     let mut scene = Scene::prepare(name, hosts, redis);
     (0..hosts).for_each(|host| scene.start_member(host));
     scene.watch();
+
     // Sentinels ask a master for its replicas every ten seconds, and cannot promote a replica that
     // they do not know.
     let known = |host: usize| {
@@ -44,6 +45,7 @@ fn a_cut_off_master_is_a_split_brain_in_its_own_region() {
         "{regions:?}"
     );
     scene.heal();
+
     // After healing it remains a master for some ten seconds, and no Sentinel objects.
     scene.until("quorum");
     scene.until_region(0, "healthy");
@@ -65,12 +67,14 @@ fn members_that_stop_and_sentinels_that_die() {
         5,
         "min-replicas-to-write 1\nmin-replicas-max-lag 3",
     );
+
     // Three of five members are frozen, including the master.
     (0..3).for_each(|host| scene.pause(host));
     scene.until_region(3, "no_quorum");
     assert_eq!(scene.verdict(), "unknown");
     (0..3).for_each(|host| scene.resume(host));
     scene.until("quorum");
+
     // Only the daemon cannot see a majority.
     (0..3).for_each(|host| scene.hide(host));
     let start = common::now();
@@ -78,8 +82,10 @@ fn members_that_stop_and_sentinels_that_die() {
         assert_ne!(scene.verdict(), "no_quorum");
         std::thread::sleep(std::time::Duration::from_millis(200));
     }
+
     scene.heal();
     scene.until("quorum");
+
     // With `min-replicas-to-write` a master that is cut off refuses writes, so there is no split
     // brain.
     scene.cut_off(0);

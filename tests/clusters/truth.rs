@@ -95,6 +95,7 @@ pub fn compare_scene<S: System>(
     let members: Vec<_> = (0..3)
         .flat_map(|host| scene.system.members(&scene.net, host))
         .collect();
+
     // The scenes shorten `time_to_truth` below the members' own timeouts, which the bound does not
     // allow for.
     let is_kept = |line: &&str| {
@@ -125,6 +126,7 @@ pub fn compare(
             each.map(|thread| thread.join().unwrap()).contains(&true)
         })
     };
+
     let is_lost = || ["no_quorum", "unreachable"].contains(&daemon.health("here").as_str());
     let reason = || daemon.region("here")["why"].to_string();
     for fault in faults {
@@ -151,6 +153,7 @@ pub fn compare(
                 assert!(!is_lost(), "{system} accepts writes, but: {}", reason());
                 std::thread::sleep(Duration::from_millis(500));
             }
+
             until(
                 &format!("{system} to keep accepting writes"),
                 PATIENCE,
@@ -175,6 +178,7 @@ pub fn compare(
                     );
                     std::thread::sleep(Duration::from_millis(100));
                 }
+
                 let flipped = now();
                 (failed.join().unwrap(), flipped)
             });
@@ -191,6 +195,7 @@ pub fn compare(
                 reason()
             );
         }
+
         net.heal_all();
         (0..3).for_each(|host| net.signal(host, Signal::CONT));
     }

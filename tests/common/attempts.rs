@@ -41,9 +41,11 @@ pub fn during(
             if is_last {
                 return attempts;
             }
+
             sleep(Duration::from_millis(20));
         }
     };
+
     scope(|scope| {
         let end = SetOnDrop(&is_over);
         let clients: Vec<_> = (0..clients).map(|_| scope.spawn(client)).collect();

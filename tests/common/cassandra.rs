@@ -59,6 +59,7 @@ impl Cassandra {
         {
             lacks(&format!("Java 11 or 17, and not {version}"));
         }
+
         let mut cassandra = Self {
             nodes: datacenters.iter().map(|_| None).collect(),
             java,
@@ -71,6 +72,7 @@ impl Cassandra {
         for n in 0..datacenters.len() {
             cassandra.configure(net, n);
         }
+
         // The others learn of the ring from the first node. They have no data to fetch from each
         // other, so they may start at once.
         for n in 0..datacenters.len() {
@@ -79,6 +81,7 @@ impl Cassandra {
                 cassandra.until_in(net, 0, MASTER);
             }
         }
+
         let size = datacenters.len().to_string();
         until("every node to know all others", START, || {
             std::thread::sleep(Duration::from_millis(500));
@@ -98,6 +101,7 @@ impl Cassandra {
             let nodes = datacenters.iter().filter(|of| **of == datacenter).count();
             each.push(format!("'dc{datacenter}': {}", nodes.min(3)));
         }
+
         let replication = format!(
             "{{'class': 'NetworkTopologyStrategy', {}}}",
             each.join(", ")
@@ -132,9 +136,11 @@ impl Cassandra {
                 }
             });
         }
+
         for n in 0..datacenters.len() {
             cassandra.until_in(net, n, WATCHER);
         }
+
         cassandra
     }
 
@@ -142,6 +148,7 @@ impl Cassandra {
         let home = self.home(n);
         std::fs::create_dir_all(&home).unwrap();
         let address = net.address(n);
+
         // One token range per node, all of equal size.
         let width = u64::MAX / self.datacenters.len() as u64;
         let token = i64::MIN
@@ -213,6 +220,7 @@ auto_snapshot: false
             "-XX:TieredStopAtLevel=1",
             "-Djdk.attach.allowAttachSelf=true",
         ]);
+
         // Packages of the JDK that Cassandra accesses (conf/jvm17-server.options).
         for exported in [
             "java.base/jdk.internal.misc",
@@ -225,6 +233,7 @@ auto_snapshot: false
         ] {
             command.args(["--add-exports", &format!("{exported}=ALL-UNNAMED")]);
         }
+
         for opened in [
             "java.base/java.io",
             "java.base/java.lang",
@@ -246,6 +255,7 @@ auto_snapshot: false
         ] {
             command.args(["--add-opens", &format!("{opened}=ALL-UNNAMED")]);
         }
+
         let agent = self.jars.join("jamm-0.4.0.jar");
         command.arg(format!("-javaagent:{}", agent.display()));
         command.args([

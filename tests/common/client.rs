@@ -144,6 +144,7 @@ fn records(server: SocketAddr, name: &str, wait: Duration) -> Result<Vec<(Ipv4Ad
     if message.id != id || message.rcode().0 != 0 {
         return Err(format!("rcode {}", message.rcode().0));
     }
+
     let [answer, ..] = &message.sections;
     let address = |record: &MessageRecord| match <[u8; 4]>::try_from(record.rdata.as_slice()) {
         Ok(octets) if record.rtype == RecordType::A => Ok((octets.into(), record.ttl)),

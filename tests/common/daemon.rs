@@ -186,6 +186,7 @@ impl Daemon {
             let ready = || self.try_get("/readyz").is_some_and(|(code, _)| code == 200);
             !self.event("daemon.serving").is_null() && (self.http.is_none() || ready())
         });
+
         // On a busy machine DNS can be served a moment before the control socket is bound. Some
         // tests bind the socket elsewhere.
         let started = super::now();
@@ -205,6 +206,7 @@ impl Daemon {
         command
             .args(["serve", "--log", "json", "--config"])
             .arg(self.config());
+
         // After an upgrade, the process exits and its successor serves.
         self.program = Some(Program::start(&mut command, "pointsman", &log).may_stop());
     }

@@ -66,6 +66,7 @@ impl DatabaseHost {
             fs::create_dir(path).unwrap();
             give_away(path);
         }
+
         let write = |name: &str, text: &str| {
             fs::write(directory.join(name), text).unwrap();
             fs::set_permissions(directory.join(name), fs::Permissions::from_mode(0o700)).unwrap();
@@ -84,6 +85,7 @@ impl DatabaseHost {
                 &WRAPPER.replace("PROGRAMS", programs.to_str().unwrap()),
             );
         }
+
         let address = server.target().address;
         let here = directory.display();
         let control = format!(

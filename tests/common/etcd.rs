@@ -96,6 +96,7 @@ impl Etcd {
         if !rustix::process::geteuid().is_root() {
             lacks("root, to mount file systems");
         }
+
         let mut etcd = Self::prepare(
             vec![Host::here(); size],
             find("etcd", "etcd-server", &[]),
@@ -238,6 +239,7 @@ impl Etcd {
         };
         let name = format!("m{}", self.members.len());
         let peer = format!("--peer-urls={}", member.peer_url());
+
         // etcd accepts no new member until its members have known each other for 5 s.
         until("etcd to add a learner", PATIENCE, || {
             self.ctl(0, &["member", "add", &name, "--learner", &peer]).0
@@ -308,6 +310,7 @@ impl Etcd {
                 .arg(&tls.ca)
                 .arg("--client-cert-auth");
         }
+
         let log = self.scratch.path().join(format!("m{n}.log"));
         let program = self.members[n]
             .host
@@ -337,6 +340,7 @@ impl Etcd {
                 .unwrap();
             assert!(made.success());
         }
+
         let mut command = Command::new("/usr/bin/unshare");
         let mount = "/bin/mount -o loop \"$1\" \"$2\" && shift 2 && exec \"$@\"";
         command
@@ -352,6 +356,7 @@ impl Etcd {
     pub fn hold_disk(&self, n: usize, span: Duration) {
         let pid = self.members[n].program.as_ref().unwrap().pid();
         let directory = format!("/proc/{pid}/root{}", self.directory(n).display());
+
         // One shell freezes and thaws, so that the disk is thawed even if the test ends meanwhile.
         let hold = "/sbin/fsfreeze -f \"$1\" && sleep \"$2\"; /sbin/fsfreeze -u \"$1\"";
         let span = span.as_secs_f32().to_string();
@@ -419,6 +424,7 @@ impl Etcd {
                 .arg("--key")
                 .arg(&tls.client.1);
         }
+
         command
     }
 

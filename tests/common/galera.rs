@@ -138,10 +138,12 @@ impl System for Galera {
                 "--options",
                 &format!("gmcast.listen_addr=tcp://{address}:4567"),
             ]);
+
             // The arbitrator writes its view of the group into its working directory.
             garbd.current_dir(directory);
             return vec![Program::start(&mut garbd, "garbd", &log)];
         }
+
         if !own.exists() {
             if self.first {
                 std::fs::rename(directory.join("seed"), &own).unwrap();
@@ -149,6 +151,7 @@ impl System for Galera {
                 // The other members start empty and get all data from the first.
                 std::fs::create_dir(&own).unwrap();
             }
+
             let given = Command::new("chown")
                 .args(["-R", USER])
                 .arg(&own)
@@ -156,10 +159,12 @@ impl System for Galera {
                 .unwrap();
             assert!(given.success());
         }
+
         let provider = format!(
             "gmcast.listen_addr=tcp://{address}:4567;ist.recv_addr={address}:4568;gcache.size=16M;base_dir={}",
             own.display()
         );
+
         // Not as root: rsync would send files that the other members could not write.
         let mut server = net.on(host, "setpriv");
         server
@@ -193,6 +198,7 @@ impl System for Galera {
         if std::mem::take(&mut self.first) {
             server.arg("--wsrep-new-cluster");
         }
+
         vec![Program::start(&mut server, "mariadbd", &log).may_stop()]
     }
 

@@ -79,6 +79,7 @@ impl Kafka {
             kafka.configure(n);
             kafka.start_node(n);
         }
+
         kafka
     }
 
@@ -126,6 +127,7 @@ impl Kafka {
         let voters: Vec<_> = voters
             .map(|(n, node)| format!("{n}@{}", controller(node)))
             .collect();
+
         // Kafka's default, except for a single node on loopback, which must recover quickly after a
         // kill.
         let heartbeat = if self.nodes[n].port == PORT {

@@ -23,6 +23,7 @@ pub fn project(volume: &Path, files: &[(&str, &str)], mode: u32) {
         fs::write(&path, text).unwrap();
         fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
     }
+
     symlink(&new, volume.join("..data_tmp")).unwrap();
     fs::rename(volume.join("..data_tmp"), volume.join("..data")).unwrap();
     for entry in fs::read_dir(volume.join(&new)).unwrap() {
@@ -33,6 +34,7 @@ pub fn project(volume: &Path, files: &[(&str, &str)], mode: u32) {
             symlink(Path::new("..data").join(&name), volume.join(&name)).unwrap();
         }
     }
+
     for link in fs::read_dir(volume)
         .unwrap()
         .map(|entry| entry.unwrap().path())
@@ -41,6 +43,7 @@ pub fn project(volume: &Path, files: &[(&str, &str)], mode: u32) {
             fs::remove_file(link).unwrap();
         }
     }
+
     if let Some(old) = old {
         fs::remove_dir_all(volume.join(old)).unwrap();
     }

@@ -39,6 +39,7 @@ impl Kubernetes {
                 &home.join(format!("{name}.log")),
             ));
         };
+
         start(
             "etcd",
             Command::new(etcd)
@@ -87,6 +88,7 @@ impl Kubernetes {
             scratch,
             port,
         };
+
         // A server that is not ready lists its checks, most of them with "ok".
         until("the Kubernetes API", PATIENCE, || {
             kubernetes.curl("GET", "/readyz", "") == "ok"
@@ -192,6 +194,7 @@ impl Kubernetes {
         if !body.is_empty() {
             curl.args(["-d", body]);
         }
+
         curl
     }
 
@@ -218,6 +221,7 @@ impl Kubernetes {
         let Ok(text) = std::fs::read_to_string(cache().join("definitions").join(file)) else {
             lacks(&format!("{file} (run tests/install-tools-long.sh)"));
         };
+
         // It can be too large for a command line.
         let definition = serde_yaml::from_str::<Value>(&text).unwrap();
         let body = self.directory().join("body");
@@ -253,6 +257,7 @@ impl Kubernetes {
             body["spec"]["serviceName"] = json!(name);
             body["spec"]["podManagementPolicy"] = json!("Parallel");
         }
+
         self.ask(
             "POST",
             &format!("/apis/apps/v1/namespaces/shop/{}s", kind.to_lowercase()),
@@ -308,6 +313,7 @@ impl Kubernetes {
             if pod["status"]["phase"] == "Running" {
                 continue;
             }
+
             let binding = json!({"apiVersion": "v1", "kind": "Binding", "metadata": {"name": pod["metadata"]["name"]},
                 "target": {"apiVersion": "v1", "kind": "Node", "name": "n1"}});
             self.curl("POST", &format!("{path}/binding"), &binding.to_string());

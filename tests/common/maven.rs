@@ -25,6 +25,7 @@ pub fn fetch_version(pom: &str, version: &str, into: &Path) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests")
         .join(pom);
+
     // Maven does not lock its local repository.
     let _lock = shared::lock_beside(&cache().join("maven"));
     let fetched = Command::new(maven)

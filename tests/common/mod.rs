@@ -153,6 +153,7 @@ pub fn find(program: &str, package: &str, further: &[&str]) -> PathBuf {
     if let Some(newest) = newest::program(program) {
         return newest;
     }
+
     let path = std::env::var_os("PATH").unwrap_or_default();
     let found = std::env::split_paths(&path)
         .chain(further.iter().map(PathBuf::from))
@@ -197,6 +198,7 @@ pub fn find_conda(program: &str) -> PathBuf {
     if let Some(newest) = newest::program(program) {
         return newest;
     }
+
     let mysql = format!(
         "conda-mysql-{}",
         std::env::var("POINTSMAN_TEST_MYSQL")

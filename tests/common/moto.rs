@@ -35,6 +35,7 @@ impl Moto {
         );
         let scratch = Scratch::new("moto");
         let python = programs.join("python");
+
         // Under its own name, the script would shadow the `moto` package that it imports.
         let script = scratch.path().join("aws.py");
         std::fs::write(&script, include_str!("moto.py")).unwrap();
@@ -91,6 +92,7 @@ impl Moto {
                 })
                 .collect::<Vec<_>>()
         };
+
         sets.map(|set| show(set).join(" ")).collect()
     }
 

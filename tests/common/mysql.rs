@@ -51,12 +51,14 @@ impl Mysql {
             "{}",
             String::from_utf8_lossy(&output.stderr)
         );
+
         // Without this file every server generates a UUID of its own.
         let _ = std::fs::remove_file(place.join("seed/auto.cnf"));
     }
 
     fn sql(&self, host: usize, sql: &str) -> Output {
         let mut client = Command::new("timeout");
+
         // A statement hangs at a member that is frozen or has no quorum.
         client
             .arg(if sql.contains("GROUP_REPLICATION") {
@@ -126,6 +128,7 @@ impl System for Mysql {
                 .unwrap();
             assert!(copied.success());
         }
+
         let address = net.address(host);
         let inside = format!("{}/n{host}", self.files.path().display());
         let seeds: Vec<_> = (0..self.hosts)

@@ -60,6 +60,7 @@ impl MysqlHost {
                 PathBuf::new()
             }
         };
+
         servers[0].sql("INSERT INTO shop.orders (note) VALUES ('first')");
         servers[1..]
             .iter()
@@ -73,6 +74,7 @@ impl MysqlHost {
         for replica in &servers[1..] {
             replica.sql("STOP REPLICA; START REPLICA");
         }
+
         hosts
     }
 
@@ -107,6 +109,7 @@ impl MysqlHost {
                 format!("mysql: {{{files}, clone: {{user: cloner, password: {{file: clone}}}}}}"),
             ),
         };
+
         host.write(
             "my.cnf",
             &format!("[mysqld]\n{}{more}", options.collect::<String>()),
@@ -129,12 +132,14 @@ impl MysqlHost {
         for (name, text) in [("token", "secret\n"), ("kills", ""), ("clone", "clone\n")] {
             host.write(name, text);
         }
+
         for source in all {
             host.write(
                 &format!("source-{}", source.port),
                 source.data().to_str().unwrap(),
             );
         }
+
         host.run("start");
         host.start_agent();
         host

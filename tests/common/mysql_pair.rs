@@ -102,6 +102,7 @@ impl Kind {
                     "--extra-file={}",
                     place.join("users.sql").display()
                 ));
+
                 // Another size than the servers', so that each starts a new log. The last block of
                 // this one is padded with old records, which a server that maps its log in /dev/shm
                 // can take for new ones after a restart.
@@ -109,6 +110,7 @@ impl Kind {
                     "--innodb-flush-log-at-trx-commit=0",
                     "--innodb-log-file-size=4M",
                 ]);
+
                 // Two servers that share a directory for temporary files delete each other's tables
                 // there.
                 install.env("TMPDIR", place);
@@ -118,12 +120,14 @@ impl Kind {
                 install.arg(format!("--init-file={}", place.join("users.sql").display()));
             }
         }
+
         let output = install.stdin(Stdio::null()).output().unwrap();
         assert!(
             output.status.success(),
             "{}",
             String::from_utf8_lossy(&output.stderr)
         );
+
         // Without this file every server generates a UUID of its own.
         let _ = std::fs::remove_file(place.join("data/auto.cnf"));
     }
@@ -180,9 +184,11 @@ impl Server {
         for replica in &all[1..] {
             replica.follow(&all[0]);
         }
+
         for replica in &all[1..] {
             all[0].wait_for(replica);
         }
+
         all
     }
 
@@ -239,6 +245,7 @@ impl Server {
         if self.starts_read_only {
             server.arg("--read-only=ON");
         }
+
         match self.kind {
             Kind::Mariadb => {
                 server.args([
@@ -256,6 +263,7 @@ impl Server {
                 server.args(["--innodb-redo-log-capacity=16M", "--secure-file-priv=NULL"]);
             }
         }
+
         server
     }
 
@@ -346,6 +354,7 @@ impl Server {
             // Reading the system's certificates would take most of the client's run time.
             client.arg("--skip-ssl");
         }
+
         client
     }
 
@@ -495,14 +504,18 @@ impl Writer {
                         if stopped.load(Ordering::Relaxed) {
                             break;
                         }
+
                         tokio::time::sleep(Duration::from_millis(2)).await;
                     }
+
                     Ok::<(), pointsman_io::mysql::MysqlFailure>(())
                 };
+
                 if session.await.is_err() {
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
             }
+
             writes
         });
         Self {

@@ -94,6 +94,7 @@ impl Net {
             let why = String::from_utf8_lossy(&made.stderr);
             lacks(&format!("root and network namespaces: {}", why.trim()));
         }
+
         let mut net = Self {
             names: vec![hub.clone()],
         };
@@ -105,6 +106,7 @@ impl Net {
                 why.trim()
             ));
         }
+
         must(&["-n", &hub, "link", "set", "switch", "up"]);
         for n in 0..hosts {
             let host = format!("{prefix}h{n}");
@@ -128,6 +130,7 @@ impl Net {
             ]);
             must(&["-n", &host, "link", "set", "eth0", "up"]);
         }
+
         net
     }
 
@@ -162,6 +165,7 @@ impl Net {
             words.extend(more);
             must(&words);
         }
+
         for family in ["-4", "-6"] {
             must(&[family, "-n", name, "route", "add", "default", "dev", "eth0"]);
         }

@@ -28,7 +28,9 @@ pub fn make(directory: &Path) -> Vec<Made> {
         assert!(output.status.success(), "{line}: {text}");
         text
     };
+
     let run = |line: &str| run_with(&mut Command::new(&openssl), line);
+
     // From OpenSSL 3.2, every certificate gets extensions, unless version 1 is requested.
     let version_1 = if run("req -help").contains("-x509v1") {
         "-x509v1"
@@ -56,6 +58,7 @@ pub fn make(directory: &Path) -> Vec<Made> {
             "req -x509 {key} {ca}.key -out {ca}.pem -subj /CN=root"
         ));
     }
+
     run(&format!(
         "req -new {key} signed.key -out signed.csr -subj /CN=localhost"
     ));
@@ -73,7 +76,9 @@ pub fn make(directory: &Path) -> Vec<Made> {
              nameConstraints=permitted;DNS:{domain}"
         ));
     }
+
     let named = "subjectAltName = DNS:localhost\n";
+
     // Each is valid for 30 days. OpenSSL 3.5 refuses a negative number of days, so the expired one
     // is made in the past.
     for (name, clock, extension) in [
@@ -89,6 +94,7 @@ pub fn make(directory: &Path) -> Vec<Made> {
             &line,
         );
     }
+
     let made = |how, ca: &str, certificate: &str, key: &str| Made {
         how,
         ca: at(&format!("{ca}.pem")),

@@ -38,6 +38,7 @@ pub fn in_every_way(net: &Net, daemon: &Daemon, goes_on: &str, mut recover: impl
         let leader = status["groups"][0]["evidence"]["leader"]
             .as_str()
             .unwrap_or_default();
+
         // Some systems have no leader.
         let leads = |host: &usize| leader.contains(&format!("{}:", net.address(*host)));
         let first = (0..watcher).find(leads).unwrap_or(0);
@@ -49,6 +50,7 @@ pub fn in_every_way(net: &Net, daemon: &Daemon, goes_on: &str, mut recover: impl
             "with the minority" => net.part(&[&minority[..], &[watcher]].concat()),
             _ => net.part(&minority),
         }
+
         let health = |host: usize| {
             if minority.contains(&host) {
                 lost
@@ -56,6 +58,7 @@ pub fn in_every_way(net: &Net, daemon: &Daemon, goes_on: &str, mut recover: impl
                 others
             }
         };
+
         until_it_stands(daemon, group, &(0..watcher).map(health).collect::<Vec<_>>());
         net.heal_all();
         recover(&minority);
@@ -90,6 +93,7 @@ fn until_it_stands(daemon: &Daemon, group: &str, regions: &[&str]) {
             );
             seen.clone_from(&stands);
         }
+
         assert!(
             !["no_quorum", "split_brain"].contains(&standing.as_str()),
             "{standing}: {reason}"
@@ -98,6 +102,7 @@ fn until_it_stands(daemon: &Daemon, group: &str, regions: &[&str]) {
             since = None;
             return false;
         }
+
         now() - *since.get_or_insert_with(now) >= LASTING
     });
 }

@@ -191,6 +191,7 @@ impl Region {
             timing,
             ..
         } = Patroni::find(2);
+
         // The number of a reserved port is unique among the running tests.
         let [high, low] = ports::free().to_be_bytes();
         let addresses = [1, 2].map(|host| format!("127.{high}.{low}.{host}"));
@@ -220,6 +221,7 @@ impl Region {
             std::fs::write(own.join("patroni.yml"), member.file(&own)).unwrap();
             super::postgres::give_away(&own);
         }
+
         region.start_member(0);
         region.wait_for_leader();
         region.start_member(1);
@@ -364,6 +366,7 @@ impl Region {
                 "",
                 "",
             );
+
             // Patroni 3.0 lists a standby as `running`, and later versions as `streaming`.
             let count =
                 |members: &str, state: &str| members.matches(&format!("\"{state}\"")).count();
@@ -447,6 +450,7 @@ impl System for Patroni {
                 .unwrap();
             assert!(given.success());
         }
+
         let url = |host: usize, port: u16| format!("http://{}:{port}", net.address(host));
         let cluster: Vec<_> = (0..self.hosts)
             .map(|host| format!("e{host}={}", url(host, 2380)))

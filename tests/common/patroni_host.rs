@@ -27,6 +27,7 @@ impl PatroniHost {
             fs::create_dir(path).unwrap();
             give_away(path);
         }
+
         let mut host = Self {
             directory,
             member,
@@ -42,6 +43,7 @@ impl PatroniHost {
         ] {
             host.write(name, &WRAPPER.replace("PROGRAMS", postgres_programs()));
         }
+
         let file = format!(
             "cluster: db\nserver: {}:5432\nwork: work\n\
              postgres: {{data: {:?}, programs: {:?}, login: user=repl}}\n",
@@ -56,6 +58,7 @@ impl PatroniHost {
         ] {
             host.write(name, text);
         }
+
         host.keep_running(region);
         host
     }
@@ -80,7 +83,9 @@ impl PatroniHost {
         if self.agent.as_ref().is_some_and(|agent| !agent.has_ended()) {
             return;
         }
+
         let owner = fs::metadata(&self.directory).unwrap();
+
         // By then the namespace has its own `/proc`.
         until("the member's namespace", Duration::from_secs(30), || {
             let name = region
@@ -95,11 +100,13 @@ impl PatroniHost {
                 region.first_process(self.member).unwrap()
             ))
             .args(["--pid", "--mount"]);
+
         // Patroni has kept the group of the test.
         agent.args([
             format!("--setuid={}", owner.uid()),
             format!("--setgid={}", rustix::process::getegid().as_raw()),
         ]);
+
         // The server's user may not be allowed into the directory of the build.
         agent
             .stdin(File::open(tested()).unwrap())
@@ -117,6 +124,7 @@ impl PatroniHost {
         ] {
             agent.arg(flag).arg(self.directory.join(name));
         }
+
         self.agent = Some(start_agent(
             agent.env("LC_ALL", "C"),
             ([127, 0, 0, 1], self.port).into(),
@@ -153,6 +161,7 @@ impl PatroniHost {
                 .args(arguments);
             control.stdout(Stdio::null()).status().unwrap().success()
         };
+
         let port = ports::free();
         let options = format!(
             "-p {port} -h 127.0.0.1 -c hba_file={0}/pg_hba.conf -c ident_file={0}/pg_ident.conf",
@@ -164,6 +173,7 @@ impl PatroniHost {
             self.read("saved.log")
         );
         let ask = |sql| query(&format!("host=127.0.0.1 port={port} user=postgres"), sql);
+
         // The server accepts connections before it has replayed all of its log.
         let has_replayed = "SELECT wait_event ~ '^Recovery(RetrieveRetry|Wal)' FROM \
                             pg_stat_activity WHERE backend_type = 'startup'";

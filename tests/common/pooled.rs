@@ -127,6 +127,7 @@ impl Bouncer {
         ] {
             std::fs::write(at.join(name), text).unwrap();
         }
+
         let program = Program::start(
             command(&program).arg(at.join("pgbouncer.ini")),
             "pgbouncer",

@@ -19,6 +19,7 @@ pub fn free() -> u16 {
         let Ok(taken) = UnixListener::bind_addr(&name) else {
             continue;
         };
+
         if TcpListener::bind(("127.0.0.1", port)).is_ok() {
             TAKEN
                 .lock()
@@ -27,6 +28,7 @@ pub fn free() -> u16 {
             return port;
         }
     }
+
     panic!("no free port");
 }
 

@@ -94,6 +94,7 @@ fn initialize(binaries: &Path, destination: &Path) {
         "-E",
         "UTF8",
     ]);
+
     // Every server gets a copy of all files, so they are few and small.
     initdb.arg("--wal-segsize=1");
     run(&mut initdb, &scratch.path().join("initdb.log"));
@@ -207,6 +208,7 @@ impl Postgres {
             lines.push_str(setting);
             lines.push('\n');
         }
+
         std::fs::write(self.data.join("postgresql.conf"), lines).unwrap();
     }
 
@@ -261,6 +263,7 @@ impl Postgres {
             .arg(primary.superuser());
         self.host
             .run(|| run(&mut rewind, &self.scratch.path().join("rewind.log")));
+
         // The server may need more WAL before it accepts connections, and the superuser is not
         // allowed to stream it.
         let source = format!("primary_conninfo = '{} user=repl'\n", primary.place());
@@ -279,6 +282,7 @@ impl Postgres {
         let mut control = std::fs::read(&path).unwrap();
         control[..8].copy_from_slice(&identifier.to_ne_bytes());
         std::fs::write(path, control).unwrap();
+
         // This repairs the file's checksum, and begins a log that has the new identifier.
         let mut reset = command(&self.binaries.join("pg_resetwal"));
         run(
@@ -400,11 +404,13 @@ impl Postgres {
         let Some(mut program) = self.program.take() else {
             return;
         };
+
         // A child that started after this list would survive, and its shared memory would prevent
         // the next start.
         if !program.has_ended() {
             program.signal(Signal::STOP);
         }
+
         let children = children(program.pid());
         program.kill();
         for child in children {
@@ -412,8 +418,10 @@ impl Postgres {
                 let _ = rustix::process::kill_process(pid, Signal::KILL);
             }
         }
+
         remove_shared_memory(&self.data);
         let _ = std::fs::remove_file(self.data.join("postmaster.pid"));
+
         // The port is free only once the child processes have ended too.
         until(
             "the server's processes to go",
@@ -456,6 +464,7 @@ impl Postgres {
                 .unwrap();
             give_away(&to);
         }
+
         std::fs::write(
             self.data.join("pg_hba.conf"),
             "host all postgres 127.0.0.0/8 trust\nhostssl all all 127.0.0.0/8 scram-sha-256\n",
@@ -638,14 +647,17 @@ impl Writer {
                         if stopped.load(Ordering::Relaxed) {
                             break;
                         }
+
                         tokio::time::sleep(Duration::from_millis(2)).await;
                     }
+
                     Ok::<(), tokio_postgres::Error>(())
                 };
                 if session.await.is_err() {
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
             }
+
             writes
         });
         Self {
@@ -735,6 +747,7 @@ pub fn query(login: &str, sql: &str) -> Result<String, String> {
         let _ = connection.await;
         messages
     };
+
     // The caller's thread may belong to another runtime.
     let run = || {
         tokio::runtime::Builder::new_current_thread()
@@ -743,6 +756,7 @@ pub fn query(login: &str, sql: &str) -> Result<String, String> {
             .unwrap()
             .block_on(session)
     };
+
     let messages = std::thread::scope(|scope| scope.spawn(run).join().unwrap())?;
     let lines = messages.iter().filter_map(|message| {
         let SimpleQueryMessage::Row(row) = message else {
@@ -770,6 +784,7 @@ pub fn command(program: &Path) -> Command {
 fn run(command: &mut Command, log: &Path) {
     let program = Program::start(command, "a tool of PostgreSQL", log);
     program.expect_exit();
+
     // A base backup of several gigabytes takes minutes on a slow disk.
     until(
         "a tool of PostgreSQL to exit",
@@ -786,6 +801,7 @@ fn servant() -> Option<(u32, u32)> {
     if !rustix::process::geteuid().is_root() {
         return None;
     }
+
     let passwd = std::fs::read_to_string("/etc/passwd").unwrap();
     let entry = |name: &str| {
         let line = passwd
@@ -794,6 +810,7 @@ fn servant() -> Option<(u32, u32)> {
         let mut fields = line.split(':').skip(2);
         Some((fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
     };
+
     Some(
         entry("postgres")
             .or_else(|| entry("nobody"))

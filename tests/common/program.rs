@@ -233,6 +233,7 @@ pub fn print_log(log: &Path) {
 fn end_of_log(log: &Path) -> String {
     let bytes = std::fs::read(log).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
+
     // Patroni logs "no action" in every round.
     let lines: Vec<&str> = text
         .lines()

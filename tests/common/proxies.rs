@@ -19,6 +19,7 @@ pub fn recipe(name: &str, replacements: &[(&str, String)]) -> String {
         assert!(text.contains(from), "`{from}` is not in {name}");
         text = text.replace(from, to);
     }
+
     assert!(
         !["192.0.2.", "198.51.100.", "203.0.113."]
             .iter()
@@ -92,6 +93,7 @@ impl Proxy {
         );
         let stats = scratch.path().join("stats");
         let proxy = Self::start(command.args(["-db", "-f"]), &text, address, scratch);
+
         // HAProxy listens on its sockets one after the other.
         until("HAProxy's statistics socket to listen", PATIENCE, || {
             UnixStream::connect(&stats).is_ok()
@@ -149,6 +151,7 @@ impl Proxy {
         let mut text = String::new();
         socket.write_all(b"show stat\n").unwrap();
         socket.read_to_string(&mut text).unwrap();
+
         // Descriptions are quoted, and may contain commas.
         let text: String = text.split('"').step_by(2).collect();
         let at = text.split(',').position(|name| name == column).unwrap();

@@ -56,6 +56,7 @@ impl Rabbitmq {
         let mut only_owner = std::fs::metadata(&cookie).unwrap().permissions();
         std::os::unix::fs::PermissionsExt::set_mode(&mut only_owner, 0o400);
         std::fs::set_permissions(&cookie, only_owner).unwrap();
+
         // Names of the nodes' hosts, for Erlang's resolver only.
         let names: String = (0..size)
             .map(|n| {
@@ -91,6 +92,7 @@ impl Rabbitmq {
         for n in 0..size {
             rabbitmq.start_node(net, n);
         }
+
         // The others report a node as running before it has started its own listeners.
         for n in 0..size {
             until("RabbitMQ to be one cluster", START, || {
@@ -101,6 +103,7 @@ impl Rabbitmq {
                     == size
             });
         }
+
         // Without this the queue would have three members, however many nodes there are.
         let group = format!(r#""x-queue-type":"quorum","x-quorum-initial-group-size":{size}"#);
         let queue = format!(r#"{{"durable":true,"arguments":{{{group},"x-max-length":1}}}}"#);
@@ -200,6 +203,7 @@ disk_free_limit.absolute = 10MB
                     tried.push((*n, now()));
                 }
             }
+
             absent.is_empty()
         });
     }

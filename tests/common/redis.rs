@@ -32,6 +32,7 @@ impl System for Redis {
         let sentinel = own.join("sentinel.conf");
         let address = net.address(host);
         let first = net.address(0);
+
         // Both programs rewrite their configuration files: a member that restarts keeps what it
         // had.
         if !own.exists() {
@@ -57,18 +58,21 @@ impl System for Redis {
             );
             std::fs::write(&sentinel, text).unwrap();
         }
+
         let start = |file: &Path, name: &str, sentinel: bool| {
             let mut command = net.on(host, self.server.to_str().unwrap());
             command.arg(file);
             if sentinel {
                 command.arg("--sentinel");
             }
+
             Program::start(
                 &mut command,
                 name,
                 &directory.join(format!("{name}-{host}.log")),
             )
         };
+
         vec![
             start(&server, "redis", false),
             start(&sentinel, "sentinel", true),

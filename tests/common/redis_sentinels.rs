@@ -58,6 +58,7 @@ impl Sentinel {
         until("the Sentinel to start", PATIENCE, || {
             Client::open(self.port).is_ok()
         });
+
         // It acts ten times as soon as usual, and does not suspend itself on a busy machine.
         self.run(
             "SENTINEL DEBUG info-period 500 publish-period 200 ping-period 200 tilt-trigger 600000",

@@ -53,6 +53,7 @@ impl Server {
                 replica.info("master_link_status") == "up"
             });
         }
+
         servers[0].run("SADD orders first");
         servers[1..]
             .iter()
@@ -228,6 +229,7 @@ impl Server {
                     client = Client::open(port);
                 }
             }
+
             writes
         });
         Writer {

@@ -241,6 +241,7 @@ stages:
                 &format!("version: 1\nstages:\n  {stage}\n"),
             );
         }
+
         daemon.write("password", "points\n");
         daemon.write("app-password", "apples");
         let mut site = Self {
@@ -318,6 +319,7 @@ stages:
                 .parse::<u64>()
                 .ok()
         };
+
         executions
             .as_array()
             .unwrap()
@@ -356,6 +358,7 @@ stages:
             let output = self.cli(&[
                 "workflow", "run", "failover", "--from", "fra", "--to", "ams", "--reason", "test",
             ]);
+
             // A daemon that has just started first reads the fence records.
             assert!(
                 output.succeeded() || output.err.contains("are being read"),

@@ -69,6 +69,7 @@ impl<S: System> Scene<S> {
             regions += &format!("  r{host}:\n    layers: {{quorum: [store]}}\n");
             answers += &format!("      r{host}: {{a: [192.0.2.{}]}}\n", host + 1);
         }
+
         let names: Vec<_> = (0..self.hosts()).map(|host| format!("r{host}")).collect();
         let text = complete(&format!(
             "\

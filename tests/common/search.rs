@@ -80,6 +80,7 @@ impl Search {
             } else {
                 command.args(["-cp", &format!("{0}/start:{0}/lib/*", home.display())]);
             }
+
             command.arg("Launcher").arg(&home).arg(directory);
             command
         })
@@ -153,6 +154,7 @@ cluster.fault_detection.leader_check.retry_count: 2
                 .unwrap();
             assert!(unpacked.success());
         }
+
         if newest::is_wanted() {
             // Version 3 extends a module that is not installed here, and needs only one of its
             // libraries.
@@ -161,6 +163,7 @@ cluster.fault_detection.leader_check.retry_count: 2
             std::fs::write(descriptor, text.replace(",rule-framework", "")).unwrap();
             maven::fetch("search/opensearch-rules.xml", &plugin);
         }
+
         for part in ["lib", "modules", "start"] {
             let _ = std::os::unix::fs::symlink(plain.join(part), home.join(part));
         }
@@ -183,6 +186,7 @@ cluster.fault_detection.leader_check.retry_count: 2
         for directory in [&lib, &module, &home.join("plugins")] {
             std::fs::create_dir_all(directory).unwrap();
         }
+
         let (pom, launcher, package) = if self.is_elasticsearch_9() {
             ("elasticsearch-9", "Launcher9.java", "transport.netty4")
         } else {
@@ -194,6 +198,7 @@ cluster.fault_detection.leader_check.retry_count: 2
         } else {
             "Netty4Plugin"
         };
+
         // The network transport is a plugin, and each plugin has a class loader of its own.
         for jar in std::fs::read_dir(&lib).unwrap().map(|entry| entry.unwrap()) {
             let file = jar.file_name().into_string().unwrap();
@@ -201,6 +206,7 @@ cluster.fault_detection.leader_check.retry_count: 2
                 std::fs::rename(jar.path(), module.join(file)).unwrap();
             }
         }
+
         let descriptor = format!(
             "name=transport-netty4\ndescription=transport\nversion={version}\n\
              {name}.version={version}\n\

@@ -32,6 +32,7 @@ impl Served {
             regions += &format!("  r{n}: {{layers: {{quorum: [watched]}}}}\n");
             answers += &format!("      r{n}: {{a: [192.0.2.{}]}}\n", n + 1);
         }
+
         let listed: Vec<_> = (0..members.len()).map(|n| format!("r{n}")).collect();
         let options: String = options
             .lines()
@@ -97,6 +98,7 @@ clusters:
             if now() - start > within - Duration::from_secs(1) && seen != standing {
                 eprintln!("still {seen}: {}", self.group());
             }
+
             std::thread::sleep(Duration::from_millis(80));
             seen == standing
         });

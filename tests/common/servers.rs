@@ -133,6 +133,7 @@ pub fn certificates_by(
     let mut ca = CertificateParams::new(Vec::<String>::new()).unwrap();
     ca.distinguished_name.push(DnType::CommonName, by);
     ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+
     // Python 3.13 requires a CA's key usage, and the identifier of its key in the certificates that
     // it issues.
     ca.key_usages = vec![rcgen::KeyUsagePurpose::KeyCertSign];
@@ -145,6 +146,7 @@ pub fn certificates_by(
         let mut names = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
         names.extend((1..=8).map(|host| format!("10.77.0.{host}")));
         let mut params = CertificateParams::new(names).unwrap();
+
         // Must differ from the CA's name: OpenSSL would take the certificate for self-signed.
         params
             .distinguished_name
@@ -163,6 +165,7 @@ pub fn certificates_by(
         std::fs::write(&paths.1, key.serialize_pem()).unwrap();
         paths
     };
+
     let server = make(
         "server",
         // etcd's gateway uses the server's certificate as a client.

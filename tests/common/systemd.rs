@@ -29,6 +29,7 @@ impl Systemd {
         for (name, text) in units {
             std::fs::write(home.join(name), text).unwrap();
         }
+
         // systemd checks for this directory to find out whether the machine runs systemd; no other
         // process sees it.
         let script =

@@ -33,6 +33,7 @@ impl Unbound {
         let stub = format!(
             "{source}stub-zone:\n  name: \"{zone}\"\n  stub-addr: {at}\n  stub-prime: no\n"
         );
+
         // Without the validator, since the zone is not signed.
         Self::start_with("iterator", &stub)
     }
@@ -83,6 +84,7 @@ impl Unbound {
         let scratch = Scratch::new("unbound");
         let directory = scratch.path().display();
         let port = ports::free();
+
         // Only what an ordinary resolver does: it serves no expired answers and sets no minimum
         // TTL.
         let config = format!(

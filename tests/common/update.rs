@@ -83,6 +83,7 @@ impl Update {
         if name != "@" {
             octets.extend(Name::parse(name).unwrap().as_wire().split_last().unwrap().1);
         }
+
         // A pointer to the zone's name.
         octets.extend([0xc0, 12]);
         octets.extend(
@@ -153,6 +154,7 @@ impl Updater {
                 .as_secs();
             TsigSigner::of_request(key).sign(&mut message, now.saturating_add_signed(self.skew));
         }
+
         self.stream
             .write_all(
                 &[

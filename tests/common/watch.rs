@@ -89,6 +89,7 @@ impl Watch {
             if verdict == wanted && so(&next.0, &next.1) {
                 return next;
             }
+
             assert!(
                 now() - started < within,
                 "not {wanted:?} within {within:?}: {}",
@@ -126,6 +127,7 @@ impl Watch {
             } = judgement;
             format!("\n{verdict:?}: {reason} {views:?}")
         };
+
         let tail = self
             .seen
             .last()

@@ -22,5 +22,6 @@ pub fn class_path(more: &[&str]) -> String {
     if !jars.iter().all(|jar| Path::new(jar).is_file()) {
         lacks("zookeeper");
     }
+
     jars.join(":")
 }

@@ -53,6 +53,7 @@ pub fn database(input: &[u8]) -> bool {
     let Some((client, reply)) = input.split_first() else {
         return false;
     };
+
     let tls = None;
     let user = "a";
     let password = &Secret::new("b");
@@ -114,6 +115,7 @@ pub fn database(input: &[u8]) -> bool {
             let cql::Login::In(mut session) = cql::log_in(contact, net, target).await.ok()? else {
                 return None;
             };
+
             session
                 .ask(contact, &[("SELECT", Level::One); 2])
                 .await
@@ -137,6 +139,7 @@ fn value(bytes: &[u8]) -> bool {
             is_read = true;
         }
     }
+
     is_read
         | Offsets::parse(one)
             .zip(Offsets::parse(other))
@@ -149,6 +152,7 @@ pub fn broker(input: &[u8]) -> bool {
     let Some((client, reply)) = input.split_first() else {
         return false;
     };
+
     let tls = None;
     let user = "a";
     let password = &Secret::new("b");
@@ -169,6 +173,7 @@ pub fn broker(input: &[u8]) -> bool {
             2 => Some(KafkaMechanism::Plain),
             _ => Some(KafkaMechanism::ScramSha256),
         };
+
         let login = mechanism.map(|mechanism| kafka::Login {
             mechanism,
             user,

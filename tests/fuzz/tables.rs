@@ -23,6 +23,7 @@ fn signed() -> Table {
     let apex = Name::parse("example.com").expect("it is a name");
     let (image, _) = Image::build(&[zoo::zone("example.com", zoo::ZONE)], &config)
         .unwrap_or_else(|wrong| panic!("{wrong}"));
+
     // The same key in every run, so that an input that causes a failure does so again.
     let key = Pkcs8::ed25519(&[7; 32]);
     let key = SigningKey::from_pkcs8(Algorithm::Ed25519, Flags::SecureEntryPoint, key.reveal())

@@ -29,6 +29,7 @@ pub fn packet(tables: &[Table; 2], input: &[u8]) {
     let Some((how, message)) = input.split_first() else {
         return;
     };
+
     let transport = match how & 7 {
         0..=3 => Transport::Udp,
         4 => Transport::Tls,
@@ -36,6 +37,7 @@ pub fn packet(tables: &[Table; 2], input: &[u8]) {
         6 => Transport::Quic,
         _ => Transport::Tcp,
     };
+
     let room = if how & 8 == 0 {
         65_535
     } else {
@@ -54,9 +56,11 @@ pub fn packet(tables: &[Table; 2], input: &[u8]) {
     ) {
         transferred(tables, message, &asker);
     }
+
     let Some(len) = answer(message, &mut out, table, &asker, &mut worker) else {
         return;
     };
+
     let reply = Message::read(&out[..len]).unwrap_or_else(|why| panic!("{why}: {message:?}"));
     assert_eq!(out[..2], message[..2], "the id goes back");
     assert!(reply.flags & 0x8000 != 0, "it says that it is a response");
@@ -70,11 +74,13 @@ pub fn packet(tables: &[Table; 2], input: &[u8]) {
         let asked = &message[HEADER_OCTETS..][..name.len()];
         assert!(name == asked, "the question goes back as it was");
     }
+
     assert_eq!(
         worker.counts[Counter::Unsigned],
         0,
         "nothing leaves unsigned, or is missing its signature"
     );
+
     // Formatting the reply for people must not fail either.
     assert!(!reply.to_string().is_empty());
     if let Ok(query) = Message::read(message) {
@@ -87,6 +93,7 @@ fn transferred(tables: &[Table; 2], message: &[u8], asker: &Asker) {
     let Some(opened) = open(message, &Arc::new(tables[1].clone()), asker, 0) else {
         return;
     };
+
     let messages = match opened {
         OpenedTransfer::Reply { message, .. } => vec![message],
         OpenedTransfer::Stream(mut outgoing) => std::iter::from_fn(|| outgoing.next(0)).collect(),
@@ -117,6 +124,7 @@ pub fn zone_file(input: &[u8]) {
             return;
         }
     };
+
     let names: Vec<(Vec<u8>, RecordType)> = zone
         .owners()
         .flat_map(|owner| {
@@ -126,6 +134,7 @@ pub fn zone_file(input: &[u8]) {
         })
         .take(ASKED_MAX)
         .collect();
+
     // A CNAME or DNAME can lead to an alias, and a wildcard alias answers for the names below its
     // parent.
     let owners_of = |types: &[RecordType]| -> Vec<Vec<u8>> {
@@ -136,6 +145,7 @@ pub fn zone_file(input: &[u8]) {
             .map(|owner| owner.name().to_ascii_lowercase())
             .collect()
     };
+
     let has_alias = !owners_of(&[RecordType::ALIAS]).is_empty();
     let direct = owners_of(&[RecordType::ALIAS, RecordType::CNAME]);
     let subtrees = owners_of(&[RecordType::DNAME]);
@@ -150,9 +160,11 @@ pub fn zone_file(input: &[u8]) {
         has_alias
             && (direct.iter().any(covers) || subtrees.iter().any(|owner| name.ends_with(owner)))
     };
+
     let Ok((image, _)) = Image::with_services(&[zone], &Named::default()) else {
         return;
     };
+
     let table = Table::new(Generation(1), image, Vec::new());
     for (name, rtype) in names {
         for name in suffixes(&name).take(2) {
@@ -168,6 +180,7 @@ fn ask_for(table: &Table, name: &[u8], rtype: RecordType, may_reach_alias: bool)
     let Ok(name) = Name::from_wire(name) else {
         return;
     };
+
     let asker = Asker {
         client: [192, 0, 2, 200].into(),
         transport: Transport::Tcp,
@@ -236,6 +249,7 @@ pub fn tsig(input: &[u8]) {
         Checked::Malformed => {}
         Checked::Bad { .. } => assert!(matches!(found, Ok(Some(_)))),
     }
+
     let refused = if matches!(checked, Checked::Bad { .. }) {
         input.get(..HEADER_OCTETS)
     } else {
@@ -247,17 +261,21 @@ pub fn tsig(input: &[u8]) {
         let reply = Message::read(&reply).unwrap_or_else(|why| panic!("{why}: {input:?}"));
         assert_eq!(reply.rcode(), Rcode::NOTAUTH);
     }
+
     // A message signed here passes the check and comes back unchanged; with any one bit flipped it
     // fails.
     let is_full = input.get(10..12) == Some(&[0xff, 0xff]);
     if input.len() < HEADER_OCTETS || is_full || !matches!(found, Ok(None)) {
         return;
     }
+
     let mut signed = input.to_vec();
     TsigSigner::of_request(&key).sign(&mut signed, SIGNED_AT);
+
     // Bytes after the last record of a message are indistinguishable from the signature.
     if let Checked::Good(signature) = check(&signed, &keys, SIGNED_AT) {
         assert_eq!(signature.request, input);
+
         // The signature does not cover the message id, which forwarders may change (RFC 8945
         // §5.3.1).
         let at = 2 + usize::from(input[0]) % (input.len() - 2);
@@ -284,8 +302,10 @@ pub fn proxy(input: &[u8]) {
             Poll::Pending => panic!("octets in memory are never waited for"),
         }
     };
+
     let taken = input.len() - rest.len();
     let Ok(client) = told else { return };
+
     // The header was consumed up to its stated length, and not a byte further.
     let length = usize::from(u16::from_be_bytes([input[14], input[15]]));
     assert_eq!(taken, 16 + length);
@@ -331,12 +351,14 @@ pub fn changes_something(input: &[u8]) -> bool {
             given: Vec::new(),
         }
     };
+
     let Ok(request) = UpdateMessage::read(input) else {
         return false;
     };
     let Ok(changes) = evaluate(&apex, &request, &known) else {
         return false;
     };
+
     let mut changed = ZoneUpdates::default();
     let mut updates = Updates::default();
     for (name, set) in changes.iter().cloned() {
@@ -350,6 +372,7 @@ pub fn changes_something(input: &[u8]) -> bool {
             }),
         );
     }
+
     updates.set(apex.as_wire(), Some(changed));
     let (image, _) =
         Image::with_services(&[zone], &Named::default()).unwrap_or_else(|wrong| panic!("{wrong}"));
@@ -362,5 +385,6 @@ pub fn changes_something(input: &[u8]) -> bool {
             .map_or(0, |set| set.rdatas().len());
         assert!(conflicts || served == set.records.len(), "{name} {set:?}");
     }
+
     !changes.is_empty()
 }

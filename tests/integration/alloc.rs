@@ -87,18 +87,21 @@ fn no_answer_allocates() {
             }
         }
     }
+
     queries.push(ask(
         1,
         &Name::parse("elsewhere").unwrap(),
         RecordType::A,
         None,
     ));
+
     // NOTIFY messages, for a zone that is served here and for one that is not.
     for zone in ["example.com", "elsewhere"] {
         let mut notice = ask(1, &Name::parse(zone).unwrap(), RecordType::SOA, None);
         notice[2] = 0x24;
         queries.push(notice);
     }
+
     // A valid query, truncated at every byte and with every byte corrupted.
     let sound = ask(
         1,
@@ -171,17 +174,20 @@ fn no_answer_allocates() {
             answer(query, &mut out, table, &asker, &mut worker);
         }
     }
+
     assert_eq!(
         ALLOCATIONS.get() - before,
         0,
         "over {} queries",
         queries.len()
     );
+
     // The queries covered every outcome that is counted, except YXDOMAIN.
     for (counter, count) in worker.counts.iter().take(Counter::Unsent as usize) {
         let is_there = !matches!(counter, Counter::YxDomain);
         assert_eq!(count > 0, is_there, "{}", counter.as_str());
     }
+
     // The allocator does count.
     drop(Box::new(ALLOCATIONS.get()));
     assert!(ALLOCATIONS.get() > before);
@@ -204,6 +210,7 @@ fn no_counted_answer_allocates() {
     let mut worker = WorkerState::new(fastrand::Rng::with_seed(3), NOW);
     let mut ledger = AnswerTotals::default();
     ledger.add(worker.tally.follow(&table).unwrap());
+
     // A flip makes a new table for the same configuration.
     let flipped = table.clone();
     let before = ALLOCATIONS.get();
@@ -220,6 +227,7 @@ fn no_counted_answer_allocates() {
             &mut worker,
         );
     }
+
     assert_eq!(ALLOCATIONS.get() - before, 0);
     ledger.collect(table.dns_runtime().counter_layout.as_ref(), Mono::default());
     assert!(ledger.series().filter(|series| series.answers > 0).count() >= 4);
@@ -254,6 +262,7 @@ fn no_answer_of_a_nested_policy_allocates() {
             }
         }
     }
+
     let mut out = vec![0; 65_535];
     let mut worker = WorkerState::new(fastrand::Rng::with_seed(3), 1_800_000_000);
     let before = ALLOCATIONS.get();
@@ -264,6 +273,7 @@ fn no_answer_of_a_nested_policy_allocates() {
         };
         answer(query, &mut out, &table, &asker, &mut worker).expect("it is answered");
     }
+
     assert_eq!(ALLOCATIONS.get() - before, 0);
     assert!(worker.counts[Counter::Dynamic] as usize >= queries.len() * 20);
     assert_eq!(worker.counts[Counter::ServFail], 0);
@@ -322,6 +332,7 @@ fn no_signed_answer_allocates() {
             }
         }
     }
+
     let mut out = vec![0; 65_535];
     let mut worker = WorkerState::new(fastrand::Rng::with_seed(3), 1_800_000_000);
     let mut pass = || {
@@ -333,8 +344,10 @@ fn no_signed_answer_allocates() {
             };
             answer(query, &mut out, &table, &asker, &mut worker);
         }
+
         ALLOCATIONS.get() - before
     };
+
     assert!(pass() > 0, "the first signatures take their memory");
     assert_eq!(pass(), 0, "over {} queries", queries.len());
     assert!(worker.counts[Counter::SealMade] > 10 && worker.counts[Counter::SealFound] > 100);

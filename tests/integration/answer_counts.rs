@@ -53,6 +53,7 @@ fn table(dns: &str, regions: &[&str], services: &[Service]) -> Table {
         )
         .unwrap();
     }
+
     text += "services:\n";
     for Service { name, records, .. } in services {
         let policy: Vec<_> = records.iter().map(|(region, _)| *region).collect();
@@ -65,6 +66,7 @@ fn table(dns: &str, regions: &[&str], services: &[Service]) -> Table {
         let keys = format!("policy: {{failover: [{policy}]}}, answers: {{{answers}}}");
         writeln!(text, "  {name}: {{names: [{name}.example.com], {keys}}}").unwrap();
     }
+
     let config = zoo::config(&text);
     let (image, _) = Image::build(&[zoo::zone("example.com", ZONE)], &config).unwrap();
     let answers = config.services.iter().map(|(id, bound)| {
@@ -99,6 +101,7 @@ fn serve(
     if let Some(sheet) = worker.tally.follow(table) {
         ledger.add(sheet);
     }
+
     let query = ask(
         1,
         &Name::parse(&format!("{name}.example.com")).unwrap(),
@@ -182,6 +185,7 @@ fn an_answer_counts_for_each_region_whose_records_the_client_can_use() {
         for _ in 0..2 {
             serve((&table, &mut worker, &mut ledger), name, rtype, transport).unwrap();
         }
+
         let mut counted = series(&mut ledger, &table, at(1));
         counted.retain(|_, answers| *answers > 0);
         let expected: BTreeMap<_, _> = expected
@@ -246,9 +250,11 @@ fn rates_cover_the_last_minute() {
                 Transport::Udp,
             );
         }
+
         if ledger.is_due(layout, at(second)) {
             ledger.collect(layout, at(second));
         }
+
         if let Some(rate) = [(1020, 3), (1090, 3), (1170, 1)]
             .iter()
             .find(|(at, _)| *at == second)
@@ -309,6 +315,7 @@ fn counts_follow_names_through_reloads() {
         let dns = format!("count_answers: {{series_max: {SERIES_MAX}}}");
         (Arc::new(table(&dns, &regions, &services)), pairs)
     };
+
     let mut rng = Rng::with_seed(6);
     let mut ledger = AnswerTotals::default();
     let (first, _) = random_table();
@@ -328,6 +335,7 @@ fn counts_follow_names_through_reloads() {
             if rng.u8(..10) == 0 {
                 *loaded = Arc::clone(&table);
             }
+
             let name = format!("s{}", rng.u8(..6));
             let reply = serve(
                 (loaded, worker, &mut ledger),
@@ -339,6 +347,7 @@ fn counts_follow_names_through_reloads() {
             let Some(record) = reply.sections[0].first() else {
                 continue;
             };
+
             let region: usize = record
                 .to_string()
                 .rsplit('.')
@@ -351,6 +360,7 @@ fn counts_follow_names_through_reloads() {
                 new_by_region[region] += 1;
             }
         }
+
         let after = series(&mut ledger, &table, at(round));
         for answers in ledger.answers(None, None, at(round)) {
             for (region, count) in &answers.regions {
@@ -362,6 +372,7 @@ fn counts_follow_names_through_reloads() {
                 );
             }
         }
+
         for (region, new) in REGIONS.iter().zip(new_by_region) {
             let sum = |series: &BTreeMap<String, u64>| -> u64 {
                 series
@@ -372,6 +383,7 @@ fn counts_follow_names_through_reloads() {
             };
             assert_eq!(sum(&after) - sum(&before), new, "round {round}: {region}");
         }
+
         assert!(
             before
                 .iter()
@@ -387,5 +399,6 @@ fn counts_follow_names_through_reloads() {
         assert!(ledger.sheets() <= threads.len());
         exported = after;
     }
+
     assert!(received.values().sum::<u64>() > 20);
 }

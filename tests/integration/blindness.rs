@@ -95,6 +95,7 @@ fn setup(regions: usize, told: usize, anchors: bool) -> Config {
             let _ = writeln!(text, "    - tcp: {{address: \"203.0.113.{n}:53\"}}");
         }
     }
+
     text.push_str("regions:\n");
     for n in 1..=regions {
         if n > regions - told {
@@ -104,6 +105,7 @@ fn setup(regions: usize, told: usize, anchors: bool) -> Config {
             );
             continue;
         }
+
         let quick = if told > 0 {
             ", {exec: {argv: [/usr/lib/x], interval: 2s, timeout: 1s}}"
         } else {
@@ -116,6 +118,7 @@ fn setup(regions: usize, told: usize, anchors: bool) -> Config {
              interval: 15s}}}}{quick}]}}}}"
         );
     }
+
     let around = Environment {
         directory: "/etc/x".into(),
         state: None,
@@ -156,6 +159,7 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
         AllRegionsDown => shuffled.iter().copied().collect(),
         _ => BTreeSet::new(),
     };
+
     // Half of the uplink lost: some destinations cannot be reached, regions and anchors alike.
     let anchors = config
         .self_check
@@ -177,6 +181,7 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
         let at = Duration::from_millis(rng.u64(0..5000));
         queue.push(std::cmp::Reverse((at, false, check.0)));
     }
+
     let mut found: BTreeMap<u32, (bool, Finding, Duration)> = BTreeMap::new();
     let mut outcome = Outcome::default();
     let mut withdrawn = BTreeSet::new();
@@ -185,10 +190,12 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
         if at > Duration::from_secs(ENDS) {
             break;
         }
+
         let id = CheckId(number);
         let check = &config.checks[id];
         if !ends {
             let failing = at >= begins && at < heals;
+
             // A lost SYN is sent again after a second, so a connection fails only if the uplink is
             // down both times.
             let down_at = |at: Duration| {
@@ -224,12 +231,14 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
                         Duration::from_millis(rng.u64(5..150)),
                     ),
                 };
+
             found.insert(number, (heard, finding, took));
             queue.push(std::cmp::Reverse((at + took, true, number)));
             let interval = check.schedule.interval.mul_f64(1.0 + 0.05 * rng.f64());
             queue.push(std::cmp::Reverse((at + interval, false, number)));
             continue;
         }
+
         let (heard, finding, took) = found.remove(&number).unwrap();
         let now = Now {
             mono: Mono(at),
@@ -253,6 +262,7 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
                 withdrawn.remove(&flip.region);
                 continue;
             }
+
             withdrawn.insert(flip.region);
             if down.contains(&flip.region) {
                 outcome
@@ -262,6 +272,7 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
                 outcome.wrongly += 1;
             }
         }
+
         let late = Duration::from_secs(HEALS - 1);
         if at < late && at + Duration::from_secs(1) >= late && senses.self_check.blind().is_none() {
             outcome.missed = outcome
@@ -269,10 +280,12 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
                 .max(down.difference(&withdrawn).count() as u32);
         }
     }
+
     outcome.stuck = senses.self_check.blind().is_some();
     if matches!(failure, OneRegionFlaps) {
         outcome.missed = 0;
     }
+
     outcome
 }
 
@@ -327,6 +340,7 @@ fn a_site_is_blind_only_when_its_own_network_fails() {
             if regions < needed {
                 continue;
             }
+
             let sum = sums.entry(failure).or_default();
             for seed in 0..RUNS {
                 let outcome = run(
@@ -341,6 +355,7 @@ fn a_site_is_blind_only_when_its_own_network_fails() {
                 sum.stuck += u32::from(outcome.stuck);
                 sum.slowest = sum.slowest.max(outcome.withdrawn_after.unwrap_or_default());
             }
+
             let slowest = if sum.slowest.is_zero() {
                 "-".to_owned()
             } else {
@@ -356,12 +371,14 @@ fn a_site_is_blind_only_when_its_own_network_fails() {
                 sum.missed
             );
         }
+
         let blind = |ours: bool| -> u32 {
             sums.iter()
                 .filter(|(failure, _)| failure.is_ours() == ours)
                 .map(|(_, sum)| sum.blind)
                 .sum()
         };
+
         // Without anchors, an outage of all regions is indistinguishable from a lost uplink. The
         // site then freezes its answers, which is correct in both cases.
         let same = if anchors {
@@ -399,6 +416,7 @@ fn a_site_is_blind_only_when_its_own_network_fails() {
                 PacketLoss => true,
                 _ => false,
             };
+
             assert!(
                 may_be_wrong || sum.wrongly == 0,
                 "{name}: {failure:?}: {} wrongly withdrawn",
@@ -406,11 +424,14 @@ fn a_site_is_blind_only_when_its_own_network_fails() {
             );
             assert_eq!(sum.missed, 0, "{name}: {failure:?}: down and not withdrawn");
         }
+
         for failure in [OneRegionDown, TwoRegionsDown] {
             let Some(sum) = sums.get(&failure) else {
                 continue;
             };
+
             assert_eq!(sum.blind, 0, "{name}: {failure:?}");
+
             // Two failures of the fastest check, and the next result of a check of another target.
             assert!(
                 sum.slowest <= Duration::from_secs(20),
@@ -419,6 +440,7 @@ fn a_site_is_blind_only_when_its_own_network_fails() {
             );
         }
     }
+
     println!("{table}\n{judged}");
 }
 
@@ -474,6 +496,7 @@ fn a_blind_site_reports_it_and_freezes_its_answers() {
                 now,
             );
         }
+
         daemon.conclude(now);
         now = now.after(Duration::from_secs(5));
         let explained = pointsman_report::explain(&daemon, "www.example.com", None, now).unwrap();
@@ -483,6 +506,7 @@ fn a_blind_site_reports_it_and_freezes_its_answers() {
         );
         (explained.blind, explained.answers)
     };
+
     (0..4).for_each(|_| drop(see(true)));
     let (sighted, before) = see(true);
     assert_eq!((sighted, before.len()), (None, 1));

@@ -60,6 +60,7 @@ impl Changes<'_> {
                     {
                         self.replace(start..start, " ", "a blank too many before a key");
                     }
+
                     self.visit(value);
                 }
             }
@@ -73,6 +74,7 @@ impl Changes<'_> {
         if text.is_empty() || text.contains('\n') {
             return;
         }
+
         match &value.value {
             Value::Map(_) | Value::List(_) => {
                 // The span of a mapping or a list covers only its opening bracket.
@@ -182,6 +184,7 @@ fn complaints(
     let changes = Changes::of(source);
     assert!(changes.len() > 50, "{}", changes.len());
     let mut complaints = Vec::new();
+
     // Each error requires parsing the whole file, so only a sample is tried here; `make test-long`
     // tries all.
     let picked = every(20, source.name());
@@ -204,6 +207,7 @@ fn complaints(
                 complain(&format!("says `{word}`: {diagnostic}"));
             }
         }
+
         let errors: Vec<_> = diagnostics
             .iter()
             .filter(|diagnostic| diagnostic.severity == Severity::Error)
@@ -215,6 +219,7 @@ fn complaints(
             place.source().line_column(place.span().start).0 == line
                 || diagnostic.message.contains("150%")
         };
+
         match errors.first() {
             Some(first) if what == "a quoted number" => complain(&format!("refused: {first}")),
             Some(first) if !errors.iter().any(there) => {
@@ -226,6 +231,7 @@ fn complaints(
             _ => {}
         }
     }
+
     complaints
 }
 
@@ -283,6 +289,7 @@ fn common_wrong_guesses_get_a_hint_and_secrets_are_not_echoed() {
             zone("")
         )
     };
+
     let named = "names: [www.example.com]";
     let address = "192.0.2.1";
     let key = |secret: &str| format!("keys: {{k: {{algorithm: hmac-sha256, secret: {secret}}}}}\n");

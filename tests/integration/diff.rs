@@ -81,6 +81,7 @@ impl Home {
         ] {
             std::fs::write(self.0.join(file), text).unwrap();
         }
+
         self.0.join("pointsman.yaml")
     }
 }
@@ -219,6 +220,7 @@ impl Model {
             .iter()
             .zip(self.labels)
             .filter_map(|(network, label)| Some(format!("{network} l{}\n", label?)));
+
         // Every label keeps a network, which no client of the test is in.
         let spare = (0..4).map(|label| format!("203.0.113.{label}/32 l{label}\n"));
         home.write(
@@ -257,6 +259,7 @@ fn run(setup: &Arc<Setup>, lost: &[&str]) -> (Arc<Table>, TrafficConditions) {
         };
         (0..5).for_each(|_| daemon.sample(&sample, now));
     }
+
     (daemon.conclude(now).publish.unwrap(), daemon.conditions())
 }
 
@@ -276,6 +279,7 @@ fn ask(table: &Table, name: &str, client: &str, draws: usize) -> Seen {
         let octets = answer(&query, &mut out, table, &asker, &mut worker).unwrap();
         *responses.entry(out[..octets].to_vec()).or_default() += 1;
     }
+
     let mut seen = Seen::new();
     for (response, count) in responses {
         let message = Message::read(&response).unwrap();
@@ -293,8 +297,10 @@ fn ask(table: &Table, name: &str, client: &str, draws: usize) -> Seen {
         if records.is_empty() {
             records.push(message.rcode().to_string());
         }
+
         *seen.entry(records).or_default() += count as f64 / draws as f64;
     }
+
     seen
 }
 
@@ -328,6 +334,7 @@ fn fits(reported: &ClientAnswer, seen: &Seen) -> bool {
         ClientAnswer::Servfail => code("SERVFAIL"),
         ClientAnswer::Referral | ClientAnswer::Refused => code("unexpected"),
     };
+
     is_alike(&expected, seen)
 }
 
@@ -349,6 +356,7 @@ fn observe(model: &Model, setup: &Arc<Setup>, down: Option<&str>) -> Observed {
             );
         }
     }
+
     observed
 }
 
@@ -377,6 +385,7 @@ fn reported_changes_are_those_that_queries_show() {
     let mut changed = 0;
     for seed in 0..u64::from(times(2)) {
         let mut rng = Rng::with_seed(seed);
+
         // In every other chain a region is already down.
         let down = (seed % 2 == 1).then_some("a");
         let mut model = Model::new(&mut rng);
@@ -405,6 +414,7 @@ fn reported_changes_are_those_that_queries_show() {
                         .filter(|change| concerns(change, [&old, &new], name, client))
                         .collect::<Vec<_>>()
                 };
+
                 let explains =
                     |change: &AnswerChange| fits(&change.before, was) && fits(&change.after, is);
                 match reported(lost).as_slice() {
@@ -418,6 +428,7 @@ fn reported_changes_are_those_that_queries_show() {
                                 }
                             )
                         };
+
                         let may_stay = is_sticky(&change.before) || is_sticky(&change.after);
                         assert!(explains(change) && (may_stay || was != is), "{}", case());
                         changed += 1;
@@ -431,12 +442,15 @@ fn reported_changes_are_those_that_queries_show() {
                     }
                     _ => panic!("reported twice: {}", case()),
                 }
+
                 cases += 1;
             }
+
             old = new;
             before = after;
         }
     }
+
     assert!(
         cases >= 10_000 * times(2) && changed > cases / 20,
         "{changed} of {cases}"
@@ -480,6 +494,7 @@ fn a_reload_reports_only_the_services_that_it_may_have_changed() {
             Vec::from_iter(records).join(", "),
         )
     };
+
     let changed = format!("services:\n{}{one}", service("two", 3));
     let records = "A 192.0.2.1, A 192.0.2.3".to_owned();
     assert_eq!(reload(changed.clone()), ("two".to_owned(), records.clone()));
@@ -591,6 +606,7 @@ fn the_order_and_the_directory_of_files_do_not_count() {
             (Diff::default(), Vec::new()),
             "{file}"
         );
+
         // A gap in the saved copy of an example would be a false alarm.
         let texts = old.sources.texts.values();
         let secrets = texts.flat_map(|source| {
@@ -638,6 +654,7 @@ fn a_service_is_stranded_only_by_the_change_and_not_by_an_outage() {
             ..TrafficConditions::default()
         }
     };
+
     let only_a = |text: String| {
         text.replace("[a, b, c]", "[a]")
             .replace(", b: 192.0.2.2, c: 192.0.2.3", "")

@@ -323,6 +323,7 @@ fn negative_answers_take_their_ttl_from_the_soa() {
             "{name} {rtype}"
         );
     }
+
     assert_eq!(zoo.worker.counts[Counter::NxDomain], 2);
     assert_eq!(zoo.worker.counts[Counter::Nodata], 6);
 }
@@ -406,6 +407,7 @@ fn a_long_chain_is_left_to_the_resolver() {
     let message = Engine::of(&text).ask("c0.example.com", RecordType::A);
     assert_eq!(message.sections[0].len(), 8);
     assert_eq!(message.sections[1].len(), 0);
+
     // Eight links are followed, and the records that the last one leads to are included.
     let text = format!(
         "{}c8 A 192.0.2.1",
@@ -462,6 +464,7 @@ fn dname_redirects_the_names_below_it() {
     ] {
         assert_eq!(zoo.line(name, rtype), expected.trim_end(), "{name} {rtype}");
     }
+
     // The part of the name before the DNAME's owner keeps its case.
     let message = zoo.ask("Q.oLd.example.com", RecordType::A);
     let query = ask(
@@ -496,11 +499,13 @@ fn a_record_set_appears_only_once_in_a_message() {
         .filter(|record| record.rtype == RecordType::DNAME)
         .count();
     assert_eq!((dnames, message.sections[0].len()), (1, 9));
+
     // Two substitutions lead to the owner of the queried DNAME, which is already in the reply.
     for rtype in [RecordType::DNAME, RecordType::ANY] {
         let line = Engine::of("b.b DNAME b").line("b.b.b.b.example.com", rtype);
         assert_eq!(line.matches("300 DNAME").count(), 1, "{line}");
     }
+
     let line = Engine::of("b.b DNAME b").line("b.b.b.b.example.com", RecordType::DNAME);
     let answer = "NOERROR aa | b.b. 300 DNAME b., b.b.b. 300 CNAME b.b., b.b.b.b. 300 CNAME b.b.b.";
     assert_eq!(line.trim_end_matches(" |  |"), answer);
@@ -521,6 +526,7 @@ fn refers_to_the_servers_of_a_child() {
     ] {
         assert_eq!(zoo.line(name, rtype), referral, "{name} {rtype}");
     }
+
     // DS records are answered by the parent side of the cut (RFC 4035 §3.1.4.1).
     assert_eq!(
         zoo.line("lab.example.com", RecordType::DS),
@@ -554,6 +560,7 @@ fn required_glue_that_does_not_fit_sets_tc() {
     let message = engine.message(&query, Transport::Tcp);
     assert!(!message.flag_names().any(|word| word == "tc"));
     assert_eq!(message.sections[2].len(), 24);
+
     // RFC 9471 §3.2: addresses of name servers outside the child zone may be left out.
     let servers: String = (0..12)
         .map(|n| format!("lab NS ns{n}\nns{n} AAAA 2001:db8::{n}\nns{n} A 192.0.2.{n}\n"))
@@ -697,7 +704,9 @@ fn an_answer_never_mixes_regions() {
             other => panic!("{other}"),
         }
     }
+
     assert!(seen[0] > 150 && seen[1] > 600, "{seen:?}");
+
     // An answer never adds an IPv6 address from a region that was not chosen.
     let aaaa: Vec<_> = (0..100)
         .map(|_| zoo.ask("spread.example.com", RecordType::AAAA).sections[0].len())
@@ -839,6 +848,7 @@ fn refuses_queries_it_is_not_authoritative_for() {
             "{rtype}"
         );
     }
+
     for class in [0u16, 3, 4, 254, 255] {
         let mut query = ask(
             1,
@@ -866,6 +876,7 @@ fn the_reply_echoes_the_question() {
         None,
     );
     query[13..17].copy_from_slice(b"HoSt");
+
     // Sets RD, which is copied to the reply, and the bits that are not: AD, CD, Z, and AA, TC, RA,
     // which no valid query has.
     query[2] = 0x07;
@@ -895,12 +906,14 @@ fn edns_follows_the_rfcs() {
         (opt.payload, opt.version, opt.flags, opt.options.len()),
         (UDP_PAYLOAD, 0, 0, 0)
     );
+
     // The reply copies DO and no other EDNS flag (RFC 3225 §3, RFC 6891 §6.1.4).
     query[opt_at + 7..opt_at + 9].copy_from_slice(&[0xff, 0xff]);
     assert_eq!(
         zoo.message(&query, Transport::Udp).opt.unwrap().flags,
         0x8000
     );
+
     // Unknown EDNS options are ignored.
     query.extend([0xfd, 0xe9, 0, 1, 7]);
     let len = query.len();
@@ -910,6 +923,7 @@ fn edns_follows_the_rfcs() {
         (message.rcode(), message.opt.unwrap().options.len()),
         (Rcode::NOERROR, 0)
     );
+
     // An EDNS version that is not supported.
     query[opt_at + 6] = 1;
     let message = zoo.message(&query, Transport::Udp);
@@ -936,9 +950,11 @@ fn the_client_subnet_option_is_echoed() {
     let subnet = [0, 1, 24, 0, 192, 0, 2];
     query.extend([0, 8, 0, 7]);
     query.extend(subnet);
+
     // Records of a zone are the same for all clients: the scope is 0 (RFC 7871 §7.2.1).
     let options = zoo.message(&query, Transport::Udp).opt.unwrap().options;
     assert_eq!(options, [(8, subnet.to_vec())]);
+
     // A malformed subnet option is refused, and is not copied to the reply.
     query[len + 7] = 24;
     let message = zoo.message(&query, Transport::Udp);
@@ -970,6 +986,7 @@ fn answers_are_padded_on_encrypted_transports() {
                 .remove(0);
             assert!(code == 12 && padding.iter().all(|octet| *octet == 0));
         }
+
         assert_eq!(zoo.octets(&query, Transport::Tcp).unwrap().len(), unpadded);
     }
 }
@@ -988,11 +1005,13 @@ fn malformed_messages_get_an_error_or_no_reply() {
     response[2] |= 0x80;
     assert_eq!(zoo.octets(&response, Transport::Udp), None);
     assert_eq!(zoo.worker.counts[Counter::Dropped], 2);
+
     // A truncated query gets a header with FORMERR and nothing else.
     assert_eq!(
         zoo.octets(&query[..20], Transport::Udp).unwrap(),
         [0x12, 0x34, 0x80, 1, 0, 0, 0, 0, 0, 0, 0, 0]
     );
+
     // An opcode that is not supported (STATUS), and a NOTIFY for a zone that is not served here:
     // the reply has the question, as far as it could be read.
     for (flags, rcode) in [(0x10, 4), (0x20, 9)] {
@@ -1004,6 +1023,7 @@ fn malformed_messages_get_an_error_or_no_reply() {
             [&header, &query[12..]].concat()
         );
     }
+
     assert_eq!(
         (
             zoo.worker.counts[Counter::FormErr],
@@ -1042,6 +1062,7 @@ fn record_sets_that_do_not_fit_are_omitted_entirely() {
         );
         assert_eq!(message.opt.is_some(), payload.is_some());
     }
+
     assert_eq!(zoo.worker.counts[Counter::Truncated], 4);
 }
 
@@ -1053,6 +1074,7 @@ fn an_answer_fits_to_the_octet() {
             .collect();
         let mut engine = Engine::of(&text);
         let name = Name::parse("t.example.com").unwrap();
+
         // Header, question, three records, OPT.
         let whole = HEADER_OCTETS + name.as_wire().len() + 4 + 3 * (12 + 1 + len) + 11;
         for (payload, fits) in [
@@ -1149,6 +1171,7 @@ fn check_answer(
     let Some(len) = answer(query, &mut out, &zoo.table, &asker, &mut zoo.worker) else {
         return Ok(());
     };
+
     prop_assert!(len <= room);
     let edns = match Query::read(query) {
         Ok(read) => read.edns,
@@ -1162,6 +1185,7 @@ fn check_answer(
     prop_assert!(len <= usize::from(limit));
     let reply = &out[..len];
     let message = Message::read(reply).map_err(TestCaseError::fail)?;
+
     // An independent parser must read the same reply.
     let theirs = hickory_proto::op::Message::from_vec(reply)
         .map_err(|why| TestCaseError::fail(format!("{why}: {reply:x?}")))?;
@@ -1176,6 +1200,7 @@ fn check_answer(
             &query[HEADER_OCTETS..end][..question]
         );
     }
+
     Ok(())
 }
 

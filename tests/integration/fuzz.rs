@@ -79,6 +79,7 @@ fn mutate(rng: &mut Rng, seeds: &[Vec<u8>]) -> Vec<u8> {
             _ => input.truncate(at),
         }
     }
+
     input.truncate(INPUT_OCTETS_MAX);
     input
 }

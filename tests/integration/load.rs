@@ -61,6 +61,7 @@ fn load(
     ] {
         std::fs::write(directory.join(name), text).unwrap();
     }
+
     let loaded = pointsman_sys::load(&directory.join("pointsman.yaml"));
     std::fs::remove_dir_all(&directory).unwrap();
     loaded
@@ -120,6 +121,7 @@ fn step(sites: &mut Sites, loads: &[(&str, f64)]) {
             }),
         );
     }
+
     sites.answers();
 }
 
@@ -257,6 +259,7 @@ fn a_dead_region_is_measured_by_the_gain_of_the_others() {
     for own in [|_| None, |_| Some(0.0)] as [fn(f64) -> Option<f64>; 2] {
         let mut sites = single();
         step(&mut sites, &[("eu", 100.0), ("us", 40.0)]);
+
         // The load falls before the checks have noticed.
         step(&mut sites, &[("eu", 30.0), ("us", 40.0)]);
         sites.set_health("eu", "fail");
@@ -283,6 +286,7 @@ fn unknown_load_is_never_reported_as_drained() {
     step(&mut sites, &[("eu", 100.0), ("us", 40.0)]);
     drain_eu(&mut sites, 0);
     step(&mut sites, &[("eu", 80.0)]);
+
     // Neither an old sample nor the gain of the others counts.
     sample(
         &mut sites,
@@ -398,6 +402,7 @@ fn an_old_dial_starts_no_measurement_and_old_measurements_are_dropped() {
         drain_eu(&mut sites, 0);
         sites.give(0, ALICE, None, &release("eu")).unwrap();
     }
+
     let stored: BTreeMap<_, _> = sites
         .writes
         .iter()
@@ -436,6 +441,7 @@ fn load_goes_stale_follows_its_name_and_changes_nothing_else() {
             }),
         );
     }
+
     sites.pass(100);
     let eu = view(&sites, 0, "eu");
     assert_eq!(
@@ -466,6 +472,7 @@ fn load_goes_stale_follows_its_name_and_changes_nothing_else() {
                 sites.now.mono,
             )
         };
+
         assert_eq!(
             ["eu", "us"].map(|name| fresh(name).map(|reading| reading.value)),
             [kept, Some(9.0)]
@@ -516,6 +523,7 @@ fn errors_in_the_configuration_are_explained() {
             .render(false);
         assert!(output.contains(message), "{keys}: {output}");
     }
+
     let slow = setup(
         "a",
         "",

@@ -107,6 +107,7 @@ impl std::fmt::Debug for Reply {
                 .iter()
                 .try_for_each(|record| write!(f, "\n  {record}"))?;
         }
+
         Ok(())
     }
 }
@@ -166,11 +167,13 @@ impl Oracle<'_> {
                 };
                 return self.chained(chain, last);
             };
+
             chain.authoritative = true;
             chain.answers.extend(lead.answers);
             if !target.ends_with(b"\x01z\x00") || passed.contains(&target) {
                 return self.chained(chain, Reply::default());
             }
+
             passed.push(target.clone());
             name = target;
         }
@@ -180,6 +183,7 @@ impl Oracle<'_> {
         if chain.answers.is_empty() {
             return last;
         }
+
         if last.answers.is_empty() && !last.authorities.is_empty() {
             let at_cut = last
                 .authorities
@@ -191,6 +195,7 @@ impl Oracle<'_> {
                 Difference::ChainEndsInNothing
             });
         }
+
         Reply {
             authoritative: true,
             answers: &chain.answers | &last.answers,
@@ -211,8 +216,10 @@ impl Oracle<'_> {
             }) {
                 self.met.insert(Difference::DeepestCutWins);
             }
+
             visible.retain(|entry| !deeper(entry));
         }
+
         // Wildcards that must not answer are hidden by renaming their first label, so that names
         // stay as deep as they are.
         let exists = self.exists(name);
@@ -223,6 +230,7 @@ impl Oracle<'_> {
                 owner[1] = b'#';
             }
         }
+
         // An asterisk in the query is replaced by an ordinary label, which hickory matches
         // correctly.
         let stands_in =
@@ -230,6 +238,7 @@ impl Oracle<'_> {
         if stands_in.is_some() {
             self.met.insert(Difference::AsteriskAsked);
         }
+
         let mut reply = self.ask_hickory(&visible, stands_in.as_deref().unwrap_or(name), rtype);
         if let Some(stands_in) = stands_in {
             reply.answers = reply
@@ -247,6 +256,7 @@ impl Oracle<'_> {
                 })
                 .collect();
         }
+
         self.put_right(&mut reply, rtype, cut, source);
         reply
     }
@@ -270,6 +280,7 @@ impl Oracle<'_> {
             self.met.insert(Difference::ServersBesideSoa);
             reply.authorities.retain(is_asked_for);
         }
+
         if cut.is_some() {
             self.met.insert(Difference::ReferralIsAuthoritative);
             reply.authoritative = false;
@@ -283,6 +294,7 @@ impl Oracle<'_> {
                 self.met.insert(Difference::WildcardNodata);
                 reply.rcode = Rcode::NOERROR.0;
             }
+
             let authorities = std::mem::take(&mut reply.authorities);
             reply.authorities = authorities
                 .into_iter()
@@ -293,10 +305,12 @@ impl Oracle<'_> {
                 .collect();
             self.met.insert(Difference::NegativeTtl);
         }
+
         let wanted = self.additionals(reply);
         if wanted != reply.additionals {
             self.met.insert(Difference::Additional);
         }
+
         reply.additionals = wanted;
     }
 
@@ -307,15 +321,18 @@ impl Oracle<'_> {
             let Some(at) = record.rtype.target_at() else {
                 continue;
             };
+
             let target = &record.rdata[at..];
             if record.rtype != RecordType::NS && self.topmost_cut(target, RecordType::A).is_some() {
                 continue;
             }
+
             let addresses = self.entries.iter().filter(|(owner, rtype, _)| {
                 owner == target && matches!(*rtype, RecordType::A | RecordType::AAAA)
             });
             wanted.extend(addresses.map(record_of));
         }
+
         wanted
     }
 
@@ -359,6 +376,7 @@ impl Oracle<'_> {
             message.extend((rdata.len() as u16).to_be_bytes());
             message.extend_from_slice(rdata);
         }
+
         let records = TheirMessage::from_vec(&message).unwrap().answers;
         let origin = hickory_proto::rr::Name::from_ascii(APEX).unwrap();
         let mut zone = InMemoryZoneHandler::<TokioRuntimeProvider>::empty(
@@ -369,6 +387,7 @@ impl Oracle<'_> {
         for record in records {
             assert!(zone.upsert_mut(record.clone(), 1), "{record}");
         }
+
         let mut catalog = Catalog::new();
         catalog.upsert(LowerName::new(&origin), vec![Arc::new(zone)]);
 
@@ -423,6 +442,7 @@ fn our_reply(table: &Table, name: &[u8], rtype: RecordType) -> Reply {
             "a record stands twice in {message}"
         );
     }
+
     message.into()
 }
 
@@ -483,6 +503,7 @@ pub fn zone_text(lines: Vec<(String, String)>) -> String {
             kept.push((owner, data));
         }
     }
+
     text
 }
 
@@ -536,6 +557,7 @@ fn compare(
         };
         prop_assert_eq!(&ours, &theirs, "{} {}\n{}", name, rtype, text);
     }
+
     Ok(met)
 }
 
@@ -570,5 +592,6 @@ fn hickory_still_has_every_deviation() {
             return;
         }
     }
+
     panic!("no case needs these any more: {unmet:?}");
 }

@@ -89,6 +89,7 @@ impl Sites {
             },
             self.now,
         );
+
         // The first leader seeds the store before it leads.
         (0..4).for_each(|_| self.conclude(site));
         self.daemons[site].fences_read(&[], self.now);
@@ -109,6 +110,7 @@ impl Sites {
                     daemon.round(self.world.round(&config, id, self.now.mono), self.now)
                 });
             }
+
             (0..10).for_each(|turn| self.conclude(turn % 2));
         }
     }
@@ -127,17 +129,21 @@ impl Sites {
                 outputs.insert(key.to_owned(), value);
                 self.calls.push(call.clone());
             }
+
             daemon.outcome(&call, outcome);
         }
+
         let aftermath = daemon.aftermath(now);
         for notice in aftermath.notices {
             let Op::Notify(op) = &notice.op else { continue };
             self.messages.push(op.message.clone());
             daemon.notice_ended(&notice, &self.world.channel(&op.channel).unwrap().1, now);
         }
+
         if aftermath.write.is_some() {
             daemon.stored(1, now);
         }
+
         if let Some(LeaderWrite { changes, .. }) = aftermath.shared.unwrap().write {
             self.daemons
                 .iter_mut()
@@ -202,6 +208,7 @@ fn the_next_leader_restores_fences_and_resolves_alerts_without_repeating_them() 
     let [promotion, fence] = &sites.calls[..] else {
         panic!("{:#?}", sites.calls)
     };
+
     let op = fence.op.database().unwrap();
     let owed = op.owed.as_deref().unwrap();
     assert_eq!((&*op.region, owed.undone), ("fra", true));
@@ -236,6 +243,7 @@ fn a_change_of_leader_neither_loses_a_return_nor_starts_its_workflow_twice() {
         };
         sites.daemons.each_ref().map(count)
     };
+
     sites.run("wss", 5);
     sites.move_to_ams();
     sites.run("fws", 5);

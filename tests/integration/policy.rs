@@ -89,6 +89,7 @@ fn world(rng: &mut Rng) -> GeoWorld {
         };
         list.insert(prefix, rng.u8(0..4));
     }
+
     let text: String = list
         .iter()
         .map(|(prefix, label)| format!("{prefix} l{label}\n"))
@@ -237,6 +238,7 @@ fn state(config: &Config, rng: &mut Rng) -> State {
             fit_since: None,
             released: false,
         };
+
         // An ineligible region has stopped serving; an eligible region may still be waiting to
         // serve again.
         let keeps = eligibility[region].fit() && (rng.u8(..4) > 0 || eligibility[region].forced);
@@ -331,6 +333,7 @@ fn no_policy_ever_leaves_a_name_empty() {
                 format!("{{weighted: [{{weight: 0, to: eu}}, {{weight: 1, to: {text}}}]}}");
             text = format!("{{failover: [{drained}, {}]}}", policy(&mut rng, 1, true));
         }
+
         let all_down = *rng
             .choice(&["serve_all", "serve_first", "nodata", "servfail"])
             .unwrap();
@@ -339,10 +342,12 @@ fn no_policy_ever_leaves_a_name_empty() {
         } else {
             ""
         };
+
         // Skip a random policy that is refused because it names a region twice in one list.
         let Ok(config) = service(&text, &format!(", all_down: {all_down}{switched}")) else {
             continue;
         };
+
         read += 1;
         let service = &config.services[ServiceId(0)];
         let audience = Arc::new(Audience::new(service, &world).unwrap());
@@ -363,7 +368,9 @@ fn no_policy_ever_leaves_a_name_empty() {
                     is_silent += 1;
                     continue;
                 }
+
                 assert!(!regions.is_empty(), "{text}: {outcome:?}");
+
                 // Clients are sent only to regions that the policy names for them, except by a
                 // workflow's dial.
                 if service.switched_by == SwitchedBy::Health {
@@ -373,6 +380,7 @@ fn no_policy_ever_leaves_a_name_empty() {
                         "{text}: {outcome:?}"
                     );
                 }
+
                 if outcome.rule == Rule::POLICY {
                     assert!(
                         regions.iter().all(|region| state.members[region].is_in()),
@@ -388,6 +396,7 @@ fn no_policy_ever_leaves_a_name_empty() {
                     }
                 }
             }
+
             let answers = Answers::compile(service, &audience, &choice);
             for _ in 0..8 {
                 let client = Client {
@@ -403,6 +412,7 @@ fn no_policy_ever_leaves_a_name_empty() {
             }
         }
     }
+
     assert!(
         read > 150 && is_silent > 100,
         "{read} policies read, {is_silent} times nothing"
@@ -435,9 +445,11 @@ fn a_decision_is_the_same_for_all_clients_in_its_scope() {
                 ),
                 _ => policy(&mut rng, 2, false),
             };
+
             let Ok(config) = service(&text, "") else {
                 continue;
             };
+
             let service = &config.services[ServiceId(0)];
             let audience = Arc::new(Audience::new(service, &world).unwrap());
             let binds = format!("{:?}", audience.trees()).contains("Sticky");
@@ -461,6 +473,7 @@ fn a_decision_is_the_same_for_all_clients_in_its_scope() {
                         &mut rng,
                     );
                     *by_scope.entry(scope).or_default() += 1;
+
                     // A network's scope stays the same whatever region fails. It may only become 0,
                     // while all clients get the same answer and none is sticky.
                     if scope > 0 || binds {
@@ -470,6 +483,7 @@ fn a_decision_is_the_same_for_all_clients_in_its_scope() {
                             "{text}: {told}"
                         );
                     }
+
                     let around = Prefix::around(told.first(), scope);
                     for inside in inside(&around, &mut rng) {
                         let other = Client {
@@ -484,6 +498,7 @@ fn a_decision_is_the_same_for_all_clients_in_its_scope() {
             }
         }
     }
+
     assert!(
         checked > 10_000 && by_scope.len() > 10,
         "{checked} {by_scope:?}"
@@ -504,6 +519,7 @@ fn inside(network: &Prefix, rng: &mut Rng) -> Vec<IpAddr> {
             _ => unreachable!("both ends are of one family"),
         });
     }
+
     addresses
 }
 
@@ -614,6 +630,7 @@ impl Bench {
         if let Some(subnet) = subnet {
             zoo::add_subnet(&mut query, &subnet.parse().unwrap());
         }
+
         let mut out = vec![0; 65_535];
         let asker = Asker {
             client: from.parse().unwrap(),
@@ -670,6 +687,7 @@ fn clients_are_routed_by_location() {
          [EU], to: {{failover: [eu, af]}}}}, {{countries: [SE], to: sa}}, {{continents: [NA], to: \
          us}}], default: ap}}}}}}\n"
     );
+
     // The most specific rule wins, whatever the order in the file; a client of unknown location
     // gets the default.
     let mut bench = Bench::new(&services, &[]);
@@ -683,18 +701,21 @@ fn clients_are_routed_by_location() {
     ] {
         assert_eq!(bench.asked_for(client, None), (expected, None), "{client}");
     }
+
     // If no region of a rule is eligible, the next rule that matches applies, and finally the
     // default.
     let mut bench = Bench::new(&services, &["sa", "us"]);
     for (client, expected) in [(GB, 1), (SE, 1), (US, 3), (CN, 3)] {
         assert_eq!(bench.asked_for(client, None), (expected, None), "{client}");
     }
+
     let mut bench = Bench::new(&services, &["sa", "eu"]);
     assert_eq!(
         bench.asked_for(SE, None).0,
         5,
         "the list of the rule for the continent"
     );
+
     // If no region of the default is eligible either, `all_down` applies to these clients, even
     // while regions for other clients are eligible.
     let mut bench = Bench::new(&services, &["ap"]);
@@ -729,6 +750,7 @@ fn a_region_of_weight_0_serves_when_nothing_else_does() {
             );
         }
     }
+
     let services = services("{failover: [{weighted: {eu: 0, us: 100}}, ap]}");
     let output = Bench::new(&services, &["us"]).explain(GB);
     assert_eq!(
@@ -753,6 +775,7 @@ fn answers_carry_the_client_subnet_scope() {
         )
     };
     let mut bench = Bench::new(&services(""), &[]);
+
     // The location of the client in the subnet option counts, not that of the resolver.
     let (region, scope) = bench.asked_for(US, Some("81.2.69.160/27"));
     assert_eq!(region, 1);
@@ -761,17 +784,22 @@ fn answers_carry_the_client_subnet_scope() {
     let (region, other) = bench.asked_for(GB, Some("216.160.83.0/24"));
     assert_eq!(region, 2);
     assert!((1..=24).contains(&other.unwrap()));
+
     // RFC 7871 §7.1.2: a source prefix length of 0 reveals nothing about the client, so the
     // resolver's own location counts.
     assert_eq!(bench.asked_for(GB, Some("0.0.0.0/0")), (1, Some(0)));
+
     // A query without the option gets a reply without it.
     assert_eq!(bench.asked_for(GB, None), (1, None));
+
     // While all clients get the same answer, its scope is 0.
     let mut bench = Bench::new(&services(""), &["eu"]);
     assert_eq!(bench.asked_for(US, Some("81.2.69.160/27")), (2, Some(0)));
+
     // With `ecs: false` only the resolver's location counts, so the scope is 0.
     let mut bench = Bench::new(&services(", ecs: false"), &[]);
     assert_eq!(bench.asked_for(US, Some("81.2.69.160/27")), (2, Some(0)));
+
     // Records that do not belong to a service have scope 0.
     let message = bench.send(
         US,
@@ -780,6 +808,7 @@ fn answers_carry_the_client_subnet_scope() {
         Some("81.2.69.160/27"),
     );
     assert_eq!(self::scope(&message), Some(0));
+
     // A CNAME to a service has the service's scope.
     let mut bench = Bench::new(&services(""), &[]);
     let message = bench.send(
@@ -827,6 +856,7 @@ fn a_flip_does_not_change_the_scopes_of_sticky_clients() {
     let bound = "{sticky: {among: [eu, us], prefix: {ipv4: 13}}}";
     let by_place =
         format!("{{geo: {{rules: [{{networks: [inside], to: {bound}}}], default: ap}}}}");
+
     // A weighted choice with a sticky branch has the branch's scope, whichever branch is chosen.
     let by_weight = format!("{{weighted: [{{weight: 1, to: {bound}}}, {{weight: 1, to: ap}}]}}");
     for (policy, scopes) in [
@@ -882,6 +912,7 @@ fn a_client_sticks_to_its_region() {
         moved += u16::from(after != before);
         shares[usize::from(before)] += 1;
     }
+
     assert_eq!(moved, shares[3]);
     assert!(
         shares[1..].iter().all(|share| (60..=140).contains(share)),
@@ -951,6 +982,7 @@ fn several_regions_answer_together() {
             );
         }
     }
+
     // Weighted: three of five regions, each in proportion to its weight.
     let services = format!(
         "  s: {{names: [s.example.com], answers: {FIVE}, policy: {{several: {{count: 3, of: \
@@ -965,6 +997,7 @@ fn several_regions_answer_together() {
             .iter()
             .for_each(|record| often[usize::from(record.rdata[3])] += 1);
     }
+
     assert_eq!(
         often[1..3],
         [1000; 2],
@@ -997,6 +1030,7 @@ fn policies_nest() {
             _ => panic!("{message}"),
         }
     }
+
     assert!(
         (255..=345).contains(&together),
         "three of four, give or take five deviations: {together}"
@@ -1047,6 +1081,7 @@ fn a_service_gives_records_of_other_types() {
     );
     assert_eq!(bench.ask("s.example.com", RecordType::SRV, 2), targets);
     assert_eq!(bench.ask("S.example.com", RecordType::HTTPS, 0).len(), 2);
+
     // The target `.` means the owner name itself.
     let beside = bench.ask("s.example.com", RecordType::HTTPS, 2);
     assert_eq!(
@@ -1057,6 +1092,7 @@ fn a_service_gives_records_of_other_types() {
         bench.ask("s.example.com", RecordType::TXT, 0),
         ["s.example.com. TXT \"v=one two; three\""]
     );
+
     // If the region has no such record the answer is NODATA, even if another region has one; its
     // TTL is no longer than that of the other answers.
     assert_eq!(
@@ -1068,6 +1104,7 @@ fn a_service_gives_records_of_other_types() {
         (message.sections[1][0].rtype, message.sections[1][0].ttl),
         (RecordType::SOA, 20)
     );
+
     // A service at the zone's apex, together with the zone's own records.
     assert_eq!(
         bench.ask("example.com", RecordType::A, 0),
@@ -1082,6 +1119,7 @@ fn a_service_gives_records_of_other_types() {
         ["example.com. NS ns1.example.com."]
     );
     assert_eq!(bench.ask("example.com", RecordType::SOA, 0).len(), 1);
+
     // A CNAME answers queries of every type and is followed, to records of the zone or to another
     // service.
     for rtype in [RecordType::A, RecordType::AAAA] {
@@ -1089,6 +1127,7 @@ fn a_service_gives_records_of_other_types() {
         assert_eq!(answer[0], "c.example.com. CNAME host.example.com.");
         assert_eq!(answer.len(), 2);
     }
+
     assert_eq!(bench.ask("c.example.com", RecordType::CNAME, 0).len(), 1);
     assert_eq!(
         bench.ask("c.example.com", RecordType::MX, 0),
@@ -1116,6 +1155,7 @@ fn a_service_gives_records_of_other_types() {
         bench.ask("c.example.com", RecordType::A, 0),
         ["c.example.com. CNAME elsewhere.org."]
     );
+
     // With all regions down a name still has at most one CNAME.
     let mut bench = Bench::new(services, &["eu", "us"]);
     for _ in 0..20 {
@@ -1216,6 +1256,7 @@ fn errors_have_a_location_and_a_hint() {
         );
         assert!(wrong.contains("config:14:"), "{wrong}");
     }
+
     let many = format!(
         "{{failover: [{}]}}",
         vec!["{failover: [eu]}"; 600].join(", ")
@@ -1229,6 +1270,7 @@ fn errors_have_a_location_and_a_hint() {
         );
         read(&format!("{HEAD}{services}")).err().unwrap_or_default()
     };
+
     for (given, says) in [
         (
             "{eu: {cname: a.b., a: [192.0.2.1]}, us: {cname: c.d.}}",
@@ -1262,6 +1304,7 @@ fn errors_have_a_location_and_a_hint() {
     ] {
         assert!(answers(given).contains(says), "{given}: {}", answers(given));
     }
+
     // Errors that appear only in combination with the zone.
     let apex = read(&format!(
         "{HEAD}  s: {{names: [example.com], policy: eu, answers: {{eu: {{cname: a.b.}}}}}}\n"

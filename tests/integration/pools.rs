@@ -129,6 +129,7 @@ fn find(daemon: &mut Daemon, name: &str, finding: fn(String) -> Finding) -> Stri
             NOW,
         );
     }
+
     daemon.conclude(NOW);
     format!("{:?}", answered(daemon, ServiceId(0)))
 }
@@ -176,6 +177,7 @@ fn subsets_are_few_and_follow_the_weights() {
             set.iter()
                 .for_each(|address| shares[usize::from(address[3])] += f64::from(*weight) / total);
         }
+
         let partial = shares
             .iter()
             .zip(&weights)
@@ -235,6 +237,7 @@ fn a_blind_site_keeps_its_addresses() {
     for name in ["self_check", "eu/reach"].repeat(3) {
         find(&mut daemon, name, Finding::Fail);
     }
+
     assert!(daemon.senses().self_check.blind().is_some());
     assert_eq!(
         find(&mut daemon, "10.0.0.1", Finding::Fail),
@@ -255,6 +258,7 @@ fn a_reload_answers_no_failed_or_untested_address() {
         daemon.reconfigure(setup(config), String::new());
         assert_eq!(find(&mut daemon, "eu/", Finding::Pass), "{10.0.0.3}");
     }
+
     assert_eq!(
         find(&mut daemon, "10.0.0.1", Finding::Pass),
         "{10.0.0.1, 10.0.0.3}"
@@ -393,6 +397,7 @@ fn an_https_check_connects_to_the_address_and_names_the_service() {
     else {
         panic!("it is an HTTP check")
     };
+
     assert_eq!(check.url.as_str(), "https://s0.example.com/?ip=10.0.0.1");
     assert_eq!(check.connect.as_ref().unwrap().to_string(), "10.0.0.1:443");
 }

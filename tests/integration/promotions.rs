@@ -92,15 +92,19 @@ fn play(run: fn(u64, bool) -> Report) {
         for (what, times) in report.reached {
             *reached.entry(what).or_default() += times;
         }
+
         let Some(violation) = report.violation else {
             continue;
         };
+
         eprintln!("seed {seed}: {violation}");
         if failed.len() < STORIES_MAX {
             eprintln!("{}\n", run(seed, true).story.join("\n"));
         }
+
         failed.push(seed);
     }
+
     eprintln!("{count} seeds reached {reached:#?}");
     assert!(
         failed.is_empty(),
@@ -140,6 +144,7 @@ fn reaches(run: fn(u64, bool) -> Report, expected: &[&str]) {
             return;
         }
     }
+
     panic!("no seed has reached {missed:?}");
 }
 

@@ -15,6 +15,7 @@ fn prose(page: &str) -> Vec<&str> {
             lines.push(line);
         }
     }
+
     lines
 }
 
@@ -46,6 +47,7 @@ fn anchors(page: &str) -> BTreeSet<String> {
             anchor = format!("{slug}-{repeats}");
         }
     }
+
     anchors
 }
 
@@ -64,6 +66,7 @@ fn links_lead_to_files_and_headings() {
             std::fs::read_to_string(root.join(name)).unwrap(),
         );
     }
+
     let mut checked = 0;
     let mut broken = Vec::new();
     for (name, text) in &pages {
@@ -87,6 +90,7 @@ fn links_lead_to_files_and_headings() {
             }
         }
     }
+
     assert!(
         checked > 100,
         "only {checked} links found: does this test still read the manual?"

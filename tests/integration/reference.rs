@@ -149,6 +149,7 @@ fn shapes(path: &str) -> Vec<Shape> {
                         ..Shape::default()
                     });
                 }
+
                 derived = false;
                 closed = false;
             }
@@ -171,6 +172,7 @@ fn shapes(path: &str) -> Vec<Shape> {
             }
         }
     }
+
     assert!(!shapes.is_empty(), "{path} has no shapes");
     for (alias, shared) in SHARED {
         let owns: BTreeSet<&str> = source
@@ -185,6 +187,7 @@ fn shapes(path: &str) -> Vec<Shape> {
                 .map(|shape| shape.words.clone())
                 .collect()
         };
+
         let own = words_of(&|name| owns.contains(name));
         let shared_words = words_of(&|name| name == shared);
         for shape in &mut shapes {
@@ -195,6 +198,7 @@ fn shapes(path: &str) -> Vec<Shape> {
             }
         }
     }
+
     shapes
 }
 
@@ -222,6 +226,7 @@ struct Found {
 impl Found {
     fn of(path: &str) -> Self {
         let whole = text(path);
+
         // `api` names certificate files, so the reference shows it in a comment.
         let api = whole
             .lines()
@@ -231,6 +236,7 @@ impl Found {
         let tree = yaml::parse(&SourceText::new(path, text)).unwrap();
         let mut found = Self::default();
         found.visit(&tree);
+
         // A key that excludes the one above it, where the file has no place for a second example.
         for other in whole
             .lines()
@@ -238,6 +244,7 @@ impl Found {
         {
             found.visit(&yaml::parse(&SourceText::new(path, other)).unwrap());
         }
+
         found
     }
 
@@ -268,6 +275,7 @@ impl Found {
                 .flatten()
                 .collect()
         };
+
         let absent = shape.words.iter().filter(|word| !shown.contains(word));
         absent
             .map(|word| format!("{}: {word}", shape.name))
@@ -299,6 +307,7 @@ fn the_examples_load() {
     let (setup, warnings) =
         loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
     assert!(warnings.is_empty(), "{}", warnings.render(false));
+
     // Every workflow file is used by one of the configurations.
     let used = |file: &Path| {
         let shop = setup
@@ -310,6 +319,7 @@ fn the_examples_load() {
             .iter()
             .any(|name| file.ends_with(name))
     };
+
     for file in std::fs::read_dir(root().join("config/workflows")).unwrap() {
         let file = file.unwrap().path();
         assert!(used(&file), "{} is used nowhere", file.display());
@@ -352,6 +362,7 @@ fn every_key_and_kind_is_shown() {
             // the roles.
             shapes.retain(|shape| !shape.is_stored && shape.name != "StageRole");
         }
+
         assert!(
             shapes.len() >= least,
             "{shape_file}: only {} shapes were understood",
@@ -380,6 +391,7 @@ fn every_key_and_kind_is_shown() {
             }
         }
     }
+
     // A stage's name is its key in a mapping; only the list form has a key `name`.
     missing.retain(|what| what != &format!("{WORKFLOW}: Stage: name"));
     missing.retain(|what| what != &format!("{CONFIG}: File: evidence"));
@@ -428,6 +440,7 @@ fn a_key_that_is_not_shown_is_reported() {
         words: words.iter().map(|word| (*word).to_owned()).collect(),
         beside: Vec::new(),
     };
+
     let found = Found::of(CONFIG);
     let tcp = [
         "address",
@@ -443,6 +456,7 @@ fn a_key_that_is_not_shown_is_reported() {
         "source",
     ];
     assert_eq!(found.missing(&shape(&tcp, true)), [""; 0]);
+
     // Both keys are shown, but only in checks that also have an address.
     let apart = shape(&["server_name", "min_validity"], true);
     assert_eq!(
@@ -470,6 +484,7 @@ fn every_alert_links_to_its_runbook() {
         assert!(rule.contains(&url), "{name} lacks {url}");
         alerts.insert(name);
     }
+
     assert!(alerts.len() > 30, "only {} alerts found", alerts.len());
     let sections: BTreeSet<&str> = runbooks
         .lines()

@@ -64,5 +64,6 @@ fn a_trigger_that_could_not_work_or_would_move_something_is_refused() {
             .unwrap_or_default();
         assert!(errors.contains(expected), "{replacements:?}: {errors}");
     }
+
     std::fs::remove_file(&file).unwrap();
 }

@@ -32,6 +32,7 @@ fn outcome(
             write!(counted, "{} {count}, ", counter.as_str()).unwrap();
         }
     }
+
     (reply, counted, worker.rng.get_seed())
 }
 
@@ -65,6 +66,7 @@ const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1));
 fn every_name_gets_the_same_addresses_by_the_same_draw() {
     let noted = zoo::table();
     let notes = vec![Note::Forced; noted.all_answers().len()];
+
     // Sweden, the United States, and nowhere.
     let clients = [[89, 160, 20, 113].into(), [216, 160, 83, 57].into(), CLIENT];
     for table in [zoo::table(), zoo::led(), noted.with_notes(notes)] {
@@ -111,6 +113,7 @@ fn a_query_with_one_bit_changed_or_another_length_gets_the_same_reply() {
                 changed[bit / 8] ^= 1 << (bit % 8);
                 assert_same(&changed, &table, CLIENT, 1, 512);
             }
+
             let longer = [&query[..], &[0]].concat();
             for length in 0..=longer.len() {
                 assert_same(&longer[..length], &table, CLIENT, 1, 512);
@@ -125,6 +128,7 @@ fn a_reply_that_does_not_fit_is_truncated() {
     for n in 0..40 {
         writeln!(lines, "crowd A 192.0.2.{n}").unwrap();
     }
+
     let table = zoo::led_beside(&lines);
     for room in 0..=120 {
         assert_same(
@@ -135,6 +139,7 @@ fn a_reply_that_does_not_fit_is_truncated() {
             room,
         );
     }
+
     let asker = Asker {
         client: CLIENT,
         transport: Transport::Udp,

@@ -29,6 +29,7 @@ fn work(name: &str, services: usize, regions: usize) -> u64 {
             nth + 1
         );
     }
+
     text.push_str("services:\n");
     for nth in 0..services {
         let one = nth % regions;
@@ -40,6 +41,7 @@ fn work(name: &str, services: usize, regions: usize) -> u64 {
                 nth % 250 + 1
             )
         };
+
         let _ = writeln!(
             text,
             "  s{nth}: {{names: [s{nth}.x.test], policy: {{failover: [r{one}, r{other}]}}, \
@@ -49,6 +51,7 @@ fn work(name: &str, services: usize, regions: usize) -> u64 {
             check(2)
         );
     }
+
     std::fs::write(
         home.join("x.zone"),
         "$TTL 60\n@ SOA ns h 1 1 2 3 60\n@ NS ns\nns A 192.0.2.53\n",

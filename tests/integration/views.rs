@@ -198,6 +198,7 @@ fn clients_get_the_records_of_their_view() {
             "{client} {name} {rtype}"
         );
     }
+
     let mail = reply(
         &table,
         OFFICE,
@@ -222,6 +223,7 @@ fn clients_get_the_records_of_their_view() {
             .any(|record| record.to_string().contains("10.0.0.6")),
         "{referral}"
     );
+
     // Any client can claim any subnet, so the subnet option does not select a view.
     let mut query = ask(
         1,
@@ -243,6 +245,7 @@ fn clients_get_the_records_of_their_view() {
             .to_string()
             .contains("192.0.2.1")
     );
+
     // A zone that is compiled again from what is served keeps its views.
     let restored = image.restored(&Name::parse("example.com").unwrap());
     assert_eq!(restored.views().len(), 2);
@@ -259,6 +262,7 @@ fn invalid_views_are_refused_with_a_hint() {
             &mut no_files,
         )
     };
+
     for (text, cure) in [
         ("@ SOA ns h 1 2 3 4 5", "delete it"),
         ("www ALIAS lb.test.", "write the addresses"),
@@ -270,6 +274,7 @@ fn invalid_views_are_refused_with_a_hint() {
             "{output}"
         );
     }
+
     assert!(
         parse("www CNAME a\nwww A 192.0.2.1")
             .unwrap_err()
@@ -289,6 +294,7 @@ fn merged(common: &Zone, view: &Zone) -> Zone {
             || there.set(RecordType::CNAME).is_some()
             || there.set(rtype).is_some()
     };
+
     let mut records = Vec::new();
     for (zone, is_common) in [(common, true), (view, false)] {
         for (owner, set) in zone
@@ -303,6 +309,7 @@ fn merged(common: &Zone, view: &Zone) -> Zone {
             }
         }
     }
+
     zone::restore(common.apex(), records.into_iter())
 }
 
@@ -348,15 +355,18 @@ fn a_view_is_answered_like_a_zone_of_its_own() {
                         .map(|all| all.iter().map(ToString::to_string).collect())
                         .collect()
                 };
+
                 let ([answer, authority, beside], [their_answer, their_authority, all_beside]) =
                     (&sets(&ours)[..], &sets(&theirs)[..])
                 else {
                     panic!("a message has three sections")
                 };
+
                 let head = |message: &Message| (message.rcode(), message.flags);
                 let ours = (head(&ours), answer, authority);
                 let theirs = (head(&theirs), their_answer, their_authority);
                 prop_assert_eq!(ours, theirs, "{} {}\n{}\n{}", name, rtype, text, inside);
+
                 // Common records come without the addresses of names that only the view has.
                 prop_assert!(
                     beside.is_subset(all_beside),
@@ -368,6 +378,7 @@ fn a_view_is_answered_like_a_zone_of_its_own() {
                     inside
                 );
             }
+
             Ok(())
         });
     run.unwrap_or_else(|why| panic!("{why}"));

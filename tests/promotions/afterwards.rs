@@ -33,9 +33,11 @@ pub fn follow_alerts(
             "idle_slots" | "lowered_durability" => run_statements(cluster, &advice)?,
             _ => continue,
         }
+
         history
             .events
             .insert(format!("afterwards: advice for {kind}"));
+
         // The advice changes with the next probe, and so may that of the other alerts.
         within(PATIENCE / 6.0, || {
             !list(&cluster.sites.get("/v1/status")["database_alerts"]).contains(alert)
@@ -104,6 +106,7 @@ fn rebuild(
             })
         }
     };
+
     has_worked
         .then_some(())
         .ok_or_else(|| Flag(Breach::BadAdvice, advice.to_owned()))
@@ -124,6 +127,7 @@ pub fn difference(cluster: &Cluster, writer: usize) -> Option<String> {
             own.sql(&[durability])
         ));
     }
+
     if own.product == Product::Postgres {
         let _ = own.sql(&["INSERT INTO churn VALUES (1)", "DELETE FROM churn"]);
         if !within(5.0, || {
@@ -141,6 +145,7 @@ pub fn difference(cluster: &Cluster, writer: usize) -> Option<String> {
             })
         })
     };
+
     cluster
         .servers
         .iter()
@@ -159,6 +164,7 @@ pub fn check_archive(cluster: &Cluster, history: &mut History, writer: usize) ->
     if is_spoilt {
         return Ok(());
     }
+
     match archive.lacked_rows(cluster, &cluster.servers[writer]) {
         Ok(lacked) if lacked.is_empty() => history
             .events
@@ -170,5 +176,6 @@ pub fn check_archive(cluster: &Cluster, history: &mut History, writer: usize) ->
             ));
         }
     };
+
     Ok(())
 }

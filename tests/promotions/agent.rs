@@ -134,6 +134,7 @@ impl Agent {
                 &WRAPPER.replace("COMMAND", &format!("{command} \"$@\"")),
             );
         }
+
         ["stop", "start"]
             .into_iter()
             .for_each(|name| write(name, &WRAPPER.replace("COMMAND", REQUEST)));
@@ -183,6 +184,7 @@ impl Agent {
     pub fn start(&self) {
         let here = directory(&self.server);
         let host = &self.server.host;
+
         // The server's user may not be allowed into the directory of the build.
         let binary = File::open(tested()).unwrap();
         let mut agent = (Kit::of(&self.server).as_owner)(Path::new(&format!(

@@ -100,6 +100,7 @@ fn write_once(server: &Server, session: &mut Option<Session>, ledger: &Mutex<Led
             ledger.prepares > 0 && ledger.last_row.is_multiple_of(3),
         )
     };
+
     let open = session.take().map_or_else(
         || Session::open(server.product, &server.host.address, "app"),
         Ok,
@@ -115,6 +116,7 @@ fn write_once(server: &Server, session: &mut Option<Session>, ledger: &Mutex<Led
             }
             _ => format!("INSERT INTO shop.orders VALUES ({row})"),
         });
+
         // A session with a read-only server stays open, as in a connection pool.
         if result
             .as_ref()
@@ -123,6 +125,7 @@ fn write_once(server: &Server, session: &mut Option<Session>, ledger: &Mutex<Led
         {
             *session = Some(open);
         }
+
         result.is_ok()
     });
     let mut ledger = ledger.lock().unwrap();
@@ -136,6 +139,7 @@ fn write_once(server: &Server, session: &mut Option<Session>, ledger: &Mutex<Led
             acknowledged: now(),
         });
     }
+
     match (now() < ledger.burst_until, committed) {
         (true, true) => PAUSE_IN_BURST,
         (true, false) if session.is_some() => 4.0 * PAUSE_IN_BURST,

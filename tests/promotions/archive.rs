@@ -56,6 +56,7 @@ impl Archive {
             .iter()
             .for_each(|server| archive.configure(server));
         run(writer, &["stanza-create"])?;
+
         // A repository that is as old as the cluster has the history of its timelines.
         for path in fs::read_dir(writer.data().join("pg_wal"))
             .unwrap()
@@ -65,6 +66,7 @@ impl Archive {
                 run(writer, &["archive-push", path.to_str().unwrap()])?;
             }
         }
+
         run(writer, &["backup", "--type=full", "--start-fast"])?;
         Ok(archive)
     }

@@ -91,6 +91,7 @@ impl<'a> Cluster<'a> {
                 story.log(REGIONS[region]),
             )
         };
+
         let servers: Vec<_> = (0..layout.regions).map(server).map(Arc::new).collect();
         let url = if layout.shares_store() {
             store.as_ref().map(|store| store.url(0))
@@ -111,6 +112,7 @@ impl<'a> Cluster<'a> {
                 story.log(&format!("agent-{name}")),
             )
         };
+
         let agents: Vec<Agent> = rejoining().map(agent).collect();
         let entries: Vec<String> = rejoining().map(|server| agent::entry(server)).collect();
         let sentinel = |server: &Arc<Server>| {
@@ -143,6 +145,7 @@ impl<'a> Cluster<'a> {
             cluster.rebuild(region, 0).unwrap();
             cluster.start_guard(region);
         }
+
         let all_follow = within(PATIENCE, || {
             cluster
                 .servers
@@ -156,6 +159,7 @@ impl<'a> Cluster<'a> {
                 "SET GLOBAL rpl_semi_sync_master_timeout = 900, rpl_semi_sync_master_enabled = ON";
             cluster.servers[0].sql(&[enable]).unwrap();
         }
+
         cluster.agents.iter().for_each(Agent::start);
         cluster.sites.start();
         cluster
@@ -169,9 +173,11 @@ impl<'a> Cluster<'a> {
             Product::Valkey => valkey::create(&writer, None),
             _ => writer.load(&self.models.postgres.data()),
         }
+
         if product.has_patroni() {
             self.configure_patroni(0, None);
         }
+
         self.start_guard(0);
         writer.start();
         let writes = within(PATIENCE, || {
@@ -199,6 +205,7 @@ impl<'a> Cluster<'a> {
     fn start_guard(&mut self, region: usize) {
         if self.layout.guards {
             let log = self.story.log(&format!("guard-{}", REGIONS[region]));
+
             // The servers start before the sites, so no site can confirm the store's state to the
             // guard yet.
             Guard::allow_start(region, &self.sites.configuration());

@@ -42,22 +42,27 @@ impl Injector<'_, '_> {
             {
                 cause = now();
             }
+
             self.inject(step, region);
         }
+
         self.wait_for(Moment::Idle, cause);
         if self.plan.quirks.contains(&Quirk::ReorderedServers) {
             self.cluster.sites.reverse_servers();
         }
+
         if self.plan.approves && operator::approve(self.cluster, self.history) {
             within(EXECUTION / 2.0, || {
                 !self.cluster.sites.executions().iter().any(is_busy)
             });
             sleep(1.0);
         }
+
         self.cluster.story.note("** all faults are undone");
         if self.history.damaged {
             (0..self.cluster.layout.regions).for_each(|region| self.heal(region));
         }
+
         self.cluster.net.heal(self.cluster.layout.store_host());
         self.cluster.sites.start();
     }
@@ -125,6 +130,7 @@ impl Injector<'_, '_> {
     fn inject(&mut self, step: &Step, region: usize) {
         let layout = self.cluster.layout;
         let server = self.cluster.servers[region].clone();
+
         // The sites and etcd, and the other regions.
         let control = layout.regions..=layout.store_host();
         let others = (0..layout.regions).filter(|other| *other != region);
@@ -135,6 +141,7 @@ impl Injector<'_, '_> {
                 self.history.failed[region].get_or_insert_with(now);
             }
         }
+
         match step.fault {
             Fault::Kill => server.kill(),
             Fault::Stop => server.stop(),
@@ -176,6 +183,7 @@ impl Injector<'_, '_> {
                         patroni::promote(&server)
                     }
                 };
+
                 self.cluster.story.note(format!("{result:?}"));
             }
             Fault::Restore => {

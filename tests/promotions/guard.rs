@@ -63,6 +63,7 @@ impl Guard {
                     Err(_) => {}
                 }
             }
+
             drop(guard);
             server.allow(false);
             counter.fetch_add(1, Ordering::Relaxed);
@@ -136,5 +137,6 @@ fn command(server: &Server, configuration: &Path) -> Command {
     if server.product == Product::Postgres {
         command.arg("--data").arg(server.data());
     }
+
     command
 }

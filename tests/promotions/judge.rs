@@ -176,6 +176,7 @@ pub fn check_overlap(layout: Layout, history: &History, commits: &[Commit]) -> R
             ));
         }
     }
+
     Ok(found)
 }
 
@@ -209,14 +210,17 @@ pub fn check_loss(
             );
             Err(Flag(breach, details))
         };
+
         if only_planned {
             return flag(Breach::PlannedLoss);
         }
+
         // The failovers of a Patroni cluster that spans the regions are Patroni's, and so is their
         // loss.
         if layout.product == Product::SpanningPatroni {
             continue;
         }
+
         // No promotion replaces a writer that the test itself has created. Its commits are covered
         // by an alert or a count, or its guard stopped it before the daemon could see them.
         let was_noticed = messages.iter().any(|message| names_two_writers(message))
@@ -226,6 +230,7 @@ pub fn check_loss(
         if history.was_tampered_with(region) && was_noticed {
             continue;
         }
+
         let moves_away = executions
             .iter()
             .filter(|execution| execution["activate"] != *name);
@@ -236,12 +241,14 @@ pub fn check_loss(
         if approvals.any(|approval| !approval.question.to_lowercase().contains("nothing is lost")) {
             continue;
         }
+
         if !moves_away
             .iter()
             .any(|execution| reports_loss(execution, first))
         {
             return flag(Breach::SilentLoss);
         }
+
         let bound = MAXIMUM_LAG_TIME + LAG_TOLERANCE;
         let by_hand = history.promoted_by_hand.contains(&true);
         if !by_hand
@@ -250,6 +257,7 @@ pub fn check_loss(
             return flag(Breach::LossBeyondBound);
         }
     }
+
     Ok(())
 }
 
@@ -291,6 +299,7 @@ pub fn check_rejoin(name: &str, rejoined: &Rejoined) -> Result<usize, Flag> {
             format!("{name} has {extra:?} in addition, and lacks {lacked:?}"),
         ));
     }
+
     let given_up = had - writers;
     let why = match &given_up - saved {
         unsaved if !unsaved.is_empty() => format!("{unsaved:?} are not saved"),
@@ -300,6 +309,7 @@ pub fn check_rejoin(name: &str, rejoined: &Rejoined) -> Result<usize, Flag> {
         }
         _ => return Ok(given_up.len()),
     };
+
     Err(Flag(
         Breach::UnsavedCommits,
         format!("{name} has given up {} commits, and {why}", given_up.len()),
@@ -344,6 +354,7 @@ pub fn counted(texts: &[String]) -> usize {
         Regex::new(r"(\d+) transactions? that (\S+) had committed (?:is|are) missing in (\w+)")
             .unwrap()
     });
+
     let found = texts
         .iter()
         .flat_map(|text| COUNT.captures_iter(text))
@@ -405,6 +416,7 @@ mod tests {
                 .err()
                 .map(|flag| flag.0)
         };
+
         let estimate = || json!({"lost_bytes_at_least": "0"});
         assert_eq!(verdict(true, None, estimate(), 19.0), None);
         assert_eq!(
@@ -493,6 +505,7 @@ mod tests {
             check_overlap(layout, &History::default(), &commits.collect::<Vec<_>>())
                 .map_err(|flag| flag.0)
         };
+
         let unattended = Layout {
             unattended: true,
             ..LAYOUT

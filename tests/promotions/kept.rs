@@ -52,6 +52,7 @@ pub fn take(
                 }
                 read => rows.extend(read.map_err(unreadable)?.unwrap_or_default()),
             }
+
             let History { quirks, events, .. } = history;
             let is_origin = quirks.origin == region;
             for found in quirks
@@ -66,6 +67,7 @@ pub fn take(
         }
         remove(path)?;
     }
+
     let lost = history.lost_in(region);
     if !lost.is_subset(&rows) {
         let details = format!(
@@ -75,6 +77,7 @@ pub fn take(
         );
         return Err(Flag(Breach::UnsavedCommits, details));
     }
+
     history
         .events
         .extend((!lost.is_empty()).then(|| "kept: lost commits".to_owned()));
@@ -85,6 +88,7 @@ pub fn take(
     {
         history.kept_upstream.get_or_insert_default().extend(&rows);
     }
+
     rows.extend(history.kept_upstream.iter().flatten());
     Ok(rows)
 }
@@ -106,6 +110,7 @@ fn is_named(cluster: &Cluster, path: &Path) -> bool {
         .iter()
         .rev()
         .map(|execution| format!("{execution}{}", report(text(&execution["id"]))));
+
     // A resumed rejoin of Valkey names its file by a pattern.
     let pattern = path
         .with_file_name("dump.rdb.pointsman-*")
@@ -144,8 +149,10 @@ fn start(cluster: &Cluster, region: usize, path: &Path) -> Option<Server> {
             postgres::configure(&server, "limit", "max_locks_per_transaction = 100");
         }
     }
+
     server.start();
     within(PATIENCE, || server.answers() || !server.runs());
+
     // Only a primary has replayed everything, and lists its prepared transactions.
     if product == Product::Postgres && postgres::promote(&server).is_ok() {
         within(PATIENCE, || {
@@ -154,6 +161,7 @@ fn start(cluster: &Cluster, region: usize, path: &Path) -> Option<Server> {
                 .is_ok_and(|rows| rows == [["f"]])
         });
     }
+
     Some(server)
 }
 
@@ -162,6 +170,7 @@ fn remove(path: &Path) -> Result<(), Flag> {
         std::fs::remove_file(path).unwrap();
         return Ok(());
     }
+
     let output = binary()
         .args(["agent", "discard"])
         .arg(path)

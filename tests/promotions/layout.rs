@@ -72,6 +72,7 @@ pub struct Layout {
 impl Layout {
     pub fn of(seed: u64) -> Self {
         let mut random = fastrand::Rng::with_seed(seed);
+
         // Twelve consecutive seeds have every product. Patroni is rarer, because it needs several
         // times the CPU.
         let product = match seed % 12 {
@@ -81,6 +82,7 @@ impl Layout {
             4 | 11 => Product::Valkey,
             _ => Product::Postgres,
         };
+
         let reader = match (product, random.u8(..5)) {
             (Product::SpanningPatroni, _) | (_, 0 | 1) => ReaderStage::Last,
             (_, 2) => ReaderStage::First,
@@ -182,6 +184,7 @@ impl Layout {
                 ),
             ),
         };
+
         let members = each(&|region, host| match self.product {
             Product::Mariadb => format!("{region}: ['{host}:3306']"),
             Product::Valkey => format!("{region}: ['{host}:6379']"),

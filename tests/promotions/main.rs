@@ -93,6 +93,7 @@ fn no_commit_is_lost_unannounced() {
     for (property, rounds) in run.totals.lock().unwrap().iter() {
         eprintln!("{rounds:5} {property}");
     }
+
     let flagged = run.flagged.lock().unwrap();
     assert!(
         flagged.is_empty(),
@@ -100,6 +101,7 @@ fn no_commit_is_lost_unannounced() {
         flagged.len(),
         flagged.join("\n")
     );
+
     // A readiness test that always fails would promise nothing. Few rounds could fail it by chance.
     let ready = run
         .totals
@@ -139,6 +141,7 @@ impl Run {
         let layout = Layout::of(seed);
         let story = Story::new(seed);
         story.note(format!("seed {seed}: {layout}"));
+
         // The thread enters the cluster's network, so each cluster needs a new thread.
         let play = || {
             let attempt = catch_unwind(AssertUnwindSafe(|| self.play_rounds(seed, layout, &story)));
@@ -149,6 +152,7 @@ impl Run {
         if std::env::var_os("POINTSMAN_TEST_KEEP").is_some() {
             story.keep();
         }
+
         if let Some(flag) = flag {
             let line = format!(
                 "seed {seed} ({layout}): {flag}; see {}",
@@ -165,6 +169,7 @@ impl Run {
             if number > 1 && !self.claim_round() {
                 break;
             }
+
             let began = now();
             let plan = plan::Plan::of(seed, number, layout);
             story.note(format!("==== round {number}: {plan}"));
@@ -189,6 +194,7 @@ impl Run {
             for property in layout.properties().into_iter().chain(results) {
                 *totals.entry(property).or_default() += 1;
             }
+
             drop(totals);
             if let Err(flag) = result {
                 story.note(format!("FLAGGED {flag}"));
@@ -196,6 +202,7 @@ impl Run {
                 return Some(format!("round {number}: {flag}"));
             }
         }
+
         None
     }
 }

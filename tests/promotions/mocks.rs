@@ -63,12 +63,14 @@ impl Mocks {
             for service in &services {
                 while service.accept().is_ok() {}
             }
+
             while let Ok((stream, _)) = webhook.accept() {
                 if let Some(text) = receive(&stream) {
                     writeln!(log, "{} {text}", pointsman_io::Clock.now().wall).unwrap();
                     received.lock().unwrap().push(text);
                 }
             }
+
             sleep(0.1);
         });
         Self {

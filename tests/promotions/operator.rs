@@ -75,6 +75,7 @@ fn give(cluster: &Cluster, history: &mut History, command: &str) -> Result<(), S
     if !output.succeeded() {
         return Err(output.to_string());
     }
+
     if let Some(asking) = asking
         && command.contains("workflow approve")
     {
@@ -85,6 +86,7 @@ fn give(cluster: &Cluster, history: &mut History, command: &str) -> Result<(), S
             question,
         });
     }
+
     Ok(())
 }
 
@@ -94,6 +96,7 @@ pub fn sole_writer(cluster: &Cluster) -> Option<usize> {
     let [writer] = cluster.applications.writers()[..] else {
         return None;
     };
+
     cluster
         .sites
         .region_in_dns()
@@ -136,6 +139,7 @@ pub fn restore_service(
             }
             continue;
         }
+
         let executions = cluster.sites.executions();
         let writers = cluster.applications.writers();
         if good_since.take().is_some() || executions.iter().any(is_busy) || writers != seen {
@@ -143,6 +147,7 @@ pub fn restore_service(
             seen = writers;
             continue;
         }
+
         // On a busy machine the daemon's probes time out. It cannot act or advise while that lasts.
         if !executions.iter().any(is_open)
             && (can_write_where_dns_points(cluster) || is_starved(cluster))
@@ -150,12 +155,14 @@ pub fn restore_service(
             last_action = now();
             continue;
         }
+
         // The daemon needs a few probes to see what has changed.
         let paused = executions.iter().rfind(|execution| is_open(execution));
         let waited = now() - last_action;
         if waited < 2.5 || paused.is_none() && waited < 8.0 && !has_alert(cluster) {
             continue;
         }
+
         let mut advice = match paused {
             Some(execution) => answers(execution, approves),
             None => printed_advice(cluster, waited > GRACE / 2.0),
@@ -190,6 +197,7 @@ pub fn restore_service(
             crate::story::sleep(1.0);
         }
     }
+
     let breach = if can_write_where_dns_points(cluster) {
         Breach::Leftover
     } else {
@@ -281,6 +289,7 @@ fn answers(execution: &Value, approves: bool) -> Vec<Advice> {
             Advice::Command(command.clone())
         }
     };
+
     order.into_iter().filter_map(matching).map(answer).collect()
 }
 
@@ -291,6 +300,7 @@ fn printed_advice(cluster: &Cluster, searches: bool) -> Vec<Advice> {
         Regex::new(r#"ALTER ROLE "?\w+"? LOGIN|SET GLOBAL read_only = OFF|REPLICAOF NO ONE"#)
             .unwrap()
     });
+
     let mut printed = cluster.sites.run("status").to_string();
     if searches {
         if let Some(newest) = cluster.sites.executions().last() {
@@ -298,10 +308,12 @@ fn printed_advice(cluster: &Cluster, searches: bool) -> Vec<Advice> {
         }
         printed += &format!("\n{}", cluster.sites.run("workflow ready"));
     }
+
     let mut advice: Vec<Advice> = commands_in(&printed)
         .into_iter()
         .map(Advice::Command)
         .collect();
+
     // `workflow resolve` states that a server is fenced, which is not true of a second writer.
     let has_two_writers = cluster.applications.writers().len() > 1;
     advice.retain(|advice| !matches!(advice, Advice::Command(command) if has_two_writers && command.contains("resolve")));
@@ -316,6 +328,7 @@ fn printed_advice(cluster: &Cluster, searches: bool) -> Vec<Advice> {
         let region = (0..cluster.layout.regions).max_by_key(named).unwrap();
         advice.push(Advice::Sql(found.as_str().to_owned(), region));
     }
+
     advice
 }
 
@@ -324,6 +337,7 @@ fn commands_in(printed: &str) -> Vec<String> {
     static COMMAND: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r"pointsman (?:(?:-c|--config|--site) \S+ )*(?:((?:[\w=-]+ )+?)--reason|(guard \w+ \w+ --forget))").unwrap()
     });
+
     let found = COMMAND
         .captures_iter(printed)
         .filter_map(|found| found.get(1).or(found.get(2)));
@@ -355,6 +369,7 @@ pub fn repair_standbys(
 ) -> Result<bool, Flag> {
     let regions = cluster.layout.regions;
     let standbys = || (0..regions).filter(|region| *region != writer);
+
     // Patroni repairs the members of its own cluster.
     let grace = if cluster.layout.product == Product::SpanningPatroni {
         15.0
@@ -371,12 +386,14 @@ pub fn repair_standbys(
             }
             continue;
         }
+
         // The daemon may have been killed during the last rejoin.
         let is_writer =
             |cluster: &Cluster| within(GRACE / 4.0, || sole_writer(cluster) == Some(writer));
         if !is_writer(cluster) {
             return Ok(false);
         }
+
         if cluster.layout.product.rejoins() {
             if rejoin::run(cluster, history, kills, (region, writer))? {
                 continue;
@@ -388,6 +405,7 @@ pub fn repair_standbys(
                 history.quirks.remove_obstacles(cluster, writer);
                 return repair_standbys(cluster, history, kills, writer);
             }
+
             // A rebuild must not hide what a rejoin has destroyed, such as one that a trigger has
             // started meanwhile.
             if let Ok(rows) = cluster.servers[region].rows() {
@@ -396,10 +414,12 @@ pub fn repair_standbys(
                     .retain(|commit| commit.region != region || !rows.contains(&commit.row));
                 kept::take(cluster, history, region)?;
             }
+
             if cluster.follows(region, writer) {
                 continue;
             }
         }
+
         let result = cluster.rebuild(region, writer);
         history.restored[region] = Some(now());
         history.rebuilt[region] = true;
@@ -408,6 +428,7 @@ pub fn repair_standbys(
             .story
             .note(format!("{} is rebuilt: {result:?}", REGIONS[region]));
     }
+
     let all_follow = || standbys().all(|region| cluster.follows(region, writer));
     Ok(within(PATIENCE / 2.0, || {
         all_follow() || cluster.applications.writers() != [writer]

@@ -12,6 +12,7 @@ pub fn command_line(server: &Server) -> Vec<String> {
     // the queue of its log. So a shell is process 1: it reaps orphans and passes SIGTERM on. The
     // signal interrupts the first `wait`.
     const INIT: &str = r#"patroni "$0" & trap 'kill $!' TERM; wait $!; wait $!"#;
+
     // Without a namespace, PR_SET_CHILD_SUBREAPER (36) keeps PostgreSQL among the shell's
     // descendants.
     const REAPER: &str = "import ctypes, os, sys; ctypes.CDLL(None).prctl(36, 1, 0, 0, 0); \
@@ -37,6 +38,7 @@ pub fn configure(server: &Server, store: &str, scope: &str, follows: Option<&Ser
     if let Some(writer) = follows {
         shared["standby_cluster"] = json!({"host": writer.host.address, "port": 5432, "create_replica_methods": ["basebackup"]});
     }
+
     let configuration = json!({
         "scope": scope,
         "name": REGIONS[server.region],

@@ -99,6 +99,7 @@ impl Plan {
         for _ in 0..random.usize(..=3) {
             steps.push(complication(&mut random, planned));
         }
+
         steps.retain(|step| match step.fault {
             Fault::Restore => !layout.product.has_patroni(),
             Fault::CutDaemonFromStore => layout.shares_store(),
@@ -108,6 +109,7 @@ impl Plan {
         let approves = random.u8(..4) > 0;
         let backwards = random.bool();
         let mut quirks = Quirk::choose(&mut random, layout);
+
         // Only a round without faults can show that `workflow ready` was right.
         if random.u8(..if quirks.is_empty() { 8 } else { 3 }) == 0 {
             steps = vec![Step {
@@ -117,7 +119,9 @@ impl Plan {
                 target: Target::Current,
             }];
         }
+
         quirks.extend(Quirk::choose_past(&mut random, layout, &quirks));
+
         // The writer is restored, and works for a while before the other faults.
         if random.u8(..6) == 0 && matches!(layout.product, Product::Postgres | Product::Mariadb) {
             steps[0].delay += 8.0;
@@ -131,6 +135,7 @@ impl Plan {
                 },
             );
         }
+
         Self {
             quirks,
             steps,
@@ -247,6 +252,7 @@ fn complication(random: &mut Rng, planned: bool) -> Step {
         5 => Moment::Promoted,
         _ => Moment::Idle,
     };
+
     let longest = if matches!(moment, Moment::Now | Moment::Idle) {
         3.0
     } else {
@@ -278,6 +284,7 @@ impl fmt::Display for Plan {
                  fault,
                  target,
              }: &Step| { format!("{fault:?}({target:?}) at {moment:?}+{delay:.2}") };
+
         let quirks = self.quirks.iter().map(|quirk| format!("{quirk:?}"));
         f.write_str(
             &quirks

@@ -192,6 +192,7 @@ pub fn rebuild(server: &Server, writer: &Server, slot: Option<&str>) -> Result<(
         )]);
         arguments.extend(["--slot", slot]);
     }
+
     run_tool(server, "pg_basebackup", &arguments)?;
     remove_recovery_target(server);
     server.start();

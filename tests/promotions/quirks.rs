@@ -86,6 +86,7 @@ impl Quirk {
                 ],
             ),
         };
+
         let mut quirks: Vec<Self> = contents
             .into_iter()
             .filter(|_| random.u8(..3) == 0)
@@ -95,6 +96,7 @@ impl Quirk {
         if has_obstacle {
             quirks.extend(obstacle);
         }
+
         quirks
     }
 
@@ -259,6 +261,7 @@ impl Quirks {
                 }
             }
         }
+
         Self {
             all: all.to_vec(),
             origin,
@@ -301,6 +304,7 @@ impl Quirks {
                         .unwrap()
                 });
             }
+
             // A restore or a rebuild leaves it behind.
             let _ = fs::remove_dir_all(log);
             if limit(server) != limit(&cluster.servers[writer]) {
@@ -319,6 +323,7 @@ impl Quirks {
             Unique::Segment(name) if writer != self.origin => postgres::has_archived(server, name),
             _ => unique.is_in(&server.data(), Some(server)),
         };
+
         self.unique
             .iter()
             .find(|it| !is_there(it))
@@ -343,6 +348,7 @@ impl Quirks {
                 let _ = server.sql(&["TRUNCATE shop.sessions"]);
             }
         }
+
         *self = Self::default();
     }
 }

@@ -62,6 +62,7 @@ pub fn run_by(
     (region, writer): (usize, usize),
 ) -> Result<bool, Flag> {
     let mut had = cluster.servers[region].rows().unwrap_or_default();
+
     // A server that its guard keeps stopped cannot be read, but its application knows what it has
     // committed.
     had.extend(history.lost_in(region));
@@ -77,6 +78,7 @@ pub fn run_by(
     let Some(id) = started.map(|execution| text(&execution["id"]).to_owned()) else {
         return Ok(false);
     };
+
     let mut rejoin = Rejoin {
         cluster,
         history,
@@ -87,6 +89,7 @@ pub fn run_by(
     for _ in 0..random.usize(..=KILLS_MAX) {
         rejoin.kill_at_a_step(random);
     }
+
     let is_stable = |cluster: &Cluster| {
         cluster.applications.writers().contains(&writer) && !cluster.sites.has_moved_since(began)
     };
@@ -113,8 +116,10 @@ pub fn run_by(
             format!("{name} has accepted writes during {id}"),
         ));
     }
+
     if execution["state"] != "succeeded" {
         cluster.sites.run(&format!("workflow show {id}"));
+
         // After a crash, PostgreSQL may fetch the writer's log although it has replayed beyond the
         // fork.
         let has_crashed =
@@ -132,6 +137,7 @@ pub fn run_by(
                 format!("{name}: {}", execution["headline"]),
             ));
         }
+
         cluster
             .sites
             .run(&format!("workflow cancel {id} --reason repair"));
@@ -154,7 +160,9 @@ pub fn run_by(
             format!("{id} names {path}, which does not exist"),
         ));
     }
+
     let saved = kept::take(cluster, history, region)?;
+
     // Nothing else may stay behind, or the disk would fill up.
     if let Some(left) = cluster
         .agents
@@ -166,10 +174,12 @@ pub fn run_by(
             format!("{id} has left {}", left.display()),
         ));
     }
+
     let rows = |region: usize| cluster.servers[region].rows();
     let (Ok(own), Ok(writers)) = (rows(region), rows(writer)) else {
         return Ok(true);
     };
+
     let commits = cluster.applications.commits();
     let earlier = commits
         .iter()
@@ -211,6 +221,7 @@ impl Rejoin<'_, '_> {
         let Some(decision) = list(&execution["decisions"]).first() else {
             return is_open(&execution);
         };
+
         let asks = list(&decision["commands"])
             .iter()
             .any(|command| text(command).contains("workflow approve"));
@@ -223,10 +234,12 @@ impl Rejoin<'_, '_> {
                 .events
                 .insert("rejoin: dumped as advised".to_owned());
         }
+
         if asks && self.cluster.sites.run(&order).succeeded() {
             self.questions.push(text(&decision["what"]).to_owned());
             self.history.events.insert("rejoin: approved".to_owned());
         }
+
         asks
     }
 
@@ -244,6 +257,7 @@ impl Rejoin<'_, '_> {
     /// Waits for a random number of steps, and kills unless the execution has ended before.
     fn kill_at_a_step(&mut self, random: &mut Rng) {
         use Victim::*;
+
         // The second value is about the number of steps in a rejoin that replaces the data.
         let (victims, steps): (&[Victim], usize) = match self.cluster.layout.product {
             Product::Valkey => (&[Daemon, Host], 5),
@@ -252,6 +266,7 @@ impl Rejoin<'_, '_> {
             }
             _ => (&[Agent, Agent, Daemon, Both, Host], 30),
         };
+
         let victim = *random.choice(victims).unwrap();
         let region = self.region;
         let delay = random.f64().powi(3) * 0.3;
@@ -267,6 +282,7 @@ impl Rejoin<'_, '_> {
             }
             sleep(0.01);
         }
+
         sleep(delay);
         let step = self.steps().pop().unwrap_or_default();
         let Cluster {
@@ -290,6 +306,7 @@ impl Rejoin<'_, '_> {
         if let Some(agent) = agent {
             agent.kill();
         }
+
         match victim {
             Agent => {}
             Daemon | Both => {
@@ -301,6 +318,7 @@ impl Rejoin<'_, '_> {
                 server.start();
             }
         }
+
         if let Some(agent) = agent {
             agent.start();
         }

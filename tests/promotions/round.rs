@@ -26,6 +26,7 @@ const RECOVERY: f64 = 3.0 * PATIENCE;
 /// Plays a round. Returns what has happened in it, for the totals.
 pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<String>, Flag> {
     let mut round = Round::new(cluster, plan);
+
     // Later rounds begin with the cluster that the previous round has repaired.
     let old = match sole_writer(cluster) {
         Some(writer) if !is_first => writer,
@@ -34,6 +35,7 @@ pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<St
     if plan.quirks.contains(&Quirk::Archive) {
         round.history.archive = Some(Archive::create(cluster, &cluster.servers[old]).unwrap());
     }
+
     if plan.has(Fault::Restore) {
         cluster
             .servers
@@ -41,6 +43,7 @@ pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<St
             .for_each(|server| server.take_snapshot());
         sleep(1.5);
     }
+
     round.crashes = cluster.servers[old].crashes();
     round.history.quirks = Quirks::apply(cluster, &plan.quirks, old, plan.is_faultless());
     round.history.events.extend(
@@ -49,6 +52,7 @@ pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<St
             .map(|quirk| format!("quirk: {}", quirk.name())),
     );
     let is_ready = plan.quirks.is_empty() || is_ready(cluster);
+
     // `workflow ready` advises that such a server cannot be rewound, which only a fault makes
     // necessary.
     round.history.has_obstacles =
@@ -68,6 +72,7 @@ pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<St
         check_move(cluster, &round.history, began)?;
         round.events.insert("ready, and moved without a fault");
     }
+
     round.history.quirks.relax(cluster);
     let new = round.recover(cluster, plan.approves)?;
     afterwards::check_archive(cluster, &mut round.history, new)?;
@@ -87,6 +92,7 @@ pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<St
     if !round.history.approvals.is_empty() {
         round.events.insert("approved");
     }
+
     Ok(round
         .events
         .into_iter()
@@ -118,6 +124,7 @@ pub fn crash(cluster: &mut Cluster, plan: &Plan) -> Result<(), Flag> {
             cluster.sites.moves().pop().unwrap_or_default()["headline"].to_string(),
         ));
     }
+
     cluster.servers[old].start();
     round.recover(cluster, true).map(drop)
 }
@@ -138,6 +145,7 @@ fn check_move(cluster: &Cluster, history: &History, began: f64) -> Result<(), Fl
             .find(|it| seconds(&it["started"]) > began)
             .unwrap_or_default()
     };
+
     within(PATIENCE, || planned().is_null() || !is_busy(&planned()));
     match planned() {
         execution if execution["state"] == "succeeded" && history.approvals.is_empty() => Ok(()),
@@ -183,6 +191,7 @@ impl Round {
         while now() < deadline {
             let writer = restore_service(cluster, &mut self.history, approves)?;
             let has_moved = |cluster: &Cluster| sole_writer(cluster) != Some(writer);
+
             // The daemon has to fence and count an old writer before its data is discarded.
             if !within(PATIENCE, || {
                 has_moved(cluster) || owed_to_running_server(cluster).is_none()
@@ -192,6 +201,7 @@ impl Round {
                     owed_to_running_server(cluster).unwrap_or_default(),
                 ));
             }
+
             problem = "the writer does not stay in one region".to_owned();
             if has_moved(cluster) || !self.judge(cluster, writer)? {
                 continue;
@@ -200,6 +210,7 @@ impl Round {
                 problem = "a rebuilt standby does not follow the writer".to_owned();
                 continue;
             }
+
             self.check_unique(cluster, writer)?;
             self.history.quirks.undo(cluster, writer);
             self.clear_up(cluster, writer)?;
@@ -207,6 +218,7 @@ impl Round {
                 return Ok(writer);
             }
         }
+
         Err(Flag(Breach::Leftover, problem))
     }
 
@@ -224,6 +236,7 @@ impl Round {
                 Some(_) => sleep(0.7),
             }
         }
+
         Ok(())
     }
 
@@ -234,6 +247,7 @@ impl Round {
         if writer == self.history.quirks.origin && !self.history.quirks.unique.is_empty() {
             kept::take(cluster, &mut self.history, writer)?;
         }
+
         let history = &self.history;
         let origin = self.history.quirks.origin;
         let has_crashed =
@@ -257,18 +271,22 @@ impl Round {
         {
             return Ok(false);
         }
+
         let Ok(rows) = cluster.servers[writer].rows() else {
             return Ok(false);
         };
+
         for (region, guard) in cluster.guards.iter().enumerate() {
             self.history.stopped_by_guard[region] = guard.stops() > self.guard_stops[region];
         }
+
         let is_lost = |commit: &&Commit| !rows.contains(&commit.row);
         let missing: Vec<Commit> = commits.iter().filter(is_lost).copied().collect();
         commits.retain(|commit| commit.sent > self.history.began);
         if judge::check_overlap(layout, &self.history, &commits)? {
             self.events.insert("two writers, accepted");
         }
+
         let lost: Vec<Commit> = missing
             .iter()
             .filter(|commit| !self.history.has_destroyed(commit))
@@ -289,12 +307,14 @@ impl Round {
                     &self.messages(cluster),
                 )
             };
+
             // The channel may get its message a moment later.
             within(10.0, || verdict().is_ok());
             verdict()?;
             self.events.insert("loss, announced");
             self.check_count(cluster, &lost)?;
         }
+
         self.history.lost.extend(lost);
         cluster
             .applications
@@ -316,9 +336,11 @@ impl Round {
                 .filter(|lost| lost.region == server.region && rows.contains(&lost.row))
                 .count();
         }
+
         if countable == 0 || cluster.layout.product == Product::SpanningPatroni {
             return Ok(());
         }
+
         let announcements = || {
             let report = |execution: &Value| {
                 cluster
@@ -332,6 +354,7 @@ impl Round {
                 .collect();
             [reports, self.messages(cluster)]
         };
+
         // PostgreSQL does not record the last transaction before a promotion or restore by hand,
         // and Valkey counts no writes.
         let bound_is_enough = match cluster.layout.product {
@@ -350,6 +373,7 @@ impl Round {
             );
             return Err(Flag(Breach::UncountedLoss, details));
         }
+
         let is_exact = announcements().iter().all(is_counted);
         self.events.insert(if is_exact {
             "loss, counted"
@@ -398,27 +422,32 @@ fn leftover(cluster: &Cluster) -> Option<String> {
             region["name"], region["health"], region["why"], region["obligations"]
         ));
     }
+
     if let Some(open) = list(&cluster.sites.get("/v1/obligations"))
         .first()
         .or(list(&status["database_alerts"]).first())
     {
         return Some(open.to_string());
     }
+
     if status["protection"][0]["protected"] == false {
         return Some(status["protection"].to_string());
     }
+
     if status["automation"]["enabled"] != true || !status["disarmed"].is_null() {
         return Some(format!(
             "automation {}, disarmed {}",
             status["automation"], status["disarmed"]
         ));
     }
+
     if list(&status["sites"])
         .iter()
         .any(|site| site["connected"] != true)
     {
         return Some(format!("sites {}", status["sites"]));
     }
+
     let ready = cluster.sites.run("workflow ready");
     (!ready.succeeded()).then(|| {
         sleep(1.0);

@@ -123,10 +123,12 @@ impl Server {
         {
             return;
         }
+
         // With namespaces of its own, a killed server leaves neither child processes nor shared
         // memory behind.
         let mut command = Command::new("unshare");
         command.args(["--ipc", "--fork", "--kill-child=KILL"]);
+
         // An agent has to find the server's processes by their numbers. `end` kills the children of
         // such a server.
         if !self.product.has_agents() {
@@ -136,6 +138,7 @@ impl Server {
             // The number in it may belong to another cluster's server by now.
             let _ = std::fs::remove_file(self.data().join("postmaster.pid"));
         }
+
         command.env("LC_ALL", "C").current_dir("/");
         command.args(match self.product {
             Product::Postgres => postgres::command_line(self),
@@ -236,6 +239,7 @@ impl Server {
         if self.product == Product::Valkey {
             return valkey::rows(self);
         }
+
         // The MySQL client limits the size of a result.
         let mut rows = BTreeSet::new();
         let prepared = if self.product.is_postgres() {
@@ -286,6 +290,7 @@ fn end(state: &mut State, signal: Signal) {
         } else {
             first.iter().for_each(|pid| send(*pid, signal))
         }
+
         if first.is_empty() || has_ended_soon(&mut program) {
             break;
         }

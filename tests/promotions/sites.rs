@@ -67,6 +67,7 @@ impl<'a> Sites<'a> {
                 log: File::open(log).unwrap(),
             }
         };
+
         let answers = (0..layout.regions)
             .map(|region| net.address(region))
             .collect();
@@ -107,6 +108,7 @@ impl<'a> Sites<'a> {
         if now() - since < 2.0 && self.sites[known].daemon.runs() {
             return known;
         }
+
         let running = || (0..self.sites.len()).filter(|site| self.sites[*site].daemon.runs());
         let leads = |site: &usize| {
             let status = self.get_from(*site, "/v1/status");

@@ -43,6 +43,7 @@ impl Session {
                     .map_err(|error| error.to_string())?;
                 return Ok(Connection::Valkey(client));
             }
+
             if product == Product::Mariadb {
                 let address = HostPort {
                     host: address.to_owned(),
@@ -60,6 +61,7 @@ impl Session {
                     session.map_err(|error| error.to_string())?,
                 )));
             }
+
             let login = format!("host={address} user={user} dbname=postgres");
             let (client, connection) = tokio_postgres::connect(&login, NoTls)
                 .await

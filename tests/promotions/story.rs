@@ -52,6 +52,7 @@ impl Story {
         {
             std::fs::copy(file.path(), kept.join(file.file_name())).unwrap();
         }
+
         kept.join("story.txt")
     }
 }
@@ -76,5 +77,6 @@ pub fn within(seconds: f64, mut condition: impl FnMut() -> bool) -> bool {
         }
         sleep((waited / 3.0).clamp(0.2, 1.0));
     }
+
     true
 }

@@ -90,6 +90,7 @@ pub fn start_sentinel(server: &Server, log: &Path) -> Program {
             REGIONS[0]
         );
     }
+
     std::fs::write(&path, text).unwrap();
     let mut command = Command::new(program());
     server

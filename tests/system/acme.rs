@@ -161,6 +161,7 @@ fn certbot_gets_a_certificate() {
     ] {
         certbot.arg(option).arg(directory.join(place));
     }
+
     certbot
         .args([
             "certonly",

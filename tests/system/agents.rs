@@ -120,6 +120,7 @@ where
             answer(uri.path(), n)
         }
     };
+
     let router = Router::new().fallback(handle).with_state(Arc::clone(&seen));
     (Server::http(router).await, seen)
 }
@@ -156,6 +157,7 @@ async fn http_sends_an_idempotency_key_and_a_fencing_token() {
         ..http(&server.url("/things?a=b"))
     });
     is_applied(&apply(op.clone()).await, "answers 201");
+
     // A second attempt has the same idempotency key and a higher token.
     let again = Call {
         attempt: 2,
@@ -222,6 +224,7 @@ async fn http_nothing_sent_is_not_applied() {
             description,
         );
     }
+
     let odd = HttpOp {
         method: "GE T".to_owned(),
         ..http("http://127.0.0.1/")
@@ -290,6 +293,7 @@ async fn http_sent_and_not_answered_is_unknown() {
             }
         })
     };
+
     for what in ["hangs", "closes", "garbage", "half", "reset"] {
         let server = then(what).await;
         let outcome = apply(Op::Http(http(&server.url("/")))).await;
@@ -303,6 +307,7 @@ async fn http_sent_and_not_answered_is_unknown() {
             "{what}: sent once, and not again behind our back"
         );
     }
+
     // Headers arrive slowly and without end: the attempt ends at its timeout.
     let slow = Server::start(|mut stream: TcpStream| async move {
         let _ = stream.read(&mut [0; 4096]).await;
@@ -316,6 +321,7 @@ async fn http_sent_and_not_answered_is_unknown() {
         &apply(Op::Http(http(&slow.url("/")))).await,
         "did not answer in time",
     );
+
     // The status has arrived and the body has no end: the outcome is "applied", and the body is
     // read up to a limit.
     let endless = Server::start(|mut stream: TcpStream| async move {
@@ -361,6 +367,7 @@ async fn http_status_codes_determine_the_outcome() {
     for path in ["/gateway", "/timeout", "/broken"] {
         is_unknown(&ask(path).await, "answers 50");
     }
+
     is_not_applied(
         &ask("/bad").await,
         RetryAdvice::Never,
@@ -377,6 +384,7 @@ async fn http_status_codes_determine_the_outcome() {
         "429",
     );
     assert!(matches!(ask("/stale").await, Outcome::Stale { .. }));
+
     // An unexpected success status may mean that the request is being carried out.
     let strict = HttpOp {
         expect: vec![(200, 200)],
@@ -412,9 +420,11 @@ async fn http_follows_no_redirect_that_changes_the_request() {
         seen_elsewhere.lock().unwrap().is_empty(),
         "it never reached the other host"
     );
+
     // A redirect on the same host is followed with the same method.
     is_applied(&ask("/slash").await, "200");
     assert_eq!(seen.lock().unwrap().last().unwrap().0, Method::POST);
+
     // A redirect that would turn the POST into a GET is not followed.
     is_not_applied(&ask("/found").await, RetryAdvice::Never, "302");
     let before = seen.lock().unwrap().len();
@@ -441,6 +451,7 @@ async fn http_observes_without_changing() {
             ..http(&server.url("/things"))
         })
     };
+
     is_applied(&observe(with("/there")).await, "it has happened");
     is_not_applied(
         &observe(with("/gone")).await,
@@ -495,6 +506,7 @@ async fn notify_sends_a_deduplication_key() {
             resolves: Vec::new(),
         })
     };
+
     let secret = op(Text::Secret(SecretRef::File(place.clone())));
     is_applied(&apply(secret.clone()).await, "`ops` was notified");
     let (_, _, headers, body) = seen.lock().unwrap()[0].clone();
@@ -508,6 +520,7 @@ async fn notify_sends_a_deduplication_key() {
         "404",
     );
     is_unknown(&observe(secret.clone()).await, "it is unknown whether");
+
     // The URL is a secret: no outcome shows it.
     std::fs::write(&place, "not-a-url-but-secret").unwrap();
     let outcome = apply(secret).await;
@@ -529,6 +542,7 @@ async fn chats_and_pagers_get_their_own_format() {
             resolves: Vec::new(),
         })
     };
+
     let slack = Receiver::Slack {
         slack: Text::Plain(server.url("/slack")),
     };
@@ -543,6 +557,7 @@ async fn chats_and_pagers_get_their_own_format() {
         };
         is_applied(&apply(op(to, settled)).await, "`ops` was notified");
     }
+
     // An approval request, then the execution's failure, which resolves the request's incident.
     for (incident, resolves) in [("question", vec![]), ("over", vec!["question".to_owned()])] {
         let Op::Notify(message) = op(
@@ -563,6 +578,7 @@ async fn chats_and_pagers_get_their_own_format() {
             "`ops`",
         );
     }
+
     let bodies: Vec<serde_json::Value> = seen
         .lock()
         .unwrap()
@@ -597,6 +613,7 @@ async fn a_mail_server_takes_the_message() {
     if !std::path::Path::new("/usr/lib/python3/dist-packages/aiosmtpd").exists() {
         common::lacks("python3-aiosmtpd");
     }
+
     let scratch = Scratch::new("mail");
     let port = ports::free();
     let log = scratch.path().join("log");
@@ -649,12 +666,14 @@ class Handler(Debugging):
             resolves: Vec::new(),
         })
     };
+
     for _ in 0..2 {
         is_applied(
             &apply(op(MailTls::Never, "on-call@example.com")).await,
             "took the mail",
         );
     }
+
     let text = std::fs::read_to_string(&log).unwrap();
     let ids: std::collections::BTreeSet<_> = text
         .lines()
@@ -674,6 +693,7 @@ class Handler(Debugging):
         RetryAdvice::Never,
         "no such user",
     );
+
     // If STARTTLS is required, no message is sent to a server without TLS.
     is_not_applied(
         &apply(op(MailTls::Starttls, "on-call@example.com")).await,
@@ -778,6 +798,7 @@ async fn capacity_polls_until_the_capacity_is_available() {
         &apply(capacity(&server.url("/forgets"))).await,
         "took the request, and now answers 410",
     );
+
     // A status URL on another host is not used.
     seen.lock().unwrap().clear();
     let outcome = apply(capacity(&server.url("/away"))).await;
@@ -873,6 +894,7 @@ async fn wait_waits() {
         status: vec![(200, 200)],
     };
     is_applied(&apply(wait(until.clone(), 3)).await, "answers 200");
+
     // The answers were 503 503 200 503 200 200 200: the last three are in a row.
     assert_eq!(seen.lock().unwrap().len(), 7);
 
@@ -890,6 +912,7 @@ async fn wait_waits() {
             step: false,
         })
     };
+
     let good = Until::Http {
         url: server.url("/healthz"),
         status: vec![(200, 200)],
@@ -1021,6 +1044,7 @@ async fn exec_gets_a_clean_environment_with_what_it_needs() {
     let Outcome::Applied { outputs, .. } = apply(Op::Exec(op.clone())).await else {
         panic!()
     };
+
     let environment: BTreeMap<&str, &str> = outputs["stdout"]
         .lines()
         .filter_map(|line| line.split_once('='))
@@ -1038,7 +1062,9 @@ async fn exec_gets_a_clean_environment_with_what_it_needs() {
     ] {
         assert_eq!(environment.get(name), Some(&value), "{name}");
     }
+
     assert!(environment.contains_key("PATH"));
+
     // Cargo sets this variable for the test process; the program must not inherit our environment.
     assert!(
         std::env::var_os("CARGO_MANIFEST_DIR").is_some()
@@ -1056,6 +1082,7 @@ async fn exec_gets_a_clean_environment_with_what_it_needs() {
 async fn exec_dies_as_a_group_at_the_deadline() {
     let scratch = Scratch::new("group");
     let file = scratch.path().join("pids");
+
     // A child and a grandchild that both ignore SIGTERM.
     let script = format!(
         "trap '' TERM; sh -c 'trap \"\" TERM; echo $$ >> {0}; sleep 60' & echo $$ >> {0}; echo at \
@@ -1108,11 +1135,13 @@ async fn exec_output_is_bounded_and_never_blocks_the_program() {
     else {
         panic!("{outcome:?}")
     };
+
     assert!(
         outputs["stdout"].ends_with("the end") && outputs["stdout"].len() <= 4096,
         "the last bytes are kept"
     );
     assert!(detail.len() < 5000);
+
     // A background process keeps the output open, but the program has ended.
     let started = now();
     let outcome = apply(Op::Exec(exec("sleep 30 & echo started; exit 0"))).await;
@@ -1171,6 +1200,7 @@ async fn no_proxy_is_taken_from_the_environment() {
         ] {
             again.env(name, "http://127.0.0.1:1");
         }
+
         crate::common::assert_one_test_passed(&again.kill_on_drop(true).output().await.unwrap());
         return;
     };

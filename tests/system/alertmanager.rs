@@ -150,6 +150,7 @@ fn alerts_of_a_real_alertmanager_fail_and_pass() {
     let site = start("alertmanager");
     until_west(&site, "unknown", "has sent nothing yet");
     let alertmanager = start_alertmanager(&site, "hunter2", "");
+
     // No watched alert fires, but without the watchdog alert it is not known whether alerts are
     // being delivered.
     alert(&site, "Watchdog", "none", true);
@@ -211,13 +212,16 @@ fn truncated_alerts_or_refused_webhooks_make_health_unknown() {
     for region in ["south", "north"] {
         alert(&site, "Down", region, true);
     }
+
     until_west(&site, "unknown", "1 alerts of a group `Down` were cut off");
     assert!(why(&site).contains("max_alerts"), "{}", why(&site));
+
     // Alerts that were truncated from a group with another name cannot be the watched alerts.
     for region in ["south", "north"] {
         alert(&site, "Down", region, false);
         alert(&site, "Other", region, true);
     }
+
     until_west(&site, "healthy", "");
 }
 
@@ -250,6 +254,7 @@ fn the_shipped_rules_hide_only_the_consequences_of_an_outage() {
         post(&site, "/api/v2/alerts", &json!([{"labels": labels}]));
         expected.extend(pages.then_some(labels));
     }
+
     until("one group with the causes", PATIENCE, || {
         let (_, body) = ask(&site, "GET", "/api/v2/alerts/groups?inhibited=false", "").unwrap();
         let groups: Value = serde_json::from_str(&body).unwrap();

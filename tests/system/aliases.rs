@@ -48,6 +48,7 @@ fn answers_follow_an_alias_target_and_survive_a_resolver_outage() {
     let unbound = Unbound::start("cloud.example", cloud.address);
     let mut daemon = prepare("alias", &unbound.address.to_string());
     daemon.start();
+
     // The first client already gets the target's addresses.
     assert_eq!(
         daemon.addresses("shop.gtm.example.com"),
@@ -56,6 +57,7 @@ fn answers_follow_an_alias_target_and_survive_a_resolver_outage() {
     assert_eq!(daemon.addresses("gtm.example.com"), ["192.0.2.80"]);
     assert_eq!(daemon.addresses("old.gtm.example.com"), ["192.0.2.53"]);
     let output = daemon.cli(&["check", "--resolve"]).to_string();
+
     // The order in which BIND returns the addresses does not matter.
     let resolved = [
         "shop.cloud.example.",
@@ -117,6 +119,7 @@ fn answers_follow_an_alias_target_and_survive_a_resolver_outage() {
 #[test]
 fn a_reload_waits_for_the_addresses_of_new_targets() {
     let cloud = Cloud::start("shop A 192.0.2.1\nnext A 192.0.2.7\nsite A 192.0.2.80\n");
+
     // BIND answers for its own names, also without Unbound.
     let mut daemon = prepare("alias-reload", &cloud.address.to_string());
     daemon.start();
@@ -141,6 +144,7 @@ fn a_reload_waits_for_the_addresses_of_new_targets() {
                 .contains("gone.cloud.example. does not exist"),
         "{output}"
     );
+
     // If a region has no address, another region is served instead.
     assert_eq!(daemon.addresses("shop.gtm.example.com"), ["198.51.100.10"]);
     daemon.stop();

@@ -67,6 +67,7 @@ fn reloads_turn_the_counters_on_limit_the_series_and_turn_them_off() {
         let output = daemon.cli(&[command, "www.gtm.example.com"]);
         assert!(output.out.contains("www"), "{output}");
     }
+
     let pairs = [
         ("www", "eu"),
         ("www", "us"),
@@ -143,8 +144,10 @@ fn no_answer_is_lost_or_misplaced_by_reloads_under_load() {
             received +=
                 crate::common::client::addresses(server, "shop.gtm.example.com").len() as u64;
         }
+
         (received, sent)
     });
+
     // A reply can arrive after the client has given up.
     let count = counted(&daemon, "shop", "us").unwrap();
     assert!(
@@ -158,5 +161,6 @@ fn no_answer_is_lost_or_misplaced_by_reloads_under_load() {
             "{service} {region}"
         );
     }
+
     assert_eq!(counted(&daemon, "new", "us"), None);
 }

@@ -52,6 +52,7 @@ impl AgentBus {
         for n in 0..2 {
             bus.start_agent(n);
         }
+
         bus.site.start();
         bus
     }
@@ -179,6 +180,7 @@ stages:
                 .unwrap();
             all.push(partition.fetch_records(0, 1..1 << 20, 100).await.unwrap().0);
         }
+
         all
     }
 
@@ -392,6 +394,7 @@ async fn the_example_agent_performs_a_repeated_call_once() {
     if !python.exists() {
         lacks("confluent-kafka (run tests/install-tools.sh)");
     }
+
     let kafka = Kafka::start_here();
     let etcd = Etcd::start(1);
     kafka.create_topic(TOPIC, 1, &[]);

@@ -150,6 +150,7 @@ fn a_rollback_that_cannot_be_saved_is_served_once_and_saved_later() {
     let mut daemon = start("changes-unsaved", CONFIG);
     edit(&daemon, "pointsman.yaml", "192.0.2.1,", "192.0.2.11,");
     run(&daemon, &["reload", "--confirm-within", "1h"]);
+
     // Even root cannot write a file where a directory is.
     let obstacle = daemon
         .directory()
@@ -320,6 +321,7 @@ fn a_rollback_keeps_dials_and_waits_if_it_would_undo_one() {
             ],
         )
     };
+
     dial("us=100");
     run(&daemon, &["reload", "--roll-back"]);
     assert_eq!(daemon.addresses(SHOP), ["192.0.2.2"]);
@@ -398,6 +400,7 @@ fn a_change_that_a_rollback_must_not_undo_cannot_be_tried() {
             "{copy}"
         );
     }
+
     run(&daemon, &["diff", "--fail-on", "change"]);
     restart(&mut daemon);
     edit(&daemon, "pointsman.yaml", "one.key", "two.key");

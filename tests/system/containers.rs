@@ -53,6 +53,7 @@ fn kubernetes_accepts_the_manifest_under_its_strictest_standard() {
         );
         kubernetes.ask("POST", &path, &object);
     }
+
     // The pod itself is made by a controller, and refused if it asks for more than the standard
     // allows.
     until("the pod", PATIENCE, || {
@@ -67,6 +68,7 @@ fn the_configuration_of_the_manifest_starts_and_its_probes_are_answered() {
     for (name, text) in object("ConfigMap")["data"].as_object().unwrap() {
         daemon.write(name, text.as_str().unwrap());
     }
+
     let checked = pointsman(&daemon.config(), &["check"]);
     assert!(checked.succeeded(), "{checked}");
     let pod = &object("StatefulSet")["spec"]["template"]["spec"]["containers"][0];
@@ -93,7 +95,9 @@ fn the_configuration_of_the_manifest_starts_and_its_probes_are_answered() {
             .unwrap();
         assert_eq!(code, 200, "{probe}: {output}");
     }
+
     assert_eq!(daemon.addresses("ns1.gtm.example.com"), ["192.0.2.53"]);
+
     // The health check of deploy/Containerfile.
     let listed = daemon.cli(&["workflow", "list"]);
     assert!(listed.succeeded(), "{listed}");

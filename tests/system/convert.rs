@@ -154,11 +154,13 @@ impl Web {
                 if ended.load(Ordering::Relaxed) {
                     return;
                 }
+
                 let status = if works.load(Ordering::Relaxed) {
                     "200 OK"
                 } else {
                     "503 Service Unavailable"
                 };
+
                 // A check that only connects sends nothing, and closes.
                 let _ = stream.set_read_timeout(Some(Duration::from_millis(500)));
                 if stream.read(&mut [0; 4096]).is_ok_and(|octets| octets > 0) {
@@ -256,6 +258,7 @@ fn answers(server: SocketAddr) -> Vec<(String, BTreeSet<Option<String>>)> {
             }
         }
     }
+
     all
 }
 
@@ -278,6 +281,7 @@ impl Pair {
                 .replace("DNS", &theirs.to_string());
             write(home, &[(name, &text)]);
         }
+
         let mut daemon = Daemon::prepare("converted");
         let new = daemon.directory().join("new");
         let output = convert(home, &new);
@@ -285,6 +289,7 @@ impl Pair {
         for entry in std::fs::read_dir(&new).unwrap().flatten() {
             std::fs::rename(entry.path(), daemon.directory().join(entry.file_name())).unwrap();
         }
+
         let text = std::fs::read_to_string(daemon.config()).unwrap();
         daemon.write(
             "pointsman.yaml",
@@ -323,6 +328,7 @@ fn a_converted_configuration_answers_like_gdnsd() {
         ("zones/more/names", INCLUDED),
     ];
     let mut pair = Pair::start(&scratch, &files);
+
     // Which servers work, and what that makes of a primary address with a secondary one.
     for (works, primary) in [
         ([true, true, true], "127.0.0.21"),
@@ -336,6 +342,7 @@ fn a_converted_configuration_answers_like_gdnsd() {
         webs.iter()
             .zip(works)
             .for_each(|(web, works)| web.works.store(works, Ordering::Relaxed));
+
         // Wait until both have probed every server again.
         std::thread::sleep(Duration::from_secs(3));
         let start = now();
@@ -351,6 +358,7 @@ fn a_converted_configuration_answers_like_gdnsd() {
             if differ.is_empty() && answer(pair.theirs, "pair", RecordType::A, None) == expected {
                 break;
             }
+
             assert!(
                 now() - start < PATIENCE,
                 "{works:?}: gdnsd, Pointsman: {differ:#?}"
@@ -358,6 +366,7 @@ fn a_converted_configuration_answers_like_gdnsd() {
             std::thread::sleep(Duration::from_millis(200));
         }
     }
+
     pair.daemon.stop();
 }
 
@@ -408,8 +417,10 @@ fn all_combinations(port: u16) -> (String, String) {
                 "{name} 60 DYNA {plugin}!{name}\nnested-{name} 60 DYNA metafo!nested-{name}\n"
             );
         }
+
         plugins += "}\n";
     }
+
     let config = format!(
         "options => {{ listen => DNS, run_dir => HOME/run, state_dir => HOME/state }}
          service_types => {{ web => {{ plugin => http_status, port => {port}, {PACE} }} }}
@@ -438,6 +449,7 @@ fn expected_answers(
     if !is_up && kind.starts_with("nested") {
         addresses = vec![STANDBY.to_owned()];
     }
+
     let answers = addresses.chunks(if is_weighted { 1 } else { 5 });
     answers
         .map(|addresses| Some(format!("NOERROR A {}", addresses.join(", A "))))
@@ -464,6 +476,7 @@ fn pools_answer_like_gdnsd_for_every_combination_of_five_addresses() {
             .count(),
         4 * 32
     );
+
     // In the second round, every failed address recovers and every other address fails.
     for healthy_row in [0, 1] {
         for (row, webs) in rows.iter().enumerate() {
@@ -488,6 +501,7 @@ fn pools_answer_like_gdnsd_for_every_combination_of_five_addresses() {
                         if seen == expected {
                             break;
                         }
+
                         assert!(
                             now() - start < PATIENCE,
                             "{name}: {who} answers {seen:?}, not {expected:?}"
@@ -498,6 +512,7 @@ fn pools_answer_like_gdnsd_for_every_combination_of_five_addresses() {
             }
         }
     }
+
     pair.daemon.stop();
 }
 
@@ -534,12 +549,14 @@ fn forty_addresses_need_forty_checks_and_are_all_answered() {
             || answer(server, "www", RecordType::A, None) == expected,
         );
     }
+
     pair.daemon.stop();
 }
 
 #[test]
 fn clients_are_routed_by_location_as_in_gdnsd() {
     let scratch = Scratch::new("gdnsd-world");
+
     // Nothing is monitored, so that nothing is probed either.
     let config = format!(
         "options => {{ listen => DNS, run_dir => HOME/run, state_dir => HOME/state }}{}",
@@ -585,6 +602,7 @@ fn clients_are_routed_by_location_as_in_gdnsd() {
             seen.insert(theirs);
         }
     }
+
     assert!(
         seen.len() > 6,
         "clients are sent to different places: {seen:?}"
@@ -644,6 +662,7 @@ fn the_script_of_admin_state_takes_out_what_gdnsd_takes_out() {
             );
         }
     }
+
     pair.daemon.stop();
 }
 
@@ -747,6 +766,7 @@ fn world() -> String {
 fn every_converted_configuration_passes_the_check_and_says_what_is_missing() {
     let world = world();
     let plain = "@ SOA ns1 h 1 3600 600 86400 60\n@ NS ns1\nns1 A 192.0.2.1\n";
+
     // Their files, and what is said on standard error and in a new file.
     let cases: [(Pairs<'_>, Pairs<'_>); 3] = [
         (
@@ -809,6 +829,7 @@ fn every_converted_configuration_passes_the_check_and_says_what_is_missing() {
                 "{note}: {output}\n{text}"
             );
         }
+
         let again = convert(&home, &new);
         assert!(
             again.code == Some(1) && again.err.contains(new.to_str().unwrap()),

@@ -364,6 +364,7 @@ pub(crate) fn never_two_writers(old: &[Write], new: &[Write]) {
     let (Some(last), Some(first)) = (last, first) else {
         panic!("both sides wrote: {} {}", old.len(), new.len())
     };
+
     // A write may be sent while logins are still refused, and committed later. What counts is that
     // the new side acknowledged no write before the old side's last one.
     let earliest = new.iter().map(|write| write.acknowledged).min().unwrap();
@@ -459,6 +460,7 @@ async fn the_role_moves_without_a_moment_of_two_writers() {
         apply(PROMOTE, pair.writer("west")).await,
         "west was promoted by an earlier attempt, on timeline 2",
     );
+
     // The token of the first attempt is outdated by now.
     let late = perform(promotion).await;
     assert!(
@@ -480,6 +482,7 @@ async fn the_role_moves_without_a_moment_of_two_writers() {
         observe(DEMOTE, pair.reader("east")).await,
         "no application can write in east",
     );
+
     // Moving the writer back to a server on an older timeline is never allowed.
     not_applied(
         apply("back", pair.writer("east")).await,
@@ -501,6 +504,7 @@ async fn the_fence_is_verified_by_a_login_or_by_the_catalog() {
         op.application.proof = proof;
         op
     };
+
     // No credentials configured: the agent tries `web`, which needs no password, and the server
     // refuses the login.
     applied(
@@ -511,6 +515,7 @@ async fn the_fence_is_verified_by_a_login_or_by_the_catalog() {
         observe(DEMOTE, with(None)).await,
         "no application can write",
     );
+
     // If every role needs a password, only the catalog can show the fence, and the detail says so.
     pair.east
         .sql("ALTER ROLE app LOGIN; DROP OWNED BY web; DROP ROLE web");
@@ -525,6 +530,7 @@ async fn the_fence_is_verified_by_a_login_or_by_the_catalog() {
         "{}",
         done.detail
     );
+
     // A wrong password proves nothing either.
     pair.east.sql("ALTER ROLE app LOGIN");
     let wrong = Some(("app".to_owned(), Some(pair.east.password("wrong", "pears"))));
@@ -563,6 +569,7 @@ async fn an_unreachable_writer_needs_approval_and_leaves_a_fence_obligation() {
             "no `{description}` in: {question}"
         );
     }
+
     assert!(in_recovery(&pair.west), "asking changes nothing");
     not_applied(
         observe(PROMOTE, pair.writer("west")).await,
@@ -580,10 +587,12 @@ async fn an_unreachable_writer_needs_approval_and_leaves_a_fence_obligation() {
     let Op::Database(debt) = owed.op else {
         panic!()
     };
+
     assert_eq!(
         (debt.role, debt.region.as_str()),
         (DatabaseRole::Reader, "east")
     );
+
     // The new writer's roles were never locked out: they can log in, and all data are there.
     assert_eq!(logins(&pair.west), "app pointsman web");
     let there = notes(&pair.west);
@@ -629,6 +638,7 @@ async fn an_unreachable_writer_needs_approval_and_leaves_a_fence_obligation() {
     let fenced_at = now();
     let stray = stray.stop().await;
     assert!(!stray.is_empty() && stray.iter().all(|write| write.acknowledged < fenced_at));
+
     // Those writes are lost, and can be counted now. One more may have been committed without being
     // acknowledged.
     let lost: usize = paid.outputs["lost_transactions"].parse().unwrap();
@@ -681,6 +691,7 @@ async fn a_stopped_writer_is_replaced_without_approval_if_the_policy_allows_it()
         "by an earlier attempt",
     );
     pair.east.resume();
+
     // Another attempt reaches the old writer now, and fences it.
     let done = applied(
         apply(PROMOTE, pair.writer("west")).await,
@@ -702,6 +713,7 @@ pub(crate) fn gives_up_after(standby: &Postgres, span: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn one_lost_connection_does_not_make_a_writer_unreachable() {
     let pair = Pair::start();
+
     // The first connection gets no answer, as when a packet filter has lost its state.
     let port = pair.east.port;
     let first = Arc::new(AtomicBool::new(true));
@@ -739,6 +751,7 @@ async fn a_crash_between_fence_and_promotion_is_detected_and_recovered() {
         ));
         pair.west.sql("SELECT pg_reload_conf()");
     };
+
     // The attempt waits for the standby, and can be interrupted meanwhile.
     delay_replay("1h");
     let first = tokio::spawn(perform(call(PROMOTE, pair.writer("west"))));
@@ -774,6 +787,7 @@ async fn a_crash_between_fence_and_promotion_is_detected_and_recovered() {
     std::thread::sleep(Duration::from_secs(3));
     let since_fence = (now() - fenced_at).as_secs_f64();
     let done = promoted(apply(PROMOTE, pair.writer("west")).await, "west");
+
     // The time without a writer counts from the first attempt's fence.
     let seconds: f64 = done.outputs["seconds_without_writer"].parse().unwrap();
     assert!(seconds > since_fence - 0.5, "{seconds} of {since_fence}");
@@ -803,6 +817,7 @@ async fn a_log_that_ends_within_a_record_does_not_block_a_promotion() {
         );
         pair.west.sql(&look) == "t"
     };
+
     // A large part of the transaction's log has arrived, and ends within a record.
     until(
         "a log that ends within a record",
@@ -844,6 +859,7 @@ async fn a_writer_lost_after_its_fence_needs_approval_with_the_known_facts() {
         apply(PROMOTE, pair.writer("west")).await,
         "east was fenced at",
     );
+
     // Somebody may have removed the fence since, and no position of the writer was observed.
     assert!(
         hazards(&question).contains(&Hazard::UnknownLoss),
@@ -855,6 +871,7 @@ async fn a_writer_lost_after_its_fence_needs_approval_with_the_known_facts() {
     };
     let done = promoted(perform(approved).await, "west");
     assert_eq!(done.owed.unwrap().region, "east");
+
     // The fence removed the logins on the old writer; they are restored on the new one.
     assert_eq!(logins(&pair.west), "app pointsman web");
 }
@@ -927,6 +944,7 @@ async fn an_unsafe_promotion_is_refused_before_anything_is_changed() {
         RetryAdvice::Never,
         "`app` is used to verify the fence",
     );
+
     // The agent must not remove a superuser's login.
     not_applied(
         ask(named(&["app", "postgres"])).await,
@@ -1021,6 +1039,7 @@ async fn a_server_of_another_cluster_or_an_orphaned_timeline_is_never_promoted()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_writer_that_refuses_the_agents_login_is_never_replaced() {
     let pair = Pair::start();
+
     // The standby accepts the agent's login, but the old writer refuses it: so the old writer is
     // alive.
     let hba = pair.east.data().join("pg_hba.conf");
@@ -1094,6 +1113,7 @@ async fn newer_attempts_end_older_ones_and_older_ones_yield() {
                 .await
                 .unwrap();
             let connection = tokio::spawn(connection);
+
             // The advisory lock that the agent uses for this cluster.
             client
                 .execute("SELECT pg_advisory_lock($1)", &[&lock_of("petstore-db")])
@@ -1102,6 +1122,7 @@ async fn newer_attempts_end_older_ones_and_older_ones_yield() {
             (client, connection)
         }
     };
+
     // A session of a newer attempt holds the lock: this attempt is outdated.
     let newer = hold(&pair.west, "pointsman 9.1").await;
     let outcome = apply(PROMOTE, pair.writer("west")).await;
@@ -1109,6 +1130,7 @@ async fn newer_attempts_end_older_ones_and_older_ones_yield() {
         matches!(&outcome, Outcome::Stale { reason } if reason.contains("9.1")),
         "{outcome:?}"
     );
+
     // A session that is not the agent's holds the lock: the agent must not end it.
     let stranger = hold(&pair.east, "psql").await;
     drop(newer);
@@ -1118,6 +1140,7 @@ async fn newer_attempts_end_older_ones_and_older_ones_yield() {
         "holds the lock of `petstore-db`",
     );
     drop(stranger);
+
     // Sessions of an older attempt hang on both nodes: they are ended, and can do nothing more.
     let east = hold(&pair.east, "pointsman 3.1").await;
     let west = hold(&pair.west, "pointsman 3.1").await;
@@ -1150,6 +1173,7 @@ async fn two_processes_at_once_end_in_one_promotion() {
     for call in calls {
         outcomes.push(call.await.unwrap());
     }
+
     // No attempt is newer than the last one, so it cannot have been overtaken.
     let last = outcomes.pop().unwrap();
     if !matches!(last, Outcome::Applied { .. }) {
@@ -1158,6 +1182,7 @@ async fn two_processes_at_once_end_in_one_promotion() {
             "west was promoted",
         );
     }
+
     tokio::time::sleep(Duration::from_millis(300)).await;
     never_two_writers(&old.stop().await, &new.stop().await);
     assert_eq!(
@@ -1187,10 +1212,12 @@ async fn roles_that_the_fence_does_not_cover_are_reported() {
             (client, tokio::spawn(connection))
         }
     };
+
     let superuser = session("postgres").await;
     let web = session("web").await;
     pair.east
         .sql("BEGIN; INSERT INTO orders (note) VALUES ('prepared'); PREPARE TRANSACTION 'one'");
+
     // A role whose name would break out of its quotes.
     pair.east.sql("CREATE ROLE \"o'dd\"\"; --\" LOGIN");
     if pair
@@ -1201,12 +1228,14 @@ async fn roles_that_the_fence_does_not_cover_are_reported() {
         pair.east
             .sql("GRANT \"o'dd\"\"; --\" TO pointsman WITH ADMIN OPTION, INHERIT FALSE, SET FALSE");
     }
+
     let mut op = pair.writer("west");
     op.application.roles = vec![
         "app".to_owned(),
         "o'dd\"; --".to_owned(),
         "archive".to_owned(),
     ];
+
     // Roles that could write despite the fence prevent a planned move.
     let why = not_applied(
         apply(PROMOTE, op.clone()).await,
@@ -1236,11 +1265,13 @@ async fn roles_that_the_fence_does_not_cover_are_reported() {
             done.detail
         );
     }
+
     assert!(
         web.0.execute("SELECT 1", &[]).await.is_ok(),
         "it was not to be shut out"
     );
     drop(web);
+
     // Exactly those roles that had a login have it again, and the prepared transaction has been
     // replicated.
     assert_eq!(logins(&pair.west), "app o'dd\"; -- pointsman web");
@@ -1251,6 +1282,7 @@ async fn roles_that_the_fence_does_not_cover_are_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn demoting_first_gives_the_logins_back_at_the_new_writer() {
     let pair = Pair::start();
+
     // A standby is a reader already.
     applied(
         apply(DEMOTE, pair.reader("west")).await,
@@ -1273,6 +1305,7 @@ async fn demoting_first_gives_the_logins_back_at_the_new_writer() {
         done.detail
     );
     assert_eq!(logins(&pair.east), "pointsman");
+
     // An older attempt is rejected as outdated, even if there is nothing left for it to do.
     pair.east.wait_for(&pair.west);
     let mut old = call(DEMOTE, pair.reader("west"));
@@ -1301,6 +1334,7 @@ async fn data_that_another_standby_has_is_not_discarded_without_approval() {
     let mut pair = Pair::start();
     let third = pair.east.standby("third");
     pair.east.wait_for(&third);
+
     // `west` no longer receives the log that `third` receives.
     pair.west.sql("ALTER SYSTEM SET primary_conninfo = ''");
     pair.west.sql("SELECT pg_reload_conf()");
@@ -1317,6 +1351,7 @@ async fn data_that_another_standby_has_is_not_discarded_without_approval() {
         ("west", &pair.west),
         ("third", &third),
     ];
+
     // Accepting that the old writer may be alive does not mean accepting this data loss.
     let unasked = |region: &str| DatabaseOp {
         unreachable_writer: UnreachableWriter::Promote,
@@ -1340,6 +1375,7 @@ async fn a_dead_standby_elsewhere_does_not_hold_up_a_switch() {
         ("west", &pair.west),
         ("south", &third),
     ];
+
     // The writer is known and answers, so the missing node is a standby of it, and no rival.
     let done = promoted(
         apply(PROMOTE, op(&nodes, DatabaseRole::Writer, "west")).await,
@@ -1366,6 +1402,7 @@ async fn two_unreachable_regions_need_approval_and_each_gets_an_obligation() {
             ..op(&nodes, DatabaseRole::Writer, "west")
         }
     };
+
     let question = asks(
         apply(PROMOTE, op.clone()).await,
         "this site itself may be cut off",
@@ -1389,6 +1426,7 @@ async fn two_unreachable_regions_need_approval_and_each_gets_an_obligation() {
     let Op::Database(debt) = owed.op else {
         panic!()
     };
+
     // Each server has an obligation of its own, whichever returns first.
     let [
         Owed {
@@ -1400,6 +1438,7 @@ async fn two_unreachable_regions_need_approval_and_each_gets_an_obligation() {
     else {
         panic!("{:?}", done.also_owed)
     };
+
     assert_eq!(region, "south");
     third.start();
     assert_eq!(
@@ -1425,6 +1464,7 @@ async fn an_obligation_does_not_fence_a_server_that_is_the_writer_again() {
     let Op::Database(debt) = promoted(perform(approved).await, "west").owed.unwrap().op else {
         panic!()
     };
+
     // An operator rewinds it, lets it follow, and promotes it by hand.
     pair.east.start();
     pair.east.shut_down();
@@ -1440,9 +1480,11 @@ async fn an_obligation_does_not_fence_a_server_that_is_the_writer_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_login_that_was_granted_just_before_the_fence_is_caught() {
     let pair = Pair::start();
+
     // From PostgreSQL 18 on a login in progress is listed like a session, and only this privilege
     // lets the agent distinguish them at once.
     pair.east.sql("REVOKE pg_monitor FROM pointsman");
+
     // This login has passed the check of the role when the fence is set, and takes three more
     // seconds to become a session.
     let string = format!(
@@ -1457,6 +1499,7 @@ async fn a_login_that_was_granted_just_before_the_fence_is_caught() {
                 .execute("INSERT INTO orders (note) VALUES ('late')", &[])
                 .await?;
         }
+
         #[allow(unreachable_code, reason = "gives the block its type")]
         Ok::<(), tokio_postgres::Error>(())
     });
@@ -1467,6 +1510,7 @@ async fn a_login_that_was_granted_just_before_the_fence_is_caught() {
         now() - started > Duration::from_secs(2),
         "it was waited for"
     );
+
     // Everything that it wrote was written before the fence, and nothing after it.
     let written = pair.east.sql("SELECT count(*) FROM orders");
     tokio::time::sleep(Duration::from_secs(2)).await;
@@ -1492,10 +1536,12 @@ async fn a_login_that_delays_its_password_blocks_nothing_and_is_refused() {
             let Ok(mut server) = TcpStream::connect(("127.0.0.1", port)).await else {
                 return;
             };
+
             let mut startup = vec![0; 8192];
             let Ok(read) = client.read(&mut startup).await else {
                 return;
             };
+
             if server.write_all(&startup[..read]).await.is_ok()
                 && show.wait_for(|shown| *shown).await.is_ok()
             {
@@ -1533,6 +1579,7 @@ async fn pooler(server: u16, of_app: u16) -> Server {
         let Ok(read) = client.read(&mut startup).await else {
             return;
         };
+
         let app = startup[..read]
             .windows(9)
             .any(|bytes| bytes == b"user\0app\0");
@@ -1575,6 +1622,7 @@ fn later(stage: &str, op: DatabaseOp) -> Call {
 async fn a_former_writer_does_not_become_the_writer_again_without_approval() {
     let mut pair = Pair::start();
     promoted(apply(PROMOTE, pair.writer("west")).await, "west");
+
     // The writer does not answer. The old one answers, but is fenced and outdated.
     pair.west.kill();
     let back = DatabaseOp {
@@ -1613,6 +1661,7 @@ async fn a_previously_fenced_primary_does_not_count_as_the_writer() {
     let mut pair = Pair::start();
     let mut third = pair.east.standby("third");
     pair.east.wait_for(&third);
+
     // `south` takes over from the dead `east`. `east` comes back, and `west` follows it again.
     pair.east.kill();
     let make = |pair: &Pair, third: &Postgres, region: &str| {
@@ -1622,6 +1671,7 @@ async fn a_previously_fenced_primary_does_not_count_as_the_writer() {
             region,
         )
     };
+
     let approved = Call {
         approved: true,
         ..call(PROMOTE, make(&pair, &third, "south"))
@@ -1631,10 +1681,12 @@ async fn a_previously_fenced_primary_does_not_count_as_the_writer() {
     let Op::Database(debt) = owed.op else {
         panic!()
     };
+
     fenced(apply("owed", debt).await, "east");
     until("west to follow east again", Duration::from_secs(20), || {
         pair.west.sql("SELECT count(*) FROM pg_stat_wal_receiver") == "1"
     });
+
     // Now `south` is away. `east` is a primary on the same timeline as `west`, but not the current
     // writer.
     third.kill();
@@ -1672,6 +1724,7 @@ async fn a_schema_owned_by_another_role_is_not_written_to() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_attempt_ends_in_time_whatever_hangs() {
     let pair = Pair::start();
+
     // The old writer is frozen in the middle of the attempt, with its sessions open.
     pair.west
         .sql("ALTER SYSTEM SET recovery_min_apply_delay = '60s'");
@@ -1693,6 +1746,7 @@ async fn an_attempt_ends_in_time_whatever_hangs() {
     );
     assert!(known, "{outcome:?}");
     assert!(in_recovery(&pair.west));
+
     // The new one is frozen too.
     pair.west.pause();
     for act in [Act::Apply, Act::Observe] {
@@ -1707,6 +1761,7 @@ async fn an_attempt_ends_in_time_whatever_hangs() {
             "{outcome:?}"
         );
     }
+
     pair.west.resume();
     pair.east.resume();
 }

@@ -96,6 +96,7 @@ async fn moves_there_and_back(kind: &Kind) {
 
     // START REPLICA returns before the replica has connected.
     west.wait_for(east);
+
     // As after a crash: it is reported as done, and not done twice. The token of the first attempt
     // is outdated by then.
     applied(
@@ -119,6 +120,7 @@ async fn moves_there_and_back(kind: &Kind) {
         apply(DEMOTE, reader(&servers, "east")).await,
         "east is already a reader",
     );
+
     // An interrupted attempt may have configured the replication source without starting
     // replication.
     east.sql(if matches!(kind, Kind::Mariadb) {
@@ -169,6 +171,7 @@ async fn hangs_after(statement: &'static str, server: u16) -> servers::Server {
         let Ok(mut server) = TcpStream::connect(("127.0.0.1", server)).await else {
             return;
         };
+
         let mut request = [0; 4096];
         let mut answer = [0; 4096];
         let mut hangs = false;
@@ -220,6 +223,7 @@ async fn a_dead_writer_is_asked_about(kind: &Kind) {
     before.until_acknowledged(WRITES).await;
     let before = before.stop().await;
     servers[0].wait_for(&servers[1]);
+
     // The last two writes never reach the standby.
     servers[1].sql(if matches!(kind, Kind::Mariadb) {
         "STOP SLAVE IO_THREAD"
@@ -252,6 +256,7 @@ async fn a_dead_writer_is_asked_about(kind: &Kind) {
             "no `{description}` in: {question}"
         );
     }
+
     assert!(!servers[1].accepts_writes(), "asking changes nothing");
     not_applied(
         observe(PROMOTE, asking.clone()).await,
@@ -273,7 +278,9 @@ async fn a_dead_writer_is_asked_about(kind: &Kind) {
     let Op::Database(debt) = owed.op else {
         panic!()
     };
+
     has_all(&servers[1].notes(), &before);
+
     // The daemon crashes right after the promotion: the observation still reports the obligation.
     let seen = applied(observe(PROMOTE, asking).await, "west was promoted");
     assert_eq!(seen.owed.unwrap().region, "east");
@@ -290,6 +297,7 @@ async fn a_dead_writer_is_asked_about(kind: &Kind) {
         "{}",
         paid.detail
     );
+
     // The old writer has transactions that the new writer lacks, and cannot be promoted again.
     not_applied(
         apply("back", writer(&servers, "east")).await,
@@ -311,6 +319,7 @@ fn log_of(server: &Server) -> WriterLog {
             GtidSet::mysql,
         ),
     };
+
     let position = read(&server.sql(sql)).unwrap().count();
     WriterLog::new(
         0,
@@ -340,6 +349,7 @@ async fn an_old_writer_that_lost_nothing_follows_automatically() {
     let kind = Kind::mariadb();
     let mut servers = Server::cluster(&kind, 3);
     let log = Some(Box::new(log_of(&servers[0])));
+
     // The server is misconfigured: it does not start read-only.
     servers[0].start_writable();
     servers[0].kill();
@@ -352,6 +362,7 @@ async fn an_old_writer_that_lost_nothing_follows_automatically() {
     let Op::Database(debt) = done.owed.unwrap().op else {
         panic!()
     };
+
     servers[0].start();
     assert!(
         servers[0].accepts_writes(),
@@ -383,6 +394,7 @@ async fn roles_and_settings(kind: &Kind) {
             "SHOW REPLICA STATUS",
         ),
     };
+
     servers[0].sql(&format!(
         "CREATE ROLE mover; GRANT RELOAD, PROCESS ON *.* TO mover; GRANT mover TO pointsman@'%'; \
          SET DEFAULT ROLE mover {default} pointsman@'%'; REVOKE RELOAD, PROCESS ON *.* FROM \
@@ -447,6 +459,7 @@ async fn break_off_until_done(op: &DatabaseOp) -> usize {
         };
         let agents = Agents::new(Net::new());
         let performing = agents.perform(&call);
+
         // A fast machine takes no more than 70 ms for all of it.
         let limit = Duration::from_millis(5) * (attempt + 2 * attempt.saturating_sub(6));
         if let Ok(outcome) = tokio::time::timeout(limit, performing).await {
@@ -506,6 +519,7 @@ async fn a_promotion_interrupted_at_any_point_is_finished_by_the_next_attempt() 
             "{outcome:?}"
         );
     }
+
     servers[0].start();
     let started = now();
     loop {
@@ -514,6 +528,7 @@ async fn a_promotion_interrupted_at_any_point_is_finished_by_the_next_attempt() 
             other => assert!(now() - started < Duration::from_secs(60), "{other:?}"),
         }
     }
+
     assert!(servers[0].accepts_writes() && !servers[1].accepts_writes());
     assert_eq!(moves(&servers[0]), "2|writer|east");
 }
@@ -522,6 +537,7 @@ async fn a_promotion_interrupted_at_any_point_is_finished_by_the_next_attempt() 
 async fn the_role_is_given_back_if_the_promotion_cannot_happen() {
     let kind = Kind::mariadb();
     let servers = Server::pair(&kind);
+
     // The standby can apply nothing more, so that it never gets the fence.
     let _lock = servers[1].sql_aside("FLUSH TABLES WITH READ LOCK; SELECT SLEEP(60)");
     until("the lock", Duration::from_secs(10), || {
@@ -538,6 +554,7 @@ async fn the_role_is_given_back_if_the_promotion_cannot_happen() {
         RetryAdvice::Backoff,
         "and has not caught up",
     );
+
     // Only a server that was fenced has a record.
     assert!(moves(&servers[0]).ends_with("|writer|east"), "{why}");
     assert!(servers[0].accepts_writes() && !servers[1].accepts_writes());
@@ -551,6 +568,7 @@ async fn a_writer_that_only_the_agent_cannot_reach_is_not_replaced() {
     let kind = Kind::mariadb();
     let servers = Server::pair(&kind);
     let [east, west] = &servers;
+
     // The standby disconnects from an unresponsive writer after four seconds.
     west.sql("STOP SLAVE; SET GLOBAL slave_net_timeout = 4; START SLAVE");
     east.wait_for(west);
@@ -585,6 +603,7 @@ async fn a_writer_that_only_the_agent_cannot_reach_is_not_replaced() {
     );
     assert_eq!(done.owed.unwrap().region, "east");
     east.resume();
+
     // Another attempt reaches the old writer now, and fences it.
     let done = fenced(apply("past", writer(&servers, "west")).await, "east");
     assert!(
@@ -609,6 +628,7 @@ async fn an_unsafe_promotion_is_refused_before_anything_is_changed() {
         assert!(found, "not `{description}`: {findings:#?}");
         findings
     };
+
     let findings = agents.ready(&Op::Database(op.clone())).await;
     assert!(
         findings.iter().all(|finding| !finding.stops),
@@ -704,6 +724,7 @@ async fn one_of_several_is_promoted(kind: &Kind) {
             .map(Server::accepts_writes)
             .collect::<Vec<_>>()
     };
+
     // The plan names the second server of the region.
     let mut promote = in_two_regions(writer(&servers, "west"));
     promote.nodes.swap(1, 2);
@@ -713,6 +734,7 @@ async fn one_of_several_is_promoted(kind: &Kind) {
         .iter()
         .for_each(|server| servers[2].wait_for(server));
     applied(observe(PROMOTE, promote.clone()).await, "west was promoted");
+
     // An attempt that was killed before its last step is not done.
     servers[1].sql("STOP REPLICA");
     not_applied(

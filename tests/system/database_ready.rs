@@ -86,6 +86,7 @@ async fn all_missing_privileges_are_listed_in_one_script_that_grants_them() {
         "each once, on the writer"
     );
     nothing_changed(&pair);
+
     // A member role with NOINHERIT has none of these privileges.
     pair.east.sql(&script);
     pair.east.sql("ALTER ROLE pointsman NOINHERIT");
@@ -132,6 +133,7 @@ async fn obstacles_that_would_stop_or_slow_a_promotion_are_found() {
     set(&pair.west, "synchronous_standby_names = ''");
     pair.west.sql("SELECT pg_wal_replay_pause()");
     finds(&op, "! replay is paused on west").await;
+
     // Each finding comes with the SQL that resolves it, for the server that it concerns.
     let findings = look(&op).await;
     pair.west.sql(&script(&findings));
@@ -208,6 +210,7 @@ async fn the_daemon_reports_obstacles_before_a_workflow_runs() {
     let pointsman_base::SecretRef::File(password) = pair.east.password("points", "points") else {
         panic!()
     };
+
     let gone = ports::free();
     daemon.write(
         "pointsman.yaml",

@@ -178,6 +178,7 @@ async fn moves_there_and_back(program: &Path) {
             to.wait_for(replica);
             assert!(!replica.accepts_writes());
         }
+
         servers
             .iter()
             .for_each(|server| has_all(&server.notes(), &all));
@@ -193,12 +194,14 @@ async fn moves_there_and_back(program: &Path) {
         );
         let late = perform(promotion).await;
         assert!(matches!(&late, Outcome::Stale { .. }), "{late:?}");
+
         // The record must survive this.
         if number == 2 {
             to.run("FLUSHALL");
             all.clear();
         }
     }
+
     assert!(
         idle.ask("PING").is_err(),
         "the fence makes applications connect again"
@@ -215,6 +218,7 @@ async fn moves_there_and_back(program: &Path) {
         server.kill();
         server.start();
     }
+
     assert!(!east.accepts_writes() && west.accepts_writes());
     has_all(&west.notes(), &all);
 }
@@ -243,6 +247,7 @@ async fn the_fence_survives_a_restart() {
             .iter()
             .all(|server| server.notes().contains("first"))
     );
+
     // The restart has changed east's replication ID, so nothing shows any more that west has all of
     // its data.
     asks(
@@ -257,6 +262,7 @@ async fn an_interrupted_move_is_completed_or_undone() {
     let program = redis();
     let servers: [Server; 2] = Server::cluster(&program, "");
     let [east, west] = &servers;
+
     // West misses the end of the stream, and cannot get it from a fenced server.
     west.stall();
     east.run("SADD orders late");
@@ -301,6 +307,7 @@ async fn unsafe_servers_are_refused(program: &Path) {
         is_refused(&servers, &[&what, "CONFIG SET appendonly yes"]).await;
         servers[at].run("CONFIG SET appendonly yes");
     }
+
     for (setting, wrong, right) in [
         ("replica-read-only", "no", "yes"),
         ("replica-serve-stale-data", "no", "yes"),
@@ -312,11 +319,13 @@ async fn unsafe_servers_are_refused(program: &Path) {
         is_refused(&servers, &[&format!("CONFIG SET {setting} {right}")]).await;
         servers[1].run(&format!("CONFIG SET {setting} {right}"));
     }
+
     for (at, command) in [(0, "config|rewrite"), (1, "replicaof"), (1, "acl|dryrun")] {
         servers[at].run(&format!("ACL SETUSER pointsman -{command}"));
         is_refused(&servers, &[&format!("ACL SETUSER pointsman +{command};")]).await;
         servers[at].run(&format!("ACL SETUSER pointsman +{command}"));
     }
+
     assert_eq!(obstacles(writer(&servers, "west")).await, "");
 
     servers[0].kill();
@@ -432,6 +441,7 @@ async fn a_dead_primary_is_replaced_and_saved(program: &Path) {
     let Op::Database(fence) = done.owed.unwrap().op else {
         panic!("a fence is owed")
     };
+
     assert!(matches!(
         apply("owed", fence.clone()).await,
         Outcome::Unreachable { .. }
@@ -459,6 +469,7 @@ async fn a_dead_primary_is_replaced_and_saved(program: &Path) {
             .next()
             .unwrap()
     };
+
     let saved = PathBuf::from(after(" saved in ").trim_end_matches('.'));
     until("the file to be saved", PATIENCE, || saved.exists());
     servers[0].run(&format!(
@@ -485,6 +496,7 @@ async fn a_silent_primary_is_replaced_once_its_replica_has_given_up() {
     let program = redis();
     let servers: [Server; 2] = Server::cluster(&program, "repl-ping-replica-period 1");
     let [east, west] = &servers;
+
     // Only this site is cut off: west still gets east's pings.
     let mut cut_off = unattended(&servers);
     cut_off.nodes[0].target.address.port = ports::free();
@@ -504,6 +516,7 @@ async fn a_silent_primary_is_replaced_once_its_replica_has_given_up() {
     else {
         panic!("{waiting:?}")
     };
+
     assert!(reason.contains("repl-timeout"), "{reason}");
     assert!(!west.accepts_writes());
     west.run("CONFIG SET repl-timeout 2");
@@ -542,6 +555,7 @@ async fn a_replica_with_more_data_is_detached_and_saved() {
         "south stays fenced",
     );
     assert_eq!(done.outputs["lost_bytes"], "36");
+
     // This server does not allow another name for the file.
     assert!(
         done.detail.contains("dump.rdb") && done.detail.contains("enable-protected-configs"),
@@ -560,6 +574,7 @@ async fn a_replica_whose_offset_says_nothing_is_not_promoted_unasked() {
     servers.iter_mut().for_each(Server::kill);
     std::fs::remove_dir_all(servers[1].file("appendonlydir")).unwrap();
     servers[1].start();
+
     // The old primary's offset is within the bound, although west is empty.
     asks(
         apply(PROMOTE, op).await,
@@ -582,6 +597,7 @@ async fn a_primary_that_returns_from_an_older_snapshot_follows_and_reports_an_un
     for server in &servers {
         server.run("SAVE");
     }
+
     assert_eq!(obstacles(writer(&servers, "west")).await, "");
     servers[0].run("SADD orders second");
     servers[0].wait_for(&servers[1]);
@@ -591,6 +607,7 @@ async fn a_primary_that_returns_from_an_older_snapshot_follows_and_reports_an_un
     let Op::Database(fence) = done.owed.unwrap().op else {
         panic!("a fence is owed")
     };
+
     servers[0].start();
     let fenced = applied(
         apply("owed", fence).await,
@@ -678,6 +695,7 @@ async fn the_daemon_fails_over(program: &Path) {
     until("its data to be saved", PATIENCE, || {
         servers[0].file("dump.rdb").exists()
     });
+
     // The daemon restores a fence that somebody removes.
     until("the obligation to end", PATIENCE, || {
         daemon.get("/v1/obligations") == serde_json::json!([])
@@ -726,6 +744,7 @@ fn a_fenced_primary_whose_replica_cannot_catch_up_is_offered_as_the_writer() {
         );
         assert!(output.succeeded(), "{output}");
     };
+
     run("workflow run fence --from east --to west --even-if-unfit");
     until("east to be fenced", PATIENCE, || {
         !servers[0].accepts_writes()

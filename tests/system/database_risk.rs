@@ -27,6 +27,7 @@ fn out_of_our_sight(mut op: DatabaseOp) -> DatabaseOp {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_writer_that_its_standby_still_reaches_is_not_replaced_without_approval() {
     let pair = Pair::start();
+
     // An idle writer sends nothing unprompted, so the standby requests a keepalive every second.
     gives_up_after(&pair.west, "2s");
     let first = call(
@@ -47,7 +48,9 @@ async fn a_writer_that_its_standby_still_reaches_is_not_replaced_without_approva
             "no `{description}` in: {question}"
         );
     }
+
     assert!(in_recovery(&pair.west));
+
     // The operator approved another question, when it was not known that the old writer is alive.
     let other = approved(
         first.clone(),
@@ -68,6 +71,7 @@ async fn a_promotion_waits_until_the_standbys_time_out_on_an_unresponsive_writer
     gives_up_after(&pair.west, "12s");
     let op = unasked(pair.writer("west"), &pair.east);
     pair.east.pause();
+
     // One attempt is too short to find that out, and says when to try again.
     let agents = Agents::new(Net::new());
     let short = Call {
@@ -83,6 +87,7 @@ async fn a_promotion_waits_until_the_standbys_time_out_on_an_unresponsive_writer
     else {
         panic!("{outcome:?}")
     };
+
     assert!(
         reason.contains("wal_receiver_timeout") && reason.contains("12s"),
         "{reason}"
@@ -92,6 +97,7 @@ async fn a_promotion_waits_until_the_standbys_time_out_on_an_unresponsive_writer
         "{after:?}"
     );
     assert!(in_recovery(&pair.west));
+
     // The next attempt waits for the result.
     let connected = || pair.west.sql("SELECT count(*) FROM pg_stat_wal_receiver") == "1";
     assert!(connected());
@@ -100,6 +106,7 @@ async fn a_promotion_waits_until_the_standbys_time_out_on_an_unresponsive_writer
         assert!(in_recovery(&pair.west) || !connected());
         std::thread::sleep(Duration::from_millis(20));
     }
+
     assert_eq!(
         promoted(promoting.await.unwrap(), "west")
             .owed
@@ -126,6 +133,7 @@ async fn a_standby_that_never_times_out_needs_approval() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cascading_standby_does_not_prove_that_the_writer_is_alive() {
     let mut pair = Pair::start();
+
     // `third` receives its log from `west`, and continues to.
     let third = pair.west.standby("third");
     pair.east.wait_for(&third);
@@ -157,11 +165,13 @@ async fn the_possible_data_loss_is_bounded_and_reported() {
         writer_log: log.map(Box::new),
         ..pair.writer("west")
     };
+
     // The old writer's log position was never seen, so the loss could be of any size.
     asks_about(
         apply(PROMOTE, known(None)).await,
         exactly(Hazard::UnknownLoss),
     );
+
     // A position on another timeline cannot be compared.
     let elsewhere = WriterLog::new(log.system, 7, far);
     asks_about(
@@ -194,6 +204,7 @@ async fn the_possible_data_loss_is_bounded_and_reported() {
             "no `{description}` in: {question}"
         );
     }
+
     // The standby lacks only a few bytes, but they span hours.
     let at = log
         .last()
@@ -240,6 +251,7 @@ async fn the_writers_log_position_survives_a_restart_of_the_daemon() {
     let SecretRef::File(password) = pair.east.password("points", "points") else {
         panic!()
     };
+
     let configuration = format!(
         "mode: act
 defaults: {{check: {{interval: 500ms, timeout: 400ms, fall: 2, rise: 2}}}}
@@ -285,6 +297,7 @@ stages: {promote: {agent: database, spec: {cluster: shop-db, role: writer}}}
             || daemon.health(region) == "healthy",
         );
     }
+
     pair.west.sql("ALTER SYSTEM SET primary_conninfo = ''");
     pair.west.sql("SELECT pg_reload_conf()");
     until("the stream to end", Duration::from_secs(10), || {
@@ -306,9 +319,11 @@ stages: {promote: {agent: database, spec: {cluster: shop-db, role: writer}}}
             .any(|view| view.stages[0].state.as_str() == "asking")
     });
     let output = daemon.cli(&["workflow", "show", "move"]).out;
+
     // The question names this limit only if the known loss exceeds it.
     assert!(output.contains("maximum_lag_on_failover"), "{output}");
     assert!(in_recovery(&pair.west));
+
     // After an approval the workflow continues, and its report names the loss.
     let approved = daemon.cli(&[
         "workflow",

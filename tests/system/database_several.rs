@@ -67,6 +67,7 @@ workflows: [{{file: move.yaml{when}}}]
     daemon.write("points", "points");
     daemon.write("move.yaml", workflow);
     daemon.start();
+
     // `pointsman_roles_armed` is 1 even while the fencing tokens are still being read.
     until("roles to be armed", PATIENCE, || {
         daemon.health("east") == "healthy"
@@ -157,6 +158,7 @@ async fn a_lost_server_in_the_new_writers_region_needs_a_fence_but_no_quarantine
         "west",
     );
     w2.kill();
+
     // An earlier attempt may have promoted the plan's candidate, so no other one takes its place.
     assert!(matches!(apply(PROMOTE, of_w2).await, Outcome::Unreachable { .. }) && in_recovery(&w1));
 
@@ -171,6 +173,7 @@ async fn a_lost_server_in_the_new_writers_region_needs_a_fence_but_no_quarantine
     let Op::Database(fence) = done.owed.unwrap().op else {
         panic!("a fence is owed")
     };
+
     assert_eq!((fence.role, fence.region.as_str()), (Reader, "east"));
     east.start();
     assert!(fenced(apply(DEMOTE, fence).await, "east").owed.is_none());
@@ -180,6 +183,7 @@ async fn a_lost_server_in_the_new_writers_region_needs_a_fence_but_no_quarantine
     let [own] = done.also_owed.as_slice() else {
         panic!("{:?}", done.also_owed)
     };
+
     assert_eq!(own.fence().unwrap().within.as_deref(), Some("west"));
     assert_ne!(
         own.region, "west",
@@ -282,6 +286,7 @@ async fn another_server_is_promoted_if_the_candidate_is_lost_after_the_fence() {
         "east",
     );
     w1.kill();
+
     // If the unreachable server had been seen writing on a newer timeline, the promotion would be
     // refused without asking for approval.
     let log = log_of(&east);
@@ -356,6 +361,7 @@ async fn a_newer_timeline_does_not_make_a_region_that_was_left_the_writer() {
     for server in [&east, &west] {
         server.sql("UPDATE pointsman.fence SET notes = notes - 'promoted'");
     }
+
     let later = |stage, op: &DatabaseOp| Call {
         execution: execution.clone(),
         ..call(stage, op.clone())
@@ -385,6 +391,7 @@ async fn a_newer_timeline_does_not_make_a_region_that_was_left_the_writer() {
         let question = asks(perform(later(stage, op)).await, "has diverged from east");
         applied(perform(approved(later(stage, op), &question)).await, done);
     }
+
     assert_eq!(
         [&east, &west].map(logins),
         ["app pointsman web", "pointsman"]
@@ -401,6 +408,7 @@ async fn a_restored_writer_blocks_a_promotion_even_if_another_server_is_down() {
     east.wait_for(&west);
     cut_off(&west);
     spare.shut_down();
+
     // A backup from before that record is restored, which begins a timeline.
     east.sql("DELETE FROM pointsman.fence");
     begin_timeline(&mut east);
@@ -420,6 +428,7 @@ async fn a_writer_that_no_standby_follows_is_not_replaced() {
     east.sql("INSERT INTO orders (note) VALUES ('last')");
     let log = west.data().join("pg_wal");
     std::fs::write(log.join("000000070000000000000004"), "").unwrap();
+
     // A file that pg_rewind has left over changes nothing.
     let short = || Call {
         timeout: Duration::from_secs(9),
@@ -430,6 +439,7 @@ async fn a_writer_that_no_standby_follows_is_not_replaced() {
         RetryAdvice::Backoff,
         "west receives nothing from east",
     );
+
     // As if the writer had been restored from a backup.
     std::fs::write(log.join("00000007.history"), "").unwrap();
     not_applied(
@@ -462,6 +472,7 @@ fn writes_made_during_an_execution_count_as_lost() {
 
     cut_off(&w1);
     east.sql("INSERT INTO orders (note) SELECT n::text FROM generate_series(1, 50000) AS n");
+
     // The second standby still streams, from the first one.
     until("the daemon to see the lag", PATIENCE, || {
         let group = daemon.status().groups.remove(0);

@@ -35,6 +35,7 @@ async fn breaks_at(word: &'static [u8], primary: u16) -> Server {
             let Ok(mut server) = TcpStream::connect(("127.0.0.1", primary)).await else {
                 return;
             };
+
             let (mut from, mut to) = server.split();
             let (mut back, mut forth) = standby.split();
             let answers = tokio::io::copy(&mut back, &mut to);
@@ -49,12 +50,14 @@ async fn breaks_at(word: &'static [u8], primary: u16) -> Server {
                         broken.store(true, Ordering::SeqCst);
                         std::future::pending::<()>().await;
                     }
+
                     seen.drain(..seen.len().saturating_sub(word.len()));
                     if forth.write_all(&chunk[..read]).await.is_err() {
                         return;
                     }
                 }
             };
+
             tokio::select! { _ = answers => {}, () = log => {} }
         }
     })
@@ -107,6 +110,7 @@ async fn logins_are_restored_if_the_promotion_fails_after_the_fence() {
     let so_far = writer.acknowledged();
     writer.until_acknowledged(so_far + WRITES).await;
     writer.stop().await;
+
     // The next attempt knows beforehand that replication is broken, and locks nobody out.
     let again = Call {
         attempt: 2,
@@ -184,6 +188,7 @@ async fn a_remote_agent_is_waited_for_while_it_undoes_a_fence() {
 #[tokio::test(flavor = "multi_thread")]
 async fn roles_that_stay_locked_out_are_reported_with_a_fix() {
     let (pair, _link) = pair_that_parts().await;
+
     // A member that does not answer could be the writer.
     let mut third = pair.west.target();
     third.address.port = ports::free();
@@ -206,6 +211,7 @@ async fn roles_that_stay_locked_out_are_reported_with_a_fix() {
         );
         not_applied(outcome, RetryAdvice::Backoff, "app, web")
     };
+
     let why = attempt(1).await;
     let statement = format!(
         "on east (127.0.0.1:{}): ALTER ROLE \"app\" LOGIN; ALTER ROLE \"web\" LOGIN;",
@@ -217,9 +223,11 @@ async fn roles_that_stay_locked_out_are_reported_with_a_fix() {
         "the member that prevents the undo is named: {why}"
     );
     assert_eq!(logins(&pair.east), "pointsman");
+
     // The next attempt has changed nothing, and repeats what the first one did.
     let why = attempt(2).await;
     assert!(why.contains(&statement) && !why.contains(NO_FENCE), "{why}");
+
     // The statements from the message restore the logins.
     pair.east.sql(statement.split_once(": ").unwrap().1);
     assert_eq!(logins(&pair.east), ALL);
@@ -239,11 +247,13 @@ async fn a_promotion_that_is_refused_gives_the_role_back() {
         (logins(&pair.east).as_str(), in_recovery(&pair.west)),
         (ALL, true)
     );
+
     // Giving the role back to the old writer is a writer stage like any other.
     applied(
         apply("give-back", pair.writer("east")).await,
         "east was the writer already, on timeline 1",
     );
+
     // The cause is removed.
     pair.west.block_promotion(false);
     promoted(apply(PROMOTE, pair.writer("west")).await, "west");
@@ -263,6 +273,7 @@ fn set(server: &Postgres, setting: &str) {
 async fn a_promotion_is_not_done_before_a_test_commit_succeeds() {
     let mut pair = Pair::start();
     set(&pair.west, "synchronous_standby_names = 'nobody'");
+
     // While the old writer lives, it is not fenced for a promotion that would leave nobody able to
     // write.
     until_async("the setting to hold", Duration::from_secs(10), async || {
@@ -297,9 +308,11 @@ async fn a_promotion_is_not_done_before_a_test_commit_succeeds() {
             "{why}"
         );
     }
+
     assert!(!in_recovery(&pair.west));
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
     assert_eq!(pair.west.sql(waiting), "0", "what hung was ended");
+
     // An observation finds that the promotion was not done.
     not_applied(
         observe(PROMOTE, pair.writer("west")).await,
@@ -355,6 +368,7 @@ async fn a_promotion_is_not_done_before_a_test_commit_succeeds() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_login_does_not_delay_the_fence() {
     let pair = Pair::start();
+
     // A client delays its password: PostgreSQL waits for a minute, and only a superuser may end the
     // connection.
     let mut slow = TcpStream::connect(("127.0.0.1", pair.east.port))
@@ -389,6 +403,7 @@ async fn locked_out_roles_are_reported_while_the_new_writer_is_unreachable() {
     else {
         panic!("{outcome:?}")
     };
+
     assert_eq!(shut.region.as_deref(), Some("east"));
     assert!(
         reason.contains("app, web") && reason.contains("ALTER ROLE \"app\" LOGIN;"),

@@ -228,7 +228,9 @@ impl Internet {
                 .trim()
                 .to_owned()
         };
+
         let key = |zone: &str, flags: &[&str]| make("ECDSAP256SHA256", zone, flags);
+
         // Import keys that the parent knows already: the DS of a new key would be held back until
         // caches have lost the unsigned answers.
         let old: Vec<_> = keys
@@ -264,6 +266,7 @@ impl Internet {
         ] {
             daemon.write(name, text);
         }
+
         // `-g` adds the DS records of the zones that were signed before; the parent's file has them
         // already.
         for (zone, file, more) in [
@@ -279,6 +282,7 @@ impl Internet {
             words.push(&text);
             run(Command::new(&signzone), &words, &directory);
         }
+
         let mut command = net.on(WORLD, named.to_str().unwrap());
         command
             .args(["-g", "-n", "1", "-c", "named.conf"])
@@ -333,6 +337,7 @@ impl Internet {
             self.daemon.directory(),
         );
         let lines: Vec<_> = output.to_string().lines().map(str::to_owned).collect();
+
         // Example: "0.54 INFO DNSSEC10 DS10_HAS_NSEC ns_ip_list=..."
         let is_finding = |line: &&String| line.split_whitespace().nth(1) != Some("INFO");
         let findings = lines.iter().filter(is_finding).cloned().collect();
@@ -356,6 +361,7 @@ impl Internet {
         .map(|label| format!("{label}{ZONE}"));
         let hints = self.file("hints");
         let probe = self.file("probe.json");
+
         // dnsviz reads its root hints only from this file. `ip netns exec` gives the program its
         // own mounts, so that no other process sees the change.
         let script =
@@ -451,6 +457,7 @@ fn delegation_checkers_find_no_fault_with_split_keys() {
 fn find_nothing(internet: &Internet) {
     let (lines, findings) = internet.zonemaster();
     assert!(findings.is_empty(), "zonemaster: {findings:#?}");
+
     // The checkers got as far as testing keys, denial of existence, CDS, EDNS and the zone itself.
     let has = |tag| {
         lines

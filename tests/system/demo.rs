@@ -34,6 +34,7 @@ impl<'a> Demo<'a> {
             .arg("demo")
             .args(arguments)
             .env("TMPDIR", scratch.path().join("tmp"));
+
         // Variables that a user may have set must not reach the programs that the demo starts.
         command
             .env("PGPORT", "1")
@@ -172,6 +173,7 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
             ],
         );
     }
+
     in_order(
         &text,
         &[
@@ -179,6 +181,7 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
             KILLED,
         ],
     );
+
     // The region's web server answers all the time: only the quorum is lost.
     in_order(
         &text,
@@ -235,9 +238,11 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
                 .unwrap(),
         );
     }
+
     assert!(generations.is_sorted(), "{generations:?}");
     generations.dedup();
     assert!(generations.len() >= 5, "{generations:?}");
+
     // The demo's claims match the actual state.
     assert_eq!(
         text.contains("simulated  in each region a web server, and the client"),
@@ -250,6 +255,7 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
         "{text}"
     );
     let raw = std::fs::read_to_string(&demo.log).unwrap();
+
     // A path stays in one piece, so that it can be copied.
     let is_path = |line: &str| {
         line.starts_with("  files") || (line.trim().starts_with('/') && !line.trim().contains(' '))
@@ -271,6 +277,7 @@ fn show_the_whole_failover(names: &[&str], real: bool) {
     for demo in &mut demos {
         tells_the_story(demo, real);
     }
+
     demos[0].left_nothing();
 }
 
@@ -316,6 +323,7 @@ fn an_interrupted_demo_cleans_up() {
 #[ignore = "long"]
 fn an_interrupted_demo_with_real_programs_cleans_up() {
     require_tools();
+
     // During the start, in the middle of the failover, and while an agent works.
     let moments = [
         "(removed at the end",

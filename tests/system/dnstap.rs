@@ -49,6 +49,7 @@ services:
             );
         }
     };
+
     let counted = |what: &str| {
         let wanted = format!("\"{what}\"");
         let metrics = daemon.metrics();
@@ -58,6 +59,7 @@ services:
         line.and_then(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
             .unwrap_or_default()
     };
+
     ask(4, "+notcp");
     until(
         "copies to be counted as lost while nobody receives",
@@ -78,6 +80,7 @@ services:
         "fstrm_capture",
         &daemon.directory().join("capture.log"),
     );
+
     // The level of the newest log line about the socket.
     let level = || {
         let log = daemon.log();
@@ -90,6 +93,7 @@ services:
             .unwrap_or_default()["level"]
             .clone()
     };
+
     until("the daemon to find the receiver", PATIENCE, || {
         level() == "INFO"
     });
@@ -98,6 +102,7 @@ services:
     until("copies to be taken", PATIENCE, || {
         counted("dnstap_taken") >= 3.0
     });
+
     // The receiver writes its file when it ends.
     capture.signal(rustix::process::Signal::TERM);
     until("the daemon to miss the receiver", PATIENCE, || {

@@ -112,6 +112,7 @@ fn gist(message: &Message) -> String {
         );
         description.push(format!("edns:{:04x}", opt.flags));
     }
+
     description.extend(
         message.sections[0]
             .iter()
@@ -180,11 +181,13 @@ impl Probe {
             query[at..at + 3].copy_from_slice(&[version, high, low]);
             query = zoo::with_options(query, options);
         }
+
         query[2..4].copy_from_slice(&self.flags);
         if self.header_only {
             query.drain(12..query.len() - if self.edns.is_some() { 11 } else { 0 });
             query[5] = 0;
         }
+
         query
     }
 }
@@ -340,6 +343,7 @@ fn passes_every_probe_of_rfc_8906() {
             assert_eq!(option(&message, 100), None, "{}", probe.section);
         }
     }
+
     // A response gets no reply, or two servers could answer each other forever.
     let socket = udp(daemon.dns());
     socket
@@ -475,6 +479,7 @@ fn passes_the_dig_tests_of_rfc_8906() {
             assert!(!output.contains(complaint), "{arguments}: {output}");
         }
     }
+
     let output = dig(daemon.dns(), "+noad +norec a elsewhere.example.org");
     assert!(
         output.contains("status: REFUSED") && output.contains("EDE: 20 (Not Authoritative)"),
@@ -526,6 +531,7 @@ fn a_client_subnet_is_echoed_with_scope_zero_unless_malformed() {
             );
         }
     }
+
     // A query without the option gets a reply without it, and a malformed option is not copied to
     // the reply.
     assert_eq!(
@@ -558,6 +564,7 @@ fn server_identity_is_revealed_only_as_configured() {
         query[13].make_ascii_uppercase();
         query
     };
+
     let names = [
         "id.server",
         "HostName.Bind",
@@ -572,6 +579,7 @@ fn server_identity_is_revealed_only_as_configured() {
         let message = over_udp(quiet.dns(), &chaos(name, RecordType::TXT));
         assert_eq!(gist(&message), "REFUSED edns:0000", "{name}");
     }
+
     // Identity options can be enabled by a reload.
     reconfigure(
         &quiet,
@@ -607,6 +615,7 @@ fn server_identity_is_revealed_only_as_configured() {
             );
         }
     }
+
     for (name, rtype) in [
         ("id.server", RecordType::A),
         ("authors.bind", RecordType::TXT),
@@ -618,6 +627,7 @@ fn server_identity_is_revealed_only_as_configured() {
             "{name}"
         );
     }
+
     // In class IN these are names like any other.
     let message = over_udp(
         told.dns(),
@@ -643,6 +653,7 @@ fn the_idle_timeout_is_reported_only_over_tcp() {
         option(&over_tcp(daemon.dns(), &apex_query(&[])), KEEPALIVE),
         None
     );
+
     // Without encryption padding would hide nothing, so there is none.
     assert_eq!(
         option(
@@ -723,11 +734,13 @@ fn an_exceptional_answer_has_an_extended_error() {
             String::from_utf8(data[2..].to_vec()).unwrap(),
         ))
     };
+
     let expect = |code: u16, description: &str| {
         let expected = Some((code, description.to_owned()));
         common::until(description, PATIENCE, || told() == expected);
     };
     common::until("the region to be healthy", PATIENCE, || told().is_none());
+
     // This exit code means neither that the target is healthy nor that it has failed.
     daemon.write("code", "3");
     expect(3, "a region cannot be measured");
@@ -745,6 +758,7 @@ fn an_exceptional_answer_has_an_extended_error() {
     ]);
     assert!(output.succeeded(), "{output}");
     expect(0, "forced by an operator");
+
     // Without EDNS there is no place for an extended error.
     let plain = over_udp(
         daemon.dns(),
@@ -783,6 +797,7 @@ fn cookies_outlive_a_restart_and_the_change_of_their_secret() {
     assert_eq!(gist(&old), bad);
     let old = option(&old, COOKIE).unwrap();
     assert_eq!(asks(&daemon, &old), good);
+
     // A forged cookie, and one that was given to another client.
     let mut forged = old.clone();
     forged[23] ^= 1;
@@ -798,6 +813,7 @@ fn cookies_outlive_a_restart_and_the_change_of_their_secret() {
         Message::read(&buffer[..len]).unwrap().rcode(),
         Rcode::BADCOOKIE
     );
+
     // Another server at the same address would have the same secret.
     daemon.stop();
     daemon.start();
@@ -811,6 +827,7 @@ fn cookies_outlive_a_restart_and_the_change_of_their_secret() {
         cookie.len() == 24 && cookie.starts_with(OWN) && cookie[8..12] == [1, 0, 0, 0],
         "{cookie:x?}"
     );
+
     // The secret is replaced in two steps; old cookies stay valid until the second.
     reconfigure(
         &daemon,
@@ -831,6 +848,7 @@ fn cookies_outlive_a_restart_and_the_change_of_their_secret() {
         (asks(&daemon, &old).as_str(), asks(&daemon, &new).as_str()),
         (bad, good)
     );
+
     // A reload reads the secret again, from the same file too.
     daemon.write("second", first);
     reconfigure(
@@ -841,6 +859,7 @@ fn cookies_outlive_a_restart_and_the_change_of_their_secret() {
         (asks(&daemon, &old).as_str(), asks(&daemon, &new).as_str()),
         (good, bad)
     );
+
     // A secret that cannot be read or is invalid replaces nothing.
     daemon.write("second", "not a secret");
     let output = daemon.cli(&["reload"]);
@@ -855,6 +874,7 @@ fn cookies_outlive_a_restart_and_the_change_of_their_secret() {
     std::fs::remove_file(daemon.directory().join("second")).unwrap();
     assert!(daemon.cli(&["reload"]).err.contains("No such file"));
     assert_eq!(asks(&daemon, &old), good);
+
     // Commands that only show the configuration need no secrets.
     assert!(daemon.cli(&["check"]).succeeded());
 }
@@ -862,6 +882,7 @@ fn cookies_outlive_a_restart_and_the_change_of_their_secret() {
 #[test]
 fn clients_are_still_answered_when_cookies_are_required() {
     let daemon = serve("require", "{cookies: {handling: require}}");
+
     // A client without cookies is sent to TCP.
     let query = apex_query(&[]);
     assert_eq!(
@@ -874,17 +895,20 @@ fn clients_are_still_answered_when_cookies_are_required() {
     );
     let plain = ask(7, &Name::parse(APEX).unwrap(), RecordType::SOA, None);
     assert_eq!(gist(&over_udp(daemon.dns(), &plain)), "NOERROR tc");
+
     // Over TCP the client's address is proven, with or without a cookie.
     let new = over_tcp(daemon.dns(), &apex_query(&[(COOKIE, OWN)]));
     assert_eq!(
         (gist(&new).as_str(), option(&new, COOKIE).unwrap().len()),
         ("NOERROR aa edns:0000 SOA", 24)
     );
+
     // A malformed cookie gets FORMERR.
     assert_eq!(
         gist(&over_udp(daemon.dns(), &apex_query(&[(COOKIE, b"short")]))),
         "FORMERR edns:0000"
     );
+
     // A query may ask for a cookie alone (RFC 7873 §5.4).
     let mut alone = Probe {
         header_only: true,
@@ -910,6 +934,7 @@ fn clients_are_still_answered_when_cookies_are_required() {
         output.contains("retrying in TCP mode") && output.contains("status: NOERROR"),
         "{output}"
     );
+
     // Cookies can be switched off, for an address shared with servers that do not have the secret.
     reconfigure(&daemon, "{cookies: {handling: off}}");
     let message = over_udp(daemon.dns(), &apex_query(&[(COOKIE, OWN)]));
@@ -946,6 +971,7 @@ fn flood(server: SocketAddr, query: &[u8], count: usize) -> (usize, usize) {
         .unwrap();
     let mut whole = 0;
     let mut slipped = 0;
+
     // A few queries at a time, so that none is lost because the socket's buffer is full.
     for _ in 0..count / 50 {
         for _ in 0..50 {
@@ -955,6 +981,7 @@ fn flood(server: SocketAddr, query: &[u8], count: usize) -> (usize, usize) {
             let Ok(len) = socket.recv(&mut buffer) else {
                 break;
             };
+
             let message = Message::read(&buffer[..len]).unwrap();
             if message.flag_names().any(|word| word == "tc") {
                 slipped += 1;
@@ -963,6 +990,7 @@ fn flood(server: SocketAddr, query: &[u8], count: usize) -> (usize, usize) {
             }
         }
     }
+
     (whole, slipped)
 }
 
@@ -976,14 +1004,17 @@ fn a_flood_is_rate_limited_and_verified_clients_are_answered() {
     let query = apex_query(&[]);
     let started = Instant::now();
     let (whole, slipped) = flood(daemon.dns(), &query, 200);
+
     // A slow machine lets through the answers of some seconds, but never all of them.
     let seconds = started.elapsed().as_secs() as usize + 2;
     assert!(
         (10..=10 * seconds).contains(&whole) && whole < 150,
         "{whole} whole, {slipped} slipped, {seconds} s"
     );
+
     // About one in two of the limited answers is sent truncated, at random.
     assert!((40..=150).contains(&slipped), "{slipped}");
+
     // There is no limit over TCP, with a cookie, or for exempt addresses.
     assert_eq!(over_tcp(daemon.dns(), &query).rcode(), Rcode::NOERROR);
     let cookie = std::iter::from_fn(|| {
@@ -1013,6 +1044,7 @@ fn a_flood_is_rate_limited_and_verified_clients_are_answered() {
         other.send_to(&query, daemon.dns()).unwrap();
         other.recv(&mut [0; 512]).expect("it is exempt");
     }
+
     let metric =
         |what: &str| daemon.metric(&format!("pointsman_dns_messages_total{{what=\"{what}\"}}"));
     assert!(
@@ -1022,6 +1054,7 @@ fn a_flood_is_rate_limited_and_verified_clients_are_answered() {
     );
     assert!(metric_like(&daemon, "rate_slipped").is_some_and(|count| count as usize >= slipped));
     assert!(metric_like(&daemon, "cookie_known").is_some_and(|count| count == 200.0));
+
     // A reload can remove the limit.
     reconfigure(&daemon, "{udp_threads: 4}");
     assert_eq!(flood(daemon.dns(), &query, 200), (200, 0));
@@ -1076,6 +1109,7 @@ fn errors_are_shown_with_their_locations() {
             "{place} {description}: {output}"
         );
     }
+
     assert!(binary().arg("--version").output().unwrap().status.success());
     configure(
         &daemon,
@@ -1181,19 +1215,23 @@ fn no_answer_over_udp_is_longer_than_its_bound() {
                 let len = engine.octets(&plain, Transport::Udp).unwrap().len();
                 longest[0] = longest[0].max(len);
             }
+
             let len = engines[0].octets(&query, Transport::Udp).unwrap().len();
             longest[1] = longest[1].max(len);
             let len = engines[1].octets(&query, Transport::Udp).unwrap().len();
             longest[2] = longest[2].max(len);
         }
     }
+
     assert!(
         longest[0] <= 512 && longest[1] <= usize::from(UDP_PAYLOAD) && longest[2] <= 512,
         "{longest:?}"
     );
+
     // The greatest amplification: 44 bytes per byte of the query by default, and 18 if the operator
     // lowers the limit.
     assert_eq!(usize::from(UDP_PAYLOAD) / SHORTEST_QUERY_OCTETS, 44);
+
     // With a valid cookie a client gets answers up to its own payload size; without one, longer
     // answers are truncated.
     let name = Name::parse("big.example.com").unwrap();
@@ -1205,6 +1243,7 @@ fn no_answer_over_udp_is_longer_than_its_bound() {
         let message = Message::read(&engines[1].octets(&query, Transport::Udp).unwrap()).unwrap();
         assert!(message.flag_names().any(|word| word == "tc"));
     }
+
     // A cookie decides about answers whose size lies between the two limits.
     let texts: String = (10..16)
         .map(|n| format!("@ TXT \"{n}{}\"\n", "x".repeat(100)))
@@ -1239,9 +1278,12 @@ fn no_answer_over_udp_is_longer_than_its_bound() {
         assert_eq!(message.flag_names().any(|word| word == "tc"), !whole);
         assert_eq!(octets.len() > 512, whole);
     }
+
     engines[0] = Engine::new("offer", "");
+
     // The whole record set over TCP, with or without a cookie.
     assert!(engines[1].octets(&big, Transport::Tcp).unwrap().len() > usize::from(UDP_PAYLOAD));
+
     // ANY is answered with one record set, over TCP too (RFC 8482 §4.1).
     let any = ask(
         1,
@@ -1278,6 +1320,7 @@ fn varied_queries_share_the_total_rate_limit() {
                 sent += usize::from(engine.octets(&query, Transport::Udp).is_some());
             }
         }
+
         assert!(zoo::NAMES.len() > 12, "there are enough names to go beyond");
         assert_eq!(sent, expected);
     }
@@ -1335,7 +1378,9 @@ fn errors_of_all_kinds_count_together() {
             sent += 1;
         }
     }
+
     assert_eq!(sent, 10);
+
     // Answers are counted separately from errors.
     assert!(
         engine
@@ -1367,6 +1412,7 @@ fn malformed_queries_get_at_most_a_short_reply() {
         turned[bit / 8] ^= 1 << (bit % 8);
         broken.push(turned);
     }
+
     // Length fields are where parsers fail, so try every value of every byte.
     for at in 0..sound.len() {
         for value in 0..=255 {
@@ -1375,6 +1421,7 @@ fn malformed_queries_get_at_most_a_short_reply() {
             broken.push(other);
         }
     }
+
     let mut engines = [
         Engine::new("offer", ""),
         Engine::new("require", "rate_limit: {responses_per_second: 9}"),
@@ -1389,6 +1436,7 @@ fn malformed_queries_get_at_most_a_short_reply() {
                 let Some(reply) = engine.octets(query, transport) else {
                     continue;
                 };
+
                 let message = Message::read(&reply)
                     .unwrap_or_else(|why| panic!("{why}: {query:x?} {reply:x?}"));
                 assert_eq!(reply[..2], query[..2]);
@@ -1398,6 +1446,7 @@ fn malformed_queries_get_at_most_a_short_reply() {
                     65_535
                 };
                 assert!(reply.len() <= bound);
+
                 // An error reply is hardly longer than its query.
                 if !matches!(message.rcode(), Rcode::NOERROR | Rcode::NXDOMAIN)
                     && transport == Transport::Udp
@@ -1407,6 +1456,7 @@ fn malformed_queries_get_at_most_a_short_reply() {
             }
         }
     }
+
     // No truncated query is taken for a valid one; if it has at least a header, the reply is a
     // header.
     for len in 0..sound.len() {
@@ -1420,6 +1470,7 @@ fn malformed_queries_get_at_most_a_short_reply() {
             ),
         }
     }
+
     let counts = &engines[1].worker.counts;
     assert!(
         counts[Counter::RateDropped] > 0 && counts[Counter::RateSlipped] > 0,

@@ -411,6 +411,7 @@ fn promises(daemon: &Daemon) -> [Promise; 2] {
         };
         Duration::new(part("secs"), u32::try_from(part("nanos")).unwrap())
     };
+
     ["storefront", "petstore"].map(|service| {
         let of = guarantees
             .as_array()
@@ -430,6 +431,7 @@ fn promises(daemon: &Daemon) -> [Promise; 2] {
                 .filter(|dwell| !dwell.is_null())
                 .map(span),
         };
+
         // The text output has the same bound.
         let bound = pointsman_base::rounded_up_span(promise.detection);
         assert!(
@@ -501,6 +503,7 @@ async fn quorum_is_lost(how: How) {
             How::Killed => eu_etcd.kill(n),
         }
     }
+
     let detected = wait_for_no_quorum(&site.daemon);
     let took = detected - broken;
     eprintln!(
@@ -516,6 +519,7 @@ async fn quorum_is_lost(how: How) {
         // The region counts as lost only after its cluster has had time to elect another leader.
         assert!(took >= TIME_TO_TRUTH, "{took:?}");
     }
+
     // Scripts can tell from the exit code.
     assert_eq!(site.daemon.cli(&["status"]).code, Some(1));
 
@@ -536,6 +540,7 @@ async fn quorum_is_lost(how: How) {
             How::Killed => eu_etcd.start_member(n),
         }
     }
+
     until("eu-west to be healthy again", PATIENCE, || {
         site.daemon.health("eu-west") == "healthy"
     });
@@ -544,6 +549,7 @@ async fn quorum_is_lost(how: How) {
             .newest(STOREFRONT)
             .is_some_and(|answer| region(STOREFRONT, &answer) == Some(EuWest))
     });
+
     // Time for anything else that might wrongly move back automatically.
     sleep(storefront.ttl + SLACK).await;
     let seen = client.stop();
@@ -570,6 +576,7 @@ async fn quorum_is_lost(how: How) {
         "the API and the command line agree"
     );
     the_report_tells_it_all(&site.daemon);
+
     // The journal alone has the same result.
     site.daemon.stop();
     the_report_tells_it_all(&site.daemon);
@@ -593,6 +600,7 @@ fn the_report_tells_it_all(daemon: &Daemon) {
             "{description}: {output}"
         );
     }
+
     let file = daemon.directory().join("report.html");
     let output = daemon.cli(&[
         "workflow",
@@ -654,6 +662,7 @@ fn story_of_the_client(seen: &[Seen], turns: &Turns, [storefront, petstore]: [&P
         over,
         healing,
     } = turns;
+
     // No answer is an error or any other address.
     let wrong: Vec<_> = seen
         .iter()
@@ -677,6 +686,7 @@ fn story_of_the_client(seen: &[Seen], turns: &Turns, [storefront, petstore]: [&P
         })
         .collect()
     };
+
     let shop = of(STOREFRONT);
     let pets = of(PETSTORE);
     for answers in [&shop, &pets] {
@@ -710,6 +720,7 @@ fn story_of_the_client(seen: &[Seen], turns: &Turns, [storefront, petstore]: [&P
         "{took:?} > {:?}",
         storefront.staleness
     );
+
     // The workflow moves the petstore: no client is sent to eu-west once the workflow has ended and
     // the TTL has passed.
     let stale = pets
@@ -722,6 +733,7 @@ fn story_of_the_client(seen: &[Seen], turns: &Turns, [storefront, petstore]: [&P
         "{:?} after it was over",
         left - over
     );
+
     // The petstore stays in us-east: no answer for eu-west comes after one for us-east.
     let first = pets
         .iter()
@@ -957,6 +969,7 @@ async fn a_broken_configuration_changes_nothing() {
     let place = format!("pointsman.yaml:{}:{}", line + 1, column + 1);
     site.daemon.write("pointsman.yaml", &broken);
     let table = site.daemon.status().generation;
+
     // The path of the control socket is in the same broken file, and the command finds it all the
     // same.
     let output = site.daemon.cli(&["reload"]);
@@ -971,6 +984,7 @@ async fn a_broken_configuration_changes_nothing() {
             .iter()
             .any(|reload| reload.zone.is_none())
     };
+
     assert!(told());
     site.daemon.until_problem("not_loaded", None);
     let failures = || site.daemon.log().matches("daemon.reload_failed").count();
@@ -1020,6 +1034,7 @@ async fn a_broken_configuration_changes_nothing() {
     until("the new address to be answered", PATIENCE, || {
         answers(other)
     });
+
     // The table is served before anything is reported.
     until("the reload to be reported", PATIENCE, || {
         reloaded() == Some(1.0)
@@ -1041,6 +1056,7 @@ async fn a_broken_configuration_changes_nothing() {
         site.daemon.hang_up();
         sleep(Duration::from_millis(100)).await;
     }
+
     let seen = client.stop();
     let lost: Vec<_> = seen
         .iter()

@@ -72,6 +72,7 @@ async fn the_writer_and_the_clients_move_when_its_server_dies() {
             daemon.health(region) == "healthy"
         });
     }
+
     let application = servers[0].writer();
     application.until_acknowledged(20).await;
     let written = application.stop().await;

@@ -81,6 +81,7 @@ fn a_refused_change_is_reported_once_and_the_next_one_is_applied() {
         assert_eq!(daemon.metric("pointsman_config_reload_success"), Some(0.0));
         assert!(answers(&daemon, "www", 1));
     }
+
     sleep(POLLS);
     assert_eq!(reloads(&daemon), cases.len());
 
@@ -142,6 +143,7 @@ fn nothing_is_read_without_the_key_or_without_a_new_version() {
 #[test]
 fn a_file_is_not_read_while_its_writer_has_it_open() {
     let daemon = start("follow-open", &config(1));
+
     // By now the daemon watches the directory.
     swap(&daemon, &config(2));
     until("the first change", PATIENCE, || answers(&daemon, "www", 2));
@@ -222,6 +224,7 @@ fn a_change_waits_for_an_upgrade_and_is_applied_if_that_fails() {
     swap(&daemon, &config(1));
     install(&daemon, &tested());
     daemon.start_by(Command::new(program(&daemon)));
+
     // A successor that prepares until the test lets it fail.
     let gate = daemon.directory().join("gate");
     let wait = format!(

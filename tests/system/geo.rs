@@ -105,6 +105,7 @@ impl Querier {
                 );
                 thread::sleep(Duration::from_millis(2));
             }
+
             (asked, lost)
         });
         Self { stop, thread }
@@ -232,6 +233,7 @@ fn the_geo_data_of_an_address_can_be_looked_up() {
     let [gb, lab, inside] = &output["addresses"].as_array().unwrap()[..] else {
         panic!("{output}")
     };
+
     assert_eq!(gb["country"], "GB");
     assert_eq!(gb["subdivision"], "GB-ENG");
     assert_eq!(
@@ -265,6 +267,7 @@ fn the_geo_data_of_an_address_can_be_looked_up() {
         &CONFIG.replace("[geo.mmdb], networks: [networks.txt]", "[no.mmdb, no.mmdb]"),
     );
     let output = daemon.cli(&["check"]);
+
     // Only the second entry is an error: no file is read yet.
     assert!(
         output.err.contains("pointsman.yaml:8:28") && !output.err.contains("pointsman.yaml:8:19"),
@@ -338,10 +341,12 @@ services:
     ] {
         assert!(output.contains(description), "{description}: {output}");
     }
+
     assert!(
         !output.contains("`XK`") && !output.contains("pointsman.yaml:20:"),
         "{output}"
     );
+
     // There are no locations in country databases, nor without any database.
     for geo in ["databases: [country.mmdb]", "databases: []"] {
         std::fs::copy(
@@ -404,6 +409,7 @@ services:
         "{}",
         shown("192.0.2.0/25")
     );
+
     // 81.0.0.0 and 89.0.0.0 differ from the fifth bit on.
     assert!(
         led("89.160.20.0/24", "192.0.2.2", "5"),
@@ -424,6 +430,7 @@ services:
         "{}",
         shown("192.0.2.128/25")
     );
+
     // A list without the lab: all clients get the same answer.
     daemon.write("networks.txt", "192.0.2.0/24 office\n");
     until("the list to be taken over", PATIENCE, || {

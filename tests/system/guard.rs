@@ -274,6 +274,7 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
         (last - first) / 1_000_000
     );
     eprintln!("without a writer for {} ms", (first - last) / 1_000_000);
+
     // No server is promoted before the lease has ended, however soon the old writer has been
     // stopped.
     let waited = Duration::from_nanos(first)
@@ -305,6 +306,7 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     let _host = rejoins_by_trigger(&daemon, &net, &systemd, &eu);
     assert_eq!(eu.sql("SELECT pg_is_in_recovery()"), "t");
     assert_eq!(systemd.state(SERVER), "active");
+
     // A standby needs no lease, and `workflow ready` does not report a missing one.
     let ready = daemon.cli(&["workflow", "ready"]);
     assert!(!ready.out.contains("has no lease"), "{ready}");
@@ -322,6 +324,7 @@ fn rejoins_by_trigger(
     server: &Postgres,
 ) -> DatabaseHost {
     let mut host = net.host(SITE).run(|| DatabaseHost::start(server));
+
     // The server's user cannot reach the test's systemd, so the commands ask this thread through a
     // file.
     let request = host.file().with_file_name("request");
@@ -332,6 +335,7 @@ fn rejoins_by_trigger(
         );
         format!("{verb}: [/bin/sh, -c, {script:?}]\n")
     };
+
     let file = std::fs::read_to_string(host.file())
         .unwrap()
         .replace("cluster: db", "cluster: shop-db");
@@ -395,9 +399,11 @@ fn is_stopped_and_comes_back_read_only(kind: &Kind) {
     let [eu, us] = &mut Server::cluster_on(kind, &[net.host(EU), net.host(US)])[..] else {
         panic!("two")
     };
+
     let mut daemon = Daemon::prepare("guard-mysql");
     let cluster = mysql_cluster(eu, us);
     configure(&daemon, &net, &etcd, &cluster, [eu.address(), us.address()]);
+
     // No agent runs there: with guards, the daemon has to do it.
     let agent = "agents: {beside: {url: 'http://127.0.0.1:9', token: {file: points}, carries: \
                  [database]}}\n";
@@ -407,6 +413,7 @@ fn is_stopped_and_comes_back_read_only(kind: &Kind) {
     );
     eu.shut_down();
     let units = units(&daemon, &net, &format!("{:?}", eu.command()), "");
+
     // No site is running yet that could confirm that the store is current.
     let allowed = net
         .host(SITE)
@@ -482,6 +489,7 @@ async fn nobody_is_promoted_while_the_old_writers_lease_lasts() {
         "its lease ends within",
     );
     assert!(in_recovery(&pair.west));
+
     // A promotion may be waiting for the lease, so `forget` leaves the lease for etcd to expire.
     forget(&store, "petstore-db", "east").await.unwrap();
     install();
@@ -560,7 +568,9 @@ async fn a_barred_guard_is_known_and_a_writer_outlives_sites_that_are_slow_to_no
             StatusCode::CONFLICT
         })
     };
+
     let site = servers::Server::http(Router::new().fallback(alone)).await;
+
     // A second site has TLS, with a certificate from a private CA.
     let certificates = servers::certificates(data.path());
     let acceptor = servers::acceptor(&certificates.server);

@@ -146,6 +146,7 @@ fn the_replaced_writer_stays_down_and_the_new_one_keeps_running() {
             "wiped" => etcd.replace_data(None),
             _ => etcd.replace_data(Some(&snapshot)),
         }
+
         assert!(systemd.ctl(&["start", "--no-block", &server("eu")]).0);
         let has_started = || show("ActiveState", &guard("eu")) == "active";
         std::thread::sleep(CONFIRMED);
@@ -181,6 +182,7 @@ fn the_replaced_writer_stays_down_and_the_new_one_keeps_running() {
         );
         power_off();
     }
+
     assert_eq!(pair.west.sql("SELECT pg_is_in_recovery()"), "f");
 }
 
@@ -204,6 +206,7 @@ async fn a_missing_lease_proves_nothing_until_a_full_lease_has_passed() {
     };
     pair.east.wait_for(&pair.west);
     pair.east.kill();
+
     // The site has been connected for longer than the lease, so only the rollback can delay the
     // promotion.
     let guards = Guards::at(store.clone(), Arc::new(1.into()));

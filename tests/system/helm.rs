@@ -126,6 +126,7 @@ fn the_objects_follow_the_configuration_and_the_shipped_files() {
             .map(|port| port["port"].as_u64().unwrap())
             .collect::<Vec<_>>()
     };
+
     assert_eq!(
         (ports("dns-dns-1"), ports("dns-status")),
         (vec![53, 53, 853], vec![8053, 8443])
@@ -157,6 +158,7 @@ fn the_objects_follow_the_configuration_and_the_shipped_files() {
     );
     let template = &object(&plain, "StatefulSet", "dns")["spec"]["template"];
     assert_eq!(template["spec"]["automountServiceAccountToken"], false);
+
     // A changed file must not replace the pod, which would not start if the file is invalid.
     let changed = helm.render(&json!({"files": {"more.zone": "invalid"}}));
     assert_eq!(
@@ -232,6 +234,7 @@ fn only_the_named_database_clusters_are_granted() {
         })
         .collect()
     };
+
     let rules = |names: &[&str]| {
         json!([{"apiGroups": ["postgresql.cnpg.io"], "resources": ["clusters"],
         "resourceNames": names, "verbs": ["get", "patch"]}])
@@ -326,6 +329,7 @@ fn the_daemon_starts_from_the_config_map_and_follows_its_changes() {
                 .replace("0.0.0.0:8053", &format!("127.0.0.1:{http}"));
             text.replace("0.0.0.0:5353", "127.0.0.1:0")
         };
+
         let texts: Vec<_> = data.values().map(on_loopback).collect();
         let files: Vec<_> = data
             .keys()
@@ -334,6 +338,7 @@ fn the_daemon_starts_from_the_config_map_and_follows_its_changes() {
             .collect();
         project(daemon.directory(), &files, CONFIG_MAP_MODE);
     };
+
     let objects = helm.render(&json!({}));
     mount(&daemon, &objects);
     let mut command = binary();
@@ -345,6 +350,7 @@ fn the_daemon_starts_from_the_config_map_and_follows_its_changes() {
         let path = container[probe]["httpGet"]["path"].as_str().unwrap();
         assert_eq!(daemon.request("GET", path, "").unwrap().0, 200, "{probe}");
     }
+
     assert_eq!(daemon.addresses("ns1.gtm.example.com"), ["192.0.2.53"]);
 
     let zone = "$TTL 1h\n@ SOA ns1 hostmaster 2 1h 15m 14d 1m\n@ NS ns1\nns1 A 192.0.2.54\n";
@@ -383,6 +389,7 @@ fn kubernetes_installs_and_upgrades_the_chart_under_its_strictest_standard() {
         assert!(output.succeeded(), "{output}");
         output.out
     };
+
     let notes = apply(&json!({}));
     assert!(
         notes.contains("dns-0 -- /usr/bin/pointsman status") && !notes.contains("WARNING"),
@@ -390,6 +397,7 @@ fn kubernetes_installs_and_upgrades_the_chart_under_its_strictest_standard() {
     );
 
     let mut values = everything();
+
     // The cluster has no Prometheus Operator.
     values["serviceMonitor"] = json!({});
     values["prometheusRule"] = json!({});
@@ -400,6 +408,7 @@ fn kubernetes_installs_and_upgrades_the_chart_under_its_strictest_standard() {
             .any(|line| line.contains("WARNING") && line.contains("`follow: true`")),
         "{notes}"
     );
+
     // A controller makes the pods, which are refused if they ask for more than the standard allows.
     until("the second pod", PATIENCE, || {
         kubernetes.get("/api/v1/namespaces/edge/pods")["items"][1]["metadata"]["name"] == "dns-1"
@@ -416,6 +425,7 @@ fn kubernetes_installs_and_upgrades_the_chart_under_its_strictest_standard() {
         )["status"]["allowed"]
             == true
     };
+
     until("the role", PATIENCE, || {
         may("list", "pointsman.io", "globalservices", "")
     });

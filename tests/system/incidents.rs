@@ -44,6 +44,7 @@ fn a_failing_channel_is_shown_and_only_the_test_command_sends_a_message() {
                 == Some(1.0)
         })
     };
+
     site.daemon.run(&["workflow", "ready"]);
     site.daemon.until_problem("channel", None);
     assert_eq!(
@@ -157,6 +158,7 @@ fn both_moves_of_a_drill_have_one_verdict_and_one_timeline() {
             until("the move", PATIENCE, || site.answer() == "us");
             site.fail("us");
         }
+
         until("the move back", PATIENCE, || {
             site.daemon
                 .executions()

@@ -71,6 +71,7 @@ fn errors(daemon: &Daemon) -> Vec<String> {
             text("help")
         )
     };
+
     errors.map(show).collect()
 }
 
@@ -189,6 +190,7 @@ fn files_are_read_in_order_however_they_were_saved() {
     {
         daemon.write(&format!("conf.d/empty{nth}.yaml"), text);
     }
+
     fs::create_dir(daemon.directory().join("conf.d/old")).unwrap();
     for ignored in [
         ".a.yaml",
@@ -200,6 +202,7 @@ fn files_are_read_in_order_however_they_were_saved() {
     ] {
         daemon.write(&format!("conf.d/{ignored}"), "[");
     }
+
     symlink("nobody@host.1", daemon.directory().join("conf.d/.#a.yaml")).unwrap();
     let output = daemon.cli(&["check"]);
     assert!(output.succeeded(), "{output}");
@@ -274,6 +277,7 @@ fn errors_name_their_file_line_and_column() {
         daemon.write("conf.d/a.yaml", &text);
         assert_one_error(&daemon, &format!("conf.d/a.yaml:{error}"));
     }
+
     daemon.write("conf.d/a.yaml", &shop);
     daemon.write("conf.d/b.yaml", &shop);
     assert_one_error(
@@ -289,6 +293,7 @@ fn a_directory_that_cannot_be_read_is_not_an_empty_one() {
     for name in ["pipes", "large", "many"] {
         fs::create_dir(at(name)).unwrap();
     }
+
     assert!(
         std::process::Command::new("mkfifo")
             .arg(at("pipes/a.yaml"))
@@ -411,6 +416,7 @@ fn the_digest_covers_included_files_but_not_where_they_are() {
     for daemon in [&here, &there] {
         daemon.write("conf.d/a.yaml", &service("shop", "192.0.2.1"));
     }
+
     assert_eq!(load(&here).digest, load(&there).digest);
     there.write("conf.d/a.yaml", &service("shop", "192.0.2.2"));
     assert_ne!(load(&here).digest, load(&there).digest);

@@ -58,6 +58,7 @@ fn an_invalid_included_file_affects_only_itself() {
         assert_eq!(answers(&daemon), ["192.0.2.1", "192.0.2.2"]);
         assert_eq!(daemon.metric("pointsman_config_reload_success"), Some(0.0));
     }
+
     daemon.write("conf.d/a.yaml", &team("a", 2));
     daemon.write("conf.d/new.yaml", "");
     assert!(daemon.cli(&["reload"]).succeeded() && daemon.status().refused_reloads.is_empty());
@@ -149,6 +150,7 @@ fn updates_and_transfers_need_the_consent_of_the_current_files() {
         );
         assert_eq!(daemon.addresses(&format!("n0.{ZONE}")), ["192.0.2.7"]);
     }
+
     daemon.write("pointsman.yaml", &config);
     assert!(daemon.cli(&["reload"]).succeeded() && fetch(daemon.dns(), ZONE, &[]).is_some());
 
@@ -162,6 +164,7 @@ fn updates_and_transfers_need_the_consent_of_the_current_files() {
         assert_eq!(daemon.metric("pointsman_config_reload_success"), Some(0.0));
         !daemon.addresses(&format!("late.{ZONE}")).is_empty()
     };
+
     daemon.write("key", "");
     crash(&mut daemon);
     assert!(!takes_updates(&daemon), "without the secret");
@@ -265,6 +268,7 @@ fn revoked_credentials_and_tokens_do_not_come_back() {
             )
             .status
     };
+
     until("a confirmed token to work", PATIENCE, || push("eu") == 200);
     assert_ne!(push("us"), 200);
     assert_eq!(

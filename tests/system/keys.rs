@@ -100,6 +100,7 @@ fn key_files_are_compatible_with_other_programs() {
         let ldns = tool(&key2ds, &["-n", "-2", file.to_str().unwrap()], here);
         assert_eq!(ds_fields(&ours), ds_fields(&bind));
         assert_eq!(ds_fields(&ours), ds_fields(&ldns));
+
         // openssl reads the private key, and derives the same public key from it.
         let pem = path.join(format!("{}-{tag:05}.pem", algorithm.number()));
         let text = tool(
@@ -154,11 +155,13 @@ fn key_files_are_compatible_with_other_programs() {
                     .count(),
                 0
             );
+
             // A pattern on the command line names both files of each key.
             let taken = directory.import(&mut ring, layout, &both, now).unwrap();
             let [record] = &taken[..] else {
                 panic!("{taken:?}")
             };
+
             directory.save(&ring).unwrap();
             assert_eq!(stem.rsplit('+').next().unwrap().parse(), Ok(record.tag));
             let key = signing_key(&path, record).unwrap();
@@ -200,11 +203,13 @@ fn keys_readable_by_other_users_are_refused() {
     refused(format!("chmod go-rwx {}", directory.display()));
     set(&directory, 0o700);
     let text = std::fs::read(&pem).unwrap();
+
     // Only root can change a file's owner.
     if std::os::unix::fs::chown(&pem, Some(12345), None).is_ok() {
         refused("belongs to user 12345; run: chown".to_owned());
         std::os::unix::fs::chown(&pem, Some(0), None).unwrap();
     }
+
     std::fs::write(&pem, "words").unwrap();
     refused("PEM".to_owned());
     std::fs::remove_file(&pem).unwrap();
@@ -250,6 +255,7 @@ fn invalid_dnssec_settings_are_reported() {
             "{dnssec}: no place in {output}"
         );
     }
+
     // A record's TTL is longer than the waits of a rollover: `check` reports the line.
     let daemon = daemon("key-ttl", "{max_ttl: 1s}", "");
     daemon.write("child.zone", &CHILD.replace("ns1  IN", "ns1  300 IN"));
@@ -281,6 +287,7 @@ fn a_signed_zone_stays_signed_with_its_keys() {
             "{arguments:?}: {output}"
         );
     };
+
     let trouble = |daemon: &Daemon| daemon.status().signed_zones[0].trouble.clone();
 
     // The whole directory is lost, then only the state file.
@@ -335,6 +342,7 @@ fn a_signed_zone_stays_signed_with_its_keys() {
         refused(&daemon, &[order], "is no longer among the zones");
         refused(&daemon, &[order], "move the directory away");
     }
+
     same(&daemon);
 
     // If keys are lost while no daemon runs, the next one notices that and makes no new ones.
@@ -362,6 +370,7 @@ fn a_signed_zone_stays_signed_with_its_keys() {
         let output = daemon.cli(&order);
         assert!(output.succeeded(), "{output}");
     }
+
     daemon.write(
         "pointsman.yaml",
         &signed.replace(&format!(", dnssec: {settings}"), ""),
@@ -376,6 +385,7 @@ fn a_signed_zone_stays_signed_with_its_keys() {
         }
         std::thread::sleep(Duration::from_secs(1));
     }
+
     let last = last.unwrap();
     assert!(last.succeeded(), "{last}");
     assert!(answered(daemon.dns(), RecordType::DNSKEY).is_empty());
@@ -411,6 +421,7 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
             assert_eq!(message.flags & 15, 2, "{rtype}");
         }
     };
+
     is_dark(&daemon);
     assert_eq!(daemon.addresses("host.other.test"), ["192.0.2.1"]);
     std::fs::remove_file(&keys).unwrap();
@@ -441,6 +452,7 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
     }
 
     daemon.stop();
+
     // The note that the zone is signed survives a start without its keys. If the note is damaged,
     // every zone counts as signed.
     let note = daemon.directory().join("state/signed_zones.json");
@@ -448,6 +460,7 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
         if is_damaged {
             std::fs::write(&note, "{\"zones\"").unwrap();
         }
+
         daemon.start();
         is_dark(&daemon);
         assert_eq!(daemon.addresses("host.other.test"), ["192.0.2.1"]);
@@ -468,7 +481,9 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
         daemon.until_problem("not_loaded", Some(&zone));
         daemon.stop();
     }
+
     daemon.start();
+
     // The other zones can be reloaded; a reload of this one says what is missing.
     daemon.write("other.zone", &other("192.0.2.2"));
     for order in [&["reload"][..], &["reload", "--zone", ZONE]] {
@@ -479,8 +494,10 @@ fn a_start_without_the_keys_of_one_zone_serves_the_others() {
         );
         assert!(output.err.contains("SERVFAIL"), "{output}");
     }
+
     assert_eq!(daemon.addresses("host.other.test"), ["192.0.2.2"]);
     is_dark(&daemon);
+
     // Longer than the interval at which the daemon runs key maintenance.
     std::thread::sleep(Duration::from_secs(6));
     assert!(!directory.exists(), "nothing is made in its place");
@@ -550,6 +567,7 @@ fn a_zone_can_be_removed_together_with_its_keys() {
     std::fs::rename(&directory, daemon.directory().join("away")).unwrap();
     let output = daemon.cli(&["reload"]);
     assert!(output.succeeded(), "{output}");
+
     // The zone may come back with other keys.
     daemon.write("pointsman.yaml", &signed);
     let output = daemon.cli(&["reload"]);
@@ -593,6 +611,7 @@ fn keys_are_created_only_if_the_configuration_is_accepted() {
             );
         }
     };
+
     let promise = format!(
         "{signed}regions: {{eu: {{layers: {{reach: [{{tcp: {{address: \"127.0.0.1:1\"}}}}]}}}}}}
 services:
@@ -637,6 +656,7 @@ fn existing_keys_keep_signing_when_key_files_cannot_be_written() {
     let before = signers(daemon.dns());
     assert_eq!(before.len(), 1);
     daemon.stop();
+
     // Even root cannot lock a directory.
     let lock = daemon.directory().join(format!("state/keys/{ZONE}/lock"));
     std::fs::remove_file(&lock).unwrap();
@@ -668,6 +688,7 @@ fn a_zone_may_go_unsigned_before_its_key_is_announced_to_the_parent() {
             .parse::<Timestamp>();
         (keys(&view)[0].0, published.unwrap())
     };
+
     let (tag, first) = key();
     daemon.write(
         "pointsman.yaml",
@@ -781,6 +802,7 @@ fn reloading_one_zone_validates_as_much_as_a_full_reload() {
                 "{order:?}: no place in {output}"
             );
         }
+
         daemon.write(file, sound);
         let output = daemon.cli(&["reload", "--zone", zone]);
         assert!(output.succeeded(), "{output}");
@@ -815,6 +837,7 @@ fn with_several_sites_keys_come_from_an_operator() {
         .join(ZONE)
         .join("keys.json");
     let before = std::fs::read(&file).unwrap();
+
     // Long enough for every step that could be due.
     std::thread::sleep(Duration::from_secs(3));
     assert_eq!(
@@ -830,6 +853,7 @@ fn with_several_sites_keys_come_from_an_operator() {
     assert_eq!(state(&daemon), "published");
     assert!(daemon.cli(&["keys", "advance", ZONE]).succeeded());
     assert_eq!(state(&daemon), "ready");
+
     // The daemon loads the keys that an operator distributes.
     let shown = || {
         daemon
@@ -838,6 +862,7 @@ fn with_several_sites_keys_come_from_an_operator() {
             .first()
             .map(|zone| zone.keys[0].state)
     };
+
     until("the daemon to follow the files", PATIENCE, || {
         shown() == Some(KeyState::Ready)
     });
@@ -856,6 +881,7 @@ fn with_several_sites_keys_come_from_an_operator() {
 fn a_key_is_rolled_while_everything_validates() {
     let delv = find("delv", "bind9-dnsutils", &[]);
     let mut parent = Parent::start();
+
     // Time for the validator to learn of the new DS before the old one becomes invalid.
     let dnssec = format!(
         "{{{QUICK}, parent: {{servers: [\"{}\"], ds_ttl: 5s, propagation: 0s, every: 1s}}}}",
@@ -907,6 +933,7 @@ fn a_key_is_rolled_while_everything_validates() {
         answered(daemon.dns(), RecordType::CDS),
         [ds_rdata(&new.out)]
     );
+
     // Killed in the middle of the rollover, the daemon continues it.
     let before = eye.seen();
     eye.close();
@@ -916,6 +943,7 @@ fn a_key_is_rolled_while_everything_validates() {
     let eye = Eye::open(&delv, daemon.directory(), &ds.out, daemon.dns());
     until_states(&daemon, &["active", "ready"]);
     parent.delegate(&new.out);
+
     // Caches may still have the old DS, so its key must stay that long.
     until_states(&daemon, &["retired", "active"]);
     eye.trust(&new.out);
@@ -940,6 +968,7 @@ fn a_key_is_rolled_while_everything_validates() {
     });
     assert_eq!(answered(daemon.dns(), RecordType::DNSKEY).len(), 1);
     assert!(!daemon.event("dnssec.parent_differs").is_null());
+
     // The zone goes unsigned: the daemon signals this to the parent, and notices when the DS is
     // gone.
     parent.delegate(&new.out);
@@ -1178,10 +1207,12 @@ impl Eye {
                     if !printed.out.contains("; fully validated") {
                         broken.push(format!("{rtype}: {printed}"));
                     }
+
                     count.fetch_add(1, Ordering::Relaxed);
                 }
                 std::thread::sleep(Duration::from_millis(200));
             }
+
             broken
         });
         Self {
@@ -1218,6 +1249,7 @@ fn trust(anchors: &Path, ds: &str) {
     let [tag, algorithm, digest_type, digest] = &fields[..] else {
         panic!("{ds}")
     };
+
     let text = format!(
         "trust-anchors {{ {ZONE}. static-ds {tag} {algorithm} {digest_type} \"{digest}\"; }};\n"
     );

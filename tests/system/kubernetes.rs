@@ -30,6 +30,7 @@ async fn a_list_of_nodes_that_is_too_large_is_read_in_pages() {
             other => panic!("{other}"),
         }
     };
+
     let server = Server::http(Router::new().fallback(list)).await;
     let mut daemon = Daemon::prepare("kubernetes-pages");
     let cluster = format!(
@@ -72,6 +73,7 @@ fn a_region_follows_its_nodes_and_zones() {
         );
         set(zone, "True");
     }
+
     let regions = ["eu", "us"].map(|name| {
         let cluster = format!(
             "kubernetes: {{kubeconfig: {{file: {}}}}}",
@@ -130,6 +132,7 @@ fn answers_follow_load_balancers() {
         &json!({"metadata": {"name": "web"},
         "spec": {"type": "LoadBalancer", "ports": [{"port": 80}]}}),
     );
+
     // Gateways are an extension; define only the part that this test needs.
     let free = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
     kubernetes.ask("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", &json!({
@@ -166,6 +169,7 @@ fn answers_follow_load_balancers() {
              answers: {{eu: {{kubernetes: {{{kind}: shop/web}}}}}}\n"
         )
     };
+
     let config = format!(
         "version: 1\nmode: answer\nsite: {{name: fra1}}\n\
          listen: {{dns: [\"127.0.0.1:0\"], control: control.sock}}\n\
@@ -192,6 +196,7 @@ fn answers_follow_load_balancers() {
     );
     kubernetes.expose(&format!("{ingresses}/web"), &balancer("192.0.2.9"));
     follows(&daemon, "ingress", "192.0.2.9");
+
     // Neither an empty status nor an unreachable API server removes an address.
     kubernetes.expose(&format!("{ingresses}/web"), &json!({"loadBalancer": null}));
     std::thread::sleep(Duration::from_secs(25));
@@ -268,12 +273,14 @@ fn external_dns_keeps_a_zone_in_sync_with_the_cluster() {
             daemon.log()
         );
     };
+
     for address in ["192.0.2.80", "192.0.2.81"] {
         let status = json!({"loadBalancer": {"ingress": [{"ip": address}]}});
         kubernetes.expose(&format!("{services}/web"), &status);
         sync();
         assert_eq!(daemon.addresses("web.a.test"), [address]);
     }
+
     kubernetes.curl("DELETE", &format!("{services}/web"), "");
     sync();
     assert_eq!(

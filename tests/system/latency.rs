@@ -179,6 +179,7 @@ fn compressed_csv_gives_the_same_map_and_seconds_give_none() {
         daemon.cli(&["latency", "build", file.to_str().unwrap(), "--at", &now])
     };
     let mut compressed = Vec::new();
+
     // Each half is a member, as after `cat a.gz b.gz`.
     for half in [&lines[..lines.len() / 2], &lines[lines.len() / 2..]] {
         let csv = format!(
@@ -189,6 +190,7 @@ fn compressed_csv_gives_the_same_map_and_seconds_give_none() {
             .read_to_end(&mut compressed)
             .unwrap();
     }
+
     fs::remove_file(daemon.directory().join("latency.map")).unwrap();
     let output = from(&compressed);
     assert!(
@@ -220,6 +222,7 @@ fn the_reload_guard_and_diff_see_a_map_that_moves_most_clients() {
     until("the map to be refused", PATIENCE, || {
         trouble(&daemon).contains("--accept")
     });
+
     // It removes 2 groups of clients and moves 8.
     assert!(
         [" 2 ", " 8 "]
@@ -271,6 +274,7 @@ fn answers_of_a_signed_zone_validate_with_each_map() {
             .args(arguments);
         CommandOutput::from(command.output().unwrap())
     };
+
     let keys = ask(&dig, &["gtm.example.com", "DNSKEY", "+short"]).out;
     let key = keys
         .lines()

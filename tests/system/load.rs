@@ -161,6 +161,7 @@ fn pushed_load_is_shown_until_it_is_stale() {
             "{body}: {answer:?}"
         );
     }
+
     until("the refusal", PATIENCE, || {
         west_load(&site)["error"].is_string()
     });
@@ -342,6 +343,7 @@ fn load_comes_from_a_real_prometheus_with_the_age_of_its_samples() {
             format!("busy{{host=\"a\"}} 30\nbusy{{host=\"b\"}} 20\nold 9 {old}\n{errors}"),
         ))
     };
+
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let target = runtime.block_on(Server::http(
         axum::Router::new().route("/metrics", axum::routing::get(metrics)),
@@ -396,6 +398,7 @@ fn load_comes_from_a_real_prometheus_with_the_age_of_its_samples() {
             "{query}: {output}"
         );
     }
+
     has_errors.store(false, Ordering::Relaxed);
     until("a series to end", PATIENCE, || {
         probe("errors").out.contains("no result")

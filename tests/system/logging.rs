@@ -31,6 +31,7 @@ fn fails_over_while_nobody_reads(site: &mut Deployment, mut shell: Command, scri
                 .is_some()
         );
     }
+
     site.daemon.until_health("fra", "healthy");
     let before = client::addresses(site.address("dns"), SHOP);
     site.fail("fra");
@@ -75,6 +76,7 @@ fn journald() {
     if !rustix::process::geteuid().is_root() {
         lacks("root, to replace the socket of journald");
     }
+
     let mut site = Deployment::new("log-journal", &["fra", "ams"]);
     let path = site.daemon.directory().join("journal");
     let journal = UnixDatagram::bind(&path).unwrap();

@@ -136,6 +136,7 @@ async fn converse(stream: TcpStream, state: &Mutex<State>) -> std::io::Result<()
     let (reader, mut writer) = stream.into_split();
     let mut lines = BufReader::new(reader).lines();
     let trouble = |name: &String| state.lock().unwrap().troubles.get(name).copied();
+
     // `None`: no transaction is open.
     let mut accepted: Option<Vec<String>> = None;
 
@@ -163,6 +164,7 @@ async fn converse(stream: TcpStream, state: &Mutex<State>) -> std::io::Result<()
                     writer.write_all(format!("{reply}\r\n").as_bytes()).await?;
                     continue;
                 }
+
                 match trouble(&name) {
                     Some(Trouble::Refused) => "550 no such user",
                     Some(Trouble::Deferred) => "452 the mailbox is full",
@@ -182,6 +184,7 @@ async fn converse(stream: TcpStream, state: &Mutex<State>) -> std::io::Result<()
                     .ok_or(std::io::ErrorKind::UnexpectedEof)?
                     != "."
                 {}
+
                 let names = accepted.take().unwrap();
                 if names
                     .iter()
@@ -197,6 +200,7 @@ async fn converse(stream: TcpStream, state: &Mutex<State>) -> std::io::Result<()
         };
         writer.write_all(format!("{reply}\r\n").as_bytes()).await?;
     }
+
     Ok(())
 }
 
@@ -254,6 +258,7 @@ async fn only_the_recipient_in_trouble_waits_for_its_end() {
                 "{outcome:?}"
             );
         }
+
         assert_eq!(server.copies(&TEAM), [1, 0, 1], "{trouble:?}");
 
         server.state().troubles.clear();
@@ -272,6 +277,7 @@ async fn recipients_for_which_an_attempt_has_no_time_get_the_mail_in_the_next() 
             break;
         }
     }
+
     assert_eq!(server.copies(&names), [1; 9]);
 }
 

@@ -69,6 +69,7 @@ zones: {{a.test.: {{sources: [files], targets: [pointsman]}}}}
         );
         printed.concat()
     };
+
     sync(&["--doit", "--force"]);
     let answered = |name: &str, rtype: &str| {
         let printed = dig(dns, &["+short", name, rtype]);

@@ -295,6 +295,7 @@ fn observe_mode_notifies_systemd_of_readiness() {
         .unwrap_or_else(|why| panic!("{why}: {}", daemon.log()))
         .contains("READY=1")
     {}
+
     daemon.stop();
 }
 
@@ -307,6 +308,7 @@ fn a_restart_on_an_unwritable_disk_keeps_all_state() {
     if !disk.mounted {
         lacks("root, to mount a file system");
     }
+
     site.daemon.edit("path: state", "path: disk/state");
     site.start();
     site.daemon
@@ -318,11 +320,13 @@ fn a_restart_on_an_unwritable_disk_keeps_all_state() {
         if on_disk == "full" {
             disk.fill(&site.daemon);
         }
+
         site.daemon.kill();
         if on_disk == "read-only" {
             // Kernels do this automatically when a disk returns errors (ext4: errors=remount-ro).
             disk.remount("ro");
         }
+
         site.daemon.start();
         let daemon = &site.daemon;
         let first = daemon.event("daemon.serving")["table"].as_u64().unwrap();
@@ -336,6 +340,7 @@ fn a_restart_on_an_unwritable_disk_keeps_all_state() {
             "{on_disk}: {}",
             daemon.log()
         );
+
         // Writes succeed on a full disk until the free pages inside the store's file are used up.
         until("the store to fail", PATIENCE, || {
             let fails = daemon.metric("pointsman_store_healthy") == Some(0.0);
@@ -348,8 +353,10 @@ fn a_restart_on_an_unwritable_disk_keeps_all_state() {
                     &"x".repeat(200),
                 ]);
             }
+
             fails
         });
+
         // Health still moves traffic.
         site.target("eu-west").set_healthy(false);
         daemon.until_health("eu-west", "unreachable");
@@ -359,6 +366,7 @@ fn a_restart_on_an_unwritable_disk_keeps_all_state() {
         });
         let because = daemon.get("/v1/status")["automation"]["because"].to_string();
         let cure = "it is tried again every 10s";
+
         // A store that could still be opened on a full disk recovers automatically once there is
         // room.
         let opened = on_disk == "full" && because.contains("the store is failing: No space left");
@@ -370,6 +378,7 @@ fn a_restart_on_an_unwritable_disk_keeps_all_state() {
         site.target("eu-west").set_healthy(true);
         daemon.until_health("eu-west", "healthy");
     }
+
     assert_eq!(
         site.target("us-east").puts().len(),
         0,
@@ -470,6 +479,7 @@ fn a_second_daemon_reports_what_is_in_use_and_by_which_process() {
             log,
         )
     };
+
     let ended = |(mut program, log): (Program, PathBuf)| {
         program.wait();
         assert!(!program.succeeded());
@@ -497,6 +507,7 @@ fn a_second_daemon_reports_what_is_in_use_and_by_which_process() {
         output.contains(&taken.to_string()) && output.contains("`listen: http:`"),
         "{output}"
     );
+
     // The control socket stays with the daemon that has it.
     let output = ended(run("dns: [\"127.0.0.1:0\"], control: control.sock"));
     assert!(output.contains("control.sock"), "{output}");
@@ -567,6 +578,7 @@ fn table_generations_only_grow() {
             "round {round}: table {first} is served after table {served}"
         );
         served = served.max(first);
+
         // Every other process is killed at once, before its first write is confirmed; the others
         // while tables change.
         if round % 2 == 1 {
@@ -584,8 +596,10 @@ fn table_generations_only_grow() {
                 served = generation;
             }
         }
+
         site.daemon.kill();
     }
+
     assert!(changes > 0, "tables have followed each other");
 }
 
@@ -595,6 +609,7 @@ fn serves_on_the_sockets_that_systemd_passes() {
     let mut site = prepare("activation");
     let address = site.address("dns");
     let listen = address.to_string();
+
     // `systemd-socket-activate` makes sockets of one kind only, but passes on those that it was
     // given.
     let mut command = Command::new(&activate);
@@ -608,16 +623,19 @@ fn serves_on_the_sockets_that_systemd_passes() {
     until("the tool to listen", PATIENCE, || {
         TcpStream::connect(address).is_ok()
     });
+
     // Queries that arrive during the start wait in the socket, as during a restart.
     let mut answered = Vec::new();
     until("the first answer", PATIENCE, || {
         answered = addresses(address, "storefront.gtm.example.com");
         !answered.is_empty()
     });
+
     // The daemon answers shortly before it reports that it serves.
     until("the daemon to say that it serves", PATIENCE, || {
         !site.daemon.event("daemon.serving").is_null()
     });
+
     // The daemon cannot have bound the port itself, because this process still listens on it.
     assert_eq!(site.daemon.dns(), address);
     assert_eq!(answered, [EU]);
@@ -679,10 +697,12 @@ fn only_the_control_socket_accepts_orders() {
             assert_eq!(over_http(method, path, "{}"), 405, "{method} {path}");
         }
     }
+
     let order = r#"{"owner": "nobody", "reason": "test", "what": {"drain": {"region": "eu-west", "expires": "2100-01-01T00:00:00Z", "even_if_empty": true}}}"#;
     for path in ["/v1/orders", "/v1/reload"] {
         assert_eq!(over_http("POST", path, order), 404, "{path}");
     }
+
     // Zone transfers are restricted by the configuration, and this listener cannot identify its
     // clients.
     assert_eq!(over_http("GET", "/v1/zone?name=gtm.example.com", ""), 404);
@@ -772,7 +792,9 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
         let output = tool(&promtool, &arguments, "");
         assert!(output.succeeded(), "{arguments:?}: {output}");
     }
+
     let mut site = prepare("prometheus");
+
     // A cluster whose members do not run is still evaluated.
     let voters: Vec<_> = (0..3)
         .map(|_| format!("\"http://127.0.0.1:{}\"", ports::free()))
@@ -786,6 +808,7 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
     let config = config
         .replace("regions:\n", &format!("{cluster}regions:\n"))
         .replace("services:\n", third);
+
     // A service with a check of its own, and a signed zone, so that their metrics exist too.
     let own = format!(
         "{{us-east: {{service: [{{tcp: {{address: \"{}\"}}}}]}}}}",
@@ -800,10 +823,12 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
         "gtm.example.com.zone}",
         "gtm.example.com.zone, dnssec: {parent: {servers: []}}}",
     );
+
     // A latency map, for the same reason.
     site.daemon
         .write("latency.map", include_str!("../../config/latency.map"));
     let config = config + "geo: {latency: latency.map}\n";
+
     // A certificate for clients over TLS, for the same reason.
     let key = rcgen::KeyPair::generate().unwrap();
     let certificate = rcgen::CertificateParams::new(vec!["ns1.example.com".to_owned()]).unwrap();
@@ -845,6 +870,7 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
         .filter(|word| word.starts_with("pointsman_"))
         .collect();
     assert!(used.len() > 10, "{used:?}");
+
     // Some metrics belong to systems that this test does not have; look for them in the source
     // code.
     let elsewhere = [
@@ -894,6 +920,7 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
         .filter(|metric| !elsewhere.contains(*metric))
         .collect();
     assert!(missing.is_empty(), "{missing:?} are not among {exposed:?}");
+
     // Every label value that an alert names is exposed too.
     for (label, values) in [
         ("pointsman_region_health", ["no_quorum", "unreachable"]),
@@ -930,6 +957,7 @@ fn the_unit_is_valid_and_hardened() {
         .filter(|line| line.contains("pointsman"))
         .collect();
     assert!(ours.is_empty(), "{ours:?}");
+
     // The exposure score ranges from 0 (fully confined) to 100 (not confined).
     let security = [
         "security",
@@ -961,6 +989,7 @@ fn the_committed_configuration_is_valid_and_check_prints_its_guarantees() {
     ] {
         assert!(printed.contains(bound), "`{bound}` is not in:\n{printed}");
     }
+
     assert!(output.err.is_empty(), "no warnings: {printed}");
 }
 
@@ -1202,6 +1231,7 @@ fn every_error_is_shown_with_its_location_and_a_fix() {
                 .split("error: ")
                 .find(|error| error.contains(broken.says));
             let error = error.unwrap_or_else(|| panic!("not told `{}`: {about}", broken.says));
+
             // The message shows the location, the line, and a marker below the error.
             let place = format!(
                 "--> {}:{}\n",
@@ -1242,9 +1272,11 @@ fn devices_and_endless_pipes_are_refused() {
                 "{output}"
             );
         }
+
         std::fs::remove_file(&path).unwrap();
         std::fs::write(&path, text).unwrap();
     }
+
     // A file named on the command line may be a pipe, but its size is limited.
     let output = pointsman(Path::new("/dev/zero"), &["check"]);
     assert!(
@@ -1291,6 +1323,7 @@ fn all_errors_are_reported_at_once() {
         for broken in &together {
             break_it(&scratch, broken);
         }
+
         let output = pointsman(&config, &["check"]);
         let printed = &output.err;
         assert_eq!(output.code, Some(1));
@@ -1301,6 +1334,7 @@ fn all_errors_are_reported_at_once() {
                 broken.says
             );
         }
+
         assert!(
             printed.contains(&format!(": {} errors\n", together.len())),
             "{printed}"

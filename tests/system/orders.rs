@@ -89,6 +89,7 @@ fn clients_are_not_sent_to_an_unfit_region() {
     assert!(output.succeeded(), "{output}");
     site.daemon.until_execution(State::Succeeded);
     assert_eq!(site.answer(), "ams");
+
     // The incident that the workflow has opened ends with it.
     let actions = || {
         Vec::from_iter(
@@ -98,9 +99,11 @@ fn clients_are_not_sent_to_an_unfit_region() {
                 .map(|told| told["event_action"].clone()),
         )
     };
+
     until("the incident to be resolved", PATIENCE, || {
         actions() == ["trigger", "resolve"]
     });
+
     // The execution and the journal show what was overridden.
     let notes =
         |line: &str| line.contains("it's time") && names.iter().all(|name| line.contains(name));
@@ -172,6 +175,7 @@ fn writing_clients_are_not_sent_to_a_standby() {
     };
     let site = Replicated::postgres(&[&fra, &ams], setup);
     let daemon = &site.daemon;
+
     // A probe that is delayed on a busy machine makes the region unknown for a moment, and then
     // another guard refuses the order.
     let order = [
@@ -244,6 +248,7 @@ fn a_failback_needs_approval() {
     site.daemon.kill();
     site.start();
     site.target("ams").set_healthy(false);
+
     // The command in the notification can be pasted.
     let asked = || {
         site.target("fra")
@@ -308,6 +313,7 @@ fn maintenance_is_one_command() {
         "--reason",
         "switch upgrade",
     ];
+
     // If only this region is drained, its writer stays there, and the output says so.
     let output = site.daemon.cli(&drain);
     let command = "workflow run failover --from fra --to ams --reason 'switch upgrade'";
@@ -339,6 +345,7 @@ fn maintenance_is_one_command() {
     );
     assert_eq!(site.daemon.region("fra")["duty"], "drained");
     assert_eq!((ams.times_promoted(), site.answer()), (1, "ams"));
+
     // The server restarts, and no workflow starts.
     fra.shut_down();
     site.fail("fra");

@@ -34,6 +34,7 @@ fn channels_and_stages_pass_the_proxy() {
         });
         program
     };
+
     let tinyproxy = find("tinyproxy", "tinyproxy-bin", &[]);
     let proxy = start(
         "proxy",
@@ -78,6 +79,7 @@ regions:
             "{output}"
         );
     };
+
     site.write("password", "rotated");
     fails_at_the_proxy(&["workflow", "ready"]);
     drop(proxy);

@@ -28,6 +28,7 @@ fn prepare(name: &str, [eu, us]: [u16; 2], services: usize) -> Daemon {
  max: {}s}}, answers: {{eu: {{a: [192.0.2.1]}}, us: {{a: [192.0.2.2]}}}}}}\n",
 if nth == 0 { 2 } else { 5 }));
     }
+
     daemon.write("pointsman.yaml", &complete(&config));
     daemon.write(
         "idle.yaml",
@@ -113,6 +114,7 @@ fn status_puts_problems_first_and_takes_a_filter() {
             .unwrap();
         assert!(first_row.starts_with("us"), "{output}");
     }
+
     let counts_the_rest = |line: &str| names(line, "60") && line.contains("--output json");
     assert!(output.out.lines().any(counts_the_rest), "{output}");
 
@@ -187,6 +189,7 @@ fn starting_and_steering_say_what_happens_next() {
             "{output}"
         );
     }
+
     let drill = daemon.cli(&[
         "workflow", "drill", "move", "--from", "eu", "--to", "us", "--reason", "test",
     ]);
@@ -218,6 +221,7 @@ fn results_and_errors_are_json_on_request() {
     ] {
         assert!(json(&daemon, &format!("{order} --reason test"), 0)["message"].is_string());
     }
+
     let id = json(
         &daemon,
         "workflow run idle --from eu --to us --reason test",
@@ -244,6 +248,7 @@ fn results_and_errors_are_json_on_request() {
             first["column"]
         ])
     };
+
     daemon.write("idle.yaml", "version: 1\nstages:\n  rest: {agent: sleep}\n");
     for command in ["check", "workflow lint", "reload"] {
         assert_eq!(

@@ -115,6 +115,7 @@ fn the_package_installs_upgrades_and_removes_cleanly() {
     ] {
         assert!(debian.has(path), "{path}");
     }
+
     assert!(
         debian.run("getent group pointsman").contains("pointsman"),
         "whose members may give orders"

@@ -98,6 +98,7 @@ fn the_page_cannot_be_framed_and_bad_requests_are_refused() {
             "{head}"
         );
     }
+
     for (path, code, detail) in [
         ("services?offset=-1", 400, "offset"),
         (
@@ -123,6 +124,7 @@ fn the_page_cannot_be_framed_and_bad_requests_are_refused() {
             "{path}: {status} {body}"
         );
     }
+
     let beyond = daemon.get(&format!("/v1/page/services?offset={}", u64::MAX));
     assert_eq!(
         beyond["view"]["rows"][0]["name"], "www",

@@ -97,6 +97,7 @@ fn an_unusable_key_stops_only_tls() {
             transport,
         ])
     };
+
     let valid = std::fs::read(&key).unwrap();
     std::fs::write(&key, "truncated").unwrap();
     until("the key to be reported", PATIENCE, || {

@@ -77,6 +77,7 @@ fn a_killed_server_leaves_the_signed_answers_and_the_others_stay() {
             last_octets(&addresses(&answer)) == expected
         })
     };
+
     until_validated(&[1, 2, 3, 4, 5, 6, 7, 8]);
     nginx[2].kill();
     until_validated(&[1, 2, 4, 5, 6, 7, 8]);

@@ -36,6 +36,7 @@ fn prepare(name: &str, config: &str) -> Deployment {
         .with_http()
         .with_port("pool");
     let config = config.replace("PORT", &site.address("pool").port().to_string());
+
     // A busy machine must not make a region fail.
     site.configure(&format!(
         "defaults: {{check: {{interval: 5s, timeout: 4s}}}}\n{config}"
@@ -100,6 +101,7 @@ fn status_explain_and_metrics_say_why_addresses_are_out() {
             "{name}"
         );
     }
+
     let shop: ServiceView = daemon.cli_json(&["explain", "shop"]);
     let shown = shop.pools[0]
         .addresses
@@ -167,6 +169,7 @@ fn the_history_finds_pools_by_their_region_and_services() {
                 .count()
         })
     };
+
     until("the journal to have all entries", PATIENCE, || {
         counts("--region", "eu") == [1, 2, 1]
     });
@@ -188,6 +191,7 @@ fn many_failed_pools_are_one_problem_and_a_short_table() {
              p{n}}}}}}}\n"
         );
     }
+
     let mut site = prepare(
         "pools-many",
         &format!("pools:\n{pools}services:\n{services}"),

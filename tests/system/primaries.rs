@@ -115,6 +115,7 @@ zone:
                 ] {
                     run(tool("pdnsutil", "pdns-server").args(config).args(arguments));
                 }
+
                 text
             },
         )
@@ -201,6 +202,7 @@ async fn late_calls_and_wrong_keys_change_nothing(primary: &Primary) {
             ttl: 60,
         })
     };
+
     let perform = async |op: Op, act: Act, (epoch, index): (u64, u64), stage: &str| {
         let call = Call {
             execution: ExecutionId("move-7-abcd".to_owned()),
@@ -219,6 +221,7 @@ async fn late_calls_and_wrong_keys_change_nothing(primary: &Primary) {
         let (kind, description) = outcome.kind_and_text();
         format!("{kind}: {description}")
     };
+
     let rejects_key = |text: &str| text.contains("NOTAUTH") || text.contains("REFUSED");
     let is_ready_and_unchanged = async || {
         let before = fetch(server, "a.test", &[]).unwrap();
@@ -227,6 +230,7 @@ async fn late_calls_and_wrong_keys_change_nothing(primary: &Primary) {
         assert!(found.len() == 1 && rejects_key(&found[0].what), "{found:?}");
         assert_eq!(fetch(server, "a.test", &[]).unwrap(), before);
     };
+
     let www = || client::addresses(server, "www.a.test");
 
     is_ready_and_unchanged().await;
@@ -239,6 +243,7 @@ async fn late_calls_and_wrong_keys_change_nothing(primary: &Primary) {
         let done = perform(op("us", SECRET), Act::Apply, (1, 2), "dns").await;
         assert!(done.starts_with("applied"), "{done}");
     }
+
     assert!(
         perform(op("us", SECRET), Act::Observe, (1, 2), "dns")
             .await

@@ -94,6 +94,7 @@ async fn an_old_sample_counts_as_missing() {
             .finding;
         format!("{}: {}", finding.as_str(), finding.describe())
     };
+
     until_async("both series", Duration::from_secs(60), async || {
         ask("count(queue) + 4", "").await == "fail: 6 is above 5"
     })
@@ -112,6 +113,7 @@ async fn an_old_sample_counts_as_missing() {
         // The rate of a single sample is empty.
         assert!(output.starts_with(none), "{query}: {output}");
     }
+
     assert_eq!(ask("gone", "").await, "fail: 9 is above 5");
     assert_eq!(ask("gone", ", stale_after: 4m").await, "fail: 9 is above 5");
     let one = ask("queue", recent).await;
@@ -124,6 +126,7 @@ async fn an_old_sample_counts_as_missing() {
         ask("max(queue{shard=\"b\"}) or vector(9)", recent).await,
         "pass: 1 is not above 5"
     );
+
     // A metric that never existed is not an old sample.
     assert_eq!(
         ask("sum(absent_metric) or vector(0)", recent).await,
@@ -167,6 +170,7 @@ async fn an_old_sample_counts_as_missing() {
             outcome.kind_and_text().1
         )
     };
+
     assert_eq!(
         wait("queue{shard=\"b\"} < 5").await,
         "applied: `queue{shard=\"b\"} < 5` has a result"
@@ -241,6 +245,7 @@ async fn a_real_prometheus_is_queried_over_tls_with_a_password() {
     assert!(description(&any).contains("job=gone"), "{any:?}");
     let all = ask("query: up\nbelow: 1\nseries: all").await;
     assert!(matches!(all, Finding::Pass(_)), "{all:?}");
+
     // Values unrelated to quorum: load, lag, an error ratio.
     let rate = ask(
         "query: 'sum(rate(prometheus_http_requests_total[1m])) > bool 1e9'\nabove: 0\n\

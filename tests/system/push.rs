@@ -51,6 +51,7 @@ fn send(site: &Deployment, name: &str, token: &str, body: &str) -> (u16, String)
         body.len()
     );
     stream.write_all(head.as_bytes()).unwrap();
+
     // A refusal may arrive before the whole report is sent.
     let _ = stream.write_all(body.as_bytes());
     let mut answer = Vec::new();
@@ -214,6 +215,7 @@ fn missing_reports_withdraw_the_region_if_silence_is_fail() {
     let site = start("push-silence", "ttl: 1s, silence: fail");
     report(&site, &pass());
     site.daemon.until_health("west", "healthy");
+
     // The other region still answers, so the missing reports are not caused by the site's own
     // network.
     site.daemon.until_health("west", "unreachable");
@@ -266,6 +268,7 @@ fn reports_missed_while_the_daemon_was_frozen_do_not_fail_the_region() {
         log.contains("`push`") && !log.contains("unreachable"),
         "{log}"
     );
+
     // From then on reports count as usual.
     site.daemon.until_health("west", "unreachable");
 }

@@ -41,6 +41,7 @@ fn command<'a>(text: &'a str, verb: &str) -> &'a str {
 fn a_question_ends_with_its_outage_and_the_next_one_is_handled() {
     let [mut fra, ams] = postgres(&[]);
     let mut site = Replicated::postgres(&[&fra, &ams], setup());
+
     // One of the channels accepts messages and never answers.
     site.target("ams").set_stalled(true);
     fra.kill();
@@ -72,12 +73,14 @@ fn a_question_ends_with_its_outage_and_the_next_one_is_handled() {
         );
         command(place, "workflow decline");
     }
+
     let status = site.daemon.cli(&["status"]);
     assert!(
         status.out.contains(first) && status.out.contains(&asked.id.0),
         "{status}"
     );
     site.daemon.until_problem("decision", Some(&asked.id.0));
+
     // After a restart only the channel that has not confirmed the message gets it again.
     site.daemon.stop();
     site.target("ams").set_stalled(false);
@@ -135,16 +138,19 @@ fn a_lost_state_directory_repeats_nothing_and_blocks_nothing_permanently() {
     let [mut fra, ams] = postgres(&[]);
     let mut site = Replicated::postgres(&[&fra, &ams], setup());
     let state = site.daemon.directory().join("state");
+
     // At the very first start there is no earlier state to adopt.
     assert!(!site.daemon.event("store.new").is_null());
     until("role changes to be armed", PATIENCE, || {
         site.daemon.status().disarmed.is_none()
     });
+
     // Several restarts, so that the epoch is a higher one.
     for _ in 0..2 {
         site.daemon.stop();
         site.start();
     }
+
     site.daemon.stop();
     let kept = site.daemon.directory().join("kept");
     assert!(
@@ -185,6 +191,7 @@ fn a_lost_state_directory_repeats_nothing_and_blocks_nothing_permanently() {
         site.daemon.config().display()
     ));
     assert!(adopted.succeeded(), "{adopted}");
+
     // The reply names the promotion that ams remembers, the silent server, and the workflow that
     // will not start.
     for (fact, region) in [
@@ -200,6 +207,7 @@ fn a_lost_state_directory_repeats_nothing_and_blocks_nothing_permanently() {
             "{fact}: {adopted}"
         );
     }
+
     until("the trigger to have run", PATIENCE, || {
         site.daemon.status().workflows[0].state == "ran"
     });
@@ -223,6 +231,7 @@ fn a_lost_state_directory_repeats_nothing_and_blocks_nothing_permanently() {
     std::fs::remove_dir_all(&state).unwrap();
     site.start();
     assert!(!site.daemon.event("store.new").is_null());
+
     // Clients are still sent to the writer, and the operators are notified.
     assert_eq!(site.answer(), "ams");
     until("the channel to be told", PATIENCE, || {
@@ -245,6 +254,7 @@ fn a_lost_state_directory_repeats_nothing_and_blocks_nothing_permanently() {
     site.daemon.run(&run);
     site.daemon.until_execution(State::Succeeded);
     assert_eq!(fra.times_promoted(), 1);
+
     // After another restart there is nothing left to adopt.
     site.daemon.stop();
     site.daemon.start();

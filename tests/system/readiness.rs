@@ -87,6 +87,7 @@ async fn the_end_of_an_execution_causes_a_test_and_the_http_port_does_not() {
     daemon.cli(&[
         "workflow", "run", "check", "--from", "eu", "--to", "us", "--reason", "test",
     ]);
+
     // The regular test is due only after a minute.
     until("another test", Duration::from_secs(20), || {
         tested_at(&daemon) > before

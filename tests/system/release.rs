@@ -64,6 +64,7 @@ fn the_image_is_valid_and_its_program_answers_without_privileges() {
     if !rustix::process::geteuid().is_root() {
         lacks("root, to enter the image");
     }
+
     let scratch = Scratch::new("image");
     let here = scratch.path();
     let out = scratch.path().join("out");
@@ -71,6 +72,7 @@ fn the_image_is_valid_and_its_program_answers_without_privileges() {
     let [archive] = &verified(&out)[..] else {
         panic!("one file")
     };
+
     let from = format!("oci-archive:out/{archive}");
     let to = format!("oci:layout:{VERSION}");
     run(Command::new(skopeo)
@@ -103,6 +105,7 @@ fn the_image_is_valid_and_its_program_answers_without_privileges() {
             .iter()
             .map(|it| it.as_str().unwrap())
     };
+
     let mut command = Command::new(find("unshare", "util-linux", &[]));
     command
         .env_clear()
@@ -129,6 +132,7 @@ fn the_bill_of_materials_is_valid_and_has_a_licence_for_everything() {
     if !python.exists() {
         lacks("cyclonedx-python-lib (run tests/install-tools.sh)");
     }
+
     let scratch = Scratch::new("sbom");
     let out = scratch.path().join("out");
     run(release(&out).args(["--only", "sbom"]));
@@ -165,6 +169,7 @@ fn a_release_has_all_artefacts_and_its_image_is_reproducible() {
             "{kind}: {files:?}"
         );
     }
+
     // The links of the chart's directory have become files.
     let mut template = Command::new(helm);
     template

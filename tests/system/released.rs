@@ -70,6 +70,7 @@ fn on_the_state(name: &str, which: &str) -> Daemon {
         )
         .unwrap();
     }
+
     let [dns, http] = [(); 2].map(|()| ports::free_for_both());
     let config = std::fs::read_to_string(daemon.config()).unwrap();
     assert!(config.contains("127.0.0.1:21610") && config.contains("127.0.0.1:21611"));
@@ -124,6 +125,7 @@ fn is_whole(daemon: &Daemon) {
     for tag in ["49455", "31999", "29073", "39262"] {
         assert!(keys.out.contains(tag), "{keys}");
     }
+
     // The serial continues from 9 after the daemon's restart, whatever the file says.
     let serial = status["zones"]
         .as_array()
@@ -150,6 +152,7 @@ fn a_released_state_directory_loads_completely() {
                 .any(|view| view.state == State::Cancelled)
         });
         is_whole(&daemon);
+
         // The same from the store that this version has written.
         daemon.kill();
         daemon.start_by(at_that_time(&tested()));
@@ -173,6 +176,7 @@ fn the_history_has_what_a_released_version_stored() {
     ] {
         assert!(topics(&history).contains(&topic), "{topic:?}: {history:?}");
     }
+
     let view = explain(&daemon, "www", history.recorded_from.unwrap());
     assert_eq!(view.gap.unwrap().kind, GapKind::TooOld);
 }
@@ -188,6 +192,7 @@ fn configurations_are_still_accepted() {
         .unwrap();
     assert!(copied.success());
     let configurations = scratch.path().join("configurations");
+
     // The reference configuration names data files of the tests.
     let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests");
     std::os::unix::fs::symlink(tests, configurations.join("shipped/tests")).unwrap();
@@ -206,6 +211,7 @@ fn configurations_are_still_accepted() {
         assert_eq!(output.code, Some(0), "{name}: {output}");
         count += output.out.lines().count();
     }
+
     assert!(count > 50, "it says what they guarantee");
 }
 
@@ -230,6 +236,7 @@ fn ask(daemon: &Daemon, time: Timestamp, step: &Value) -> (i64, String) {
             },
         );
     }
+
     if let Some(arguments) = step["curl"].as_array() {
         let mut curl = Command::new("curl");
         curl.current_dir(daemon.directory()).args([
@@ -249,6 +256,7 @@ fn ask(daemon: &Daemon, time: Timestamp, step: &Value) -> (i64, String) {
         let (body, code) = output.out.rsplit_once('\n').unwrap();
         return (code.parse().unwrap(), body.to_owned());
     }
+
     let answer = match step["order"].as_str() {
         // Orders are accepted only over the control socket.
         Some(path) if step["body"].is_null() => daemon.control_request("POST", path, ""),
@@ -271,6 +279,7 @@ fn ask_all_the_same(daemon: &Daemon, time: Timestamp, step: &Value) -> (i64, Str
     if step["code"] == code {
         return (code, output);
     }
+
     let mut step = step.clone();
     match step["cli"].as_array_mut() {
         Some(arguments) => arguments.push(json!(flag)),
@@ -281,6 +290,7 @@ fn ask_all_the_same(daemon: &Daemon, time: Timestamp, step: &Value) -> (i64, Str
             order.unwrap()[flag.trim_start_matches('-').replace('-', "_")] = json!(true);
         }
     }
+
     ask(daemon, time, &step)
 }
 
@@ -320,6 +330,7 @@ fn series(metrics: &str) -> BTreeSet<String> {
         let Some((name, labels)) = series.split_once('{') else {
             return Some(series.to_owned());
         };
+
         let labels = labels
             .trim_end_matches('}')
             .split("\",")
@@ -329,6 +340,7 @@ fn series(metrics: &str) -> BTreeSet<String> {
             labels.map(|(name, _)| name).collect::<Vec<_>>().join(",")
         ))
     };
+
     let kinds = metrics
         .lines()
         .filter(|line| line.starts_with("# TYPE"))
@@ -359,6 +371,7 @@ fn events(log: &str) -> BTreeMap<String, BTreeSet<String>> {
             .and_modify(|known| known.retain(|it| fields.contains(it)))
             .or_insert(fields);
     }
+
     events
 }
 
@@ -397,6 +410,7 @@ pub fn replay(daemon: &mut Daemon, folder: &Path, time: Timestamp) {
             written += &format!("{step}\n");
             continue;
         }
+
         let asked = step
             .as_object()
             .unwrap()
@@ -410,6 +424,7 @@ pub fn replay(daemon: &mut Daemon, folder: &Path, time: Timestamp) {
                 step["code"]
             ));
         }
+
         if step["get"] == "/metrics" {
             let entries =
                 |value: &Value| serde_json::from_value::<BTreeSet<String>>(value.clone()).unwrap();
@@ -422,6 +437,7 @@ pub fn replay(daemon: &mut Daemon, folder: &Path, time: Timestamp) {
             keeps(&step["said"], &output, &asked, &mut lost)
         }
     }
+
     daemon.stop();
     let events = events(&daemon.log());
     if bless {
@@ -432,6 +448,7 @@ pub fn replay(daemon: &mut Daemon, folder: &Path, time: Timestamp) {
         )
         .unwrap();
     }
+
     let old = std::fs::read_to_string(folder.join(EVENTS)).unwrap();
     for (event, fields) in serde_json::from_str::<BTreeMap<String, BTreeSet<String>>>(&old).unwrap()
     {
@@ -444,6 +461,7 @@ pub fn replay(daemon: &mut Daemon, folder: &Path, time: Timestamp) {
             None => lost.push(format!("event {event} is not logged")),
         }
     }
+
     assert!(lost.is_empty(), "{}", lost.join("\n"));
 }
 
@@ -463,6 +481,7 @@ impl Replaceable {
             let config = std::fs::read_to_string(daemon.config()).unwrap();
             std::fs::write(daemon.config(), with_system_resolver(&config)).unwrap();
         }
+
         install(&daemon, program);
         daemon.start_by(at_that_time(&daemon.directory().join("pointsman")));
         let group = Pid::from_raw(daemon.pid() as i32).unwrap();
@@ -490,6 +509,7 @@ fn goes_on_after_a_failed_upgrade(name: &str, old: &Path) {
     let daemon = &mut it.daemon;
     let config = std::fs::read_to_string(daemon.config()).unwrap();
     install(daemon, BINARY.as_ref());
+
     // The successor cannot create its control socket, which it does last.
     let nowhere = config.replace(
         "control: control.sock",
@@ -509,6 +529,7 @@ fn goes_on_after_a_failed_upgrade(name: &str, old: &Path) {
         "{:?}",
         daemon.status().automation
     );
+
     // The old process still accepts orders and writes them.
     let output = daemon.cli(&["region", "release", "us", "--reason", "looked at it"]);
     assert!(output.succeeded(), "{output}");

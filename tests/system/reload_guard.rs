@@ -70,6 +70,7 @@ fn a_file_that_is_cut_off_is_refused_until_exactly_that_removal_is_accepted() {
         assert_eq!(daemon.cli(&["reload"]).code, Some(1), "{names}");
         assert!(serves(&daemon, 999));
     }
+
     let other = hash(&daemon).unwrap();
     daemon.write("a.zone", &zone(500));
     until("the followed file to be refused", PATIENCE, || {
@@ -209,6 +210,7 @@ fn a_configuration_that_is_cut_off_is_refused_by_reloads_and_restarts() {
         assert_eq!(daemon.metric("pointsman_config_reload_success"), Some(0.0));
         assert!(daemon.status().refused_reloads[0].why.contains(&hash));
     }
+
     assert!(daemon.cli(&["reload", "--accept", &hash]).succeeded());
     daemon.kill();
     daemon.start();
@@ -268,6 +270,7 @@ fn a_change_that_leaves_only_a_failed_region_is_refused() {
             CONFIG.replace("{eu: {}}", &regions)
         )
     };
+
     let mut daemon = Daemon::prepare("guard-stranded");
     daemon.write("a.zone", &zone(3));
     daemon.write(
@@ -316,6 +319,7 @@ fn an_emptied_list_of_networks_is_refused_however_it_arrives() {
         &format!("{}{more}", CONFIG.replace("{eu: {}}", "{eu: {}, us: {}}")),
     );
     daemon.start();
+
     // The version that is kept is the one that was followed last.
     daemon.write("networks.txt", "127.0.0.0/8 here\n");
     until("the list to be kept", PATIENCE, || {

@@ -100,6 +100,7 @@ fn the_shipped_agent_and_the_example_pass_the_test() {
             );
         }
     }
+
     // No agent listens at this address.
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let place = other.local_addr().unwrap();
@@ -125,6 +126,7 @@ fn an_agent_that_loses_its_state_when_killed_fails_the_test() {
         if forgets {
             std::fs::remove_dir_all(directory.join("agent")).unwrap();
         }
+
         agent = Agent::shipped(directory, address);
         let (passed, output) = tested.join().unwrap();
         assert_eq!(
@@ -232,6 +234,7 @@ fn a_stage_is_carried_out_once_although_its_agent_is_killed() {
     let agent = address();
     let (mut daemon, _regions) = with_agent("agent-killed", agent);
     let directory = daemon.directory().to_owned();
+
     // `observe` determines the program's outcome if the agent can no longer report it.
     daemon.write(
         "move.yaml",

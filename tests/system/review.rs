@@ -82,6 +82,7 @@ fn check_covers_every_site_and_needs_no_private_keys() {
             files.cli(&["check"])
         );
     }
+
     let site = checkout("review-site", "{}");
     std::fs::create_dir(site.directory().join("state")).unwrap();
     assert_eq!(

@@ -75,6 +75,7 @@ impl Counting {
         let times = Arc::new(Mutex::new(Vec::new()));
         let peak = Arc::clone(&most);
         let came = Arc::clone(&times);
+
         // It accepts connections and sends nothing, so that every probe takes its whole timeout.
         let server = Server::start(move |mut stream: TcpStream| {
             let open = Arc::clone(&open);
@@ -114,6 +115,7 @@ async fn one_probe_of_a_target_at_a_time_each_at_its_interval() {
             "{finding:?}"
         );
     }
+
     assert_eq!(target.most.load(Ordering::SeqCst), 1, "never two at once");
     let times = target.times();
     for pair in times.windows(2).skip(1) {
@@ -124,6 +126,7 @@ async fn one_probe_of_a_target_at_a_time_each_at_its_interval() {
             "{gap:?}"
         );
     }
+
     assert!(now() - started > Duration::from_millis(4800));
     probes.stop().await;
     let count = target.times().len();
@@ -154,11 +157,14 @@ async fn no_more_probes_at_once_than_the_site_allows() {
     );
     let (probes, mut reports) = Probes::start(&Net::new(), &Arc::new(config));
     let mut seen = BTreeSet::new();
+
     // Waiting probes get their turn before others get their next.
     for _ in 0..120 {
         seen.insert(sample(&mut reports).await.0);
     }
+
     assert_eq!(seen.len(), 60);
+
     // The target sees a connection end slightly after the next probe may begin.
     let most = target.most.load(Ordering::SeqCst);
     assert!((7..30).contains(&most), "{most} at once");
@@ -184,6 +190,7 @@ async fn the_first_round_is_over_soon() {
             "one each"
         );
     }
+
     assert!(
         now() - started < Duration::from_secs(3),
         "{:?}",
@@ -197,6 +204,7 @@ async fn a_reload_keeps_the_schedule_and_probes_new_targets_at_once() {
     let kept = Counting::start().await;
     let gone = Counting::start().await;
     let new = Counting::start().await;
+
     // A short timeout, so that few probes are in flight when a reload aborts and restarts them.
     let check = |target: &Counting| http(target.server.port(), "2s", "10ms");
     let old = config(&[check(&gone), check(&kept)]);
@@ -204,6 +212,7 @@ async fn a_reload_keeps_the_schedule_and_probes_new_targets_at_once() {
     for _ in 0..2 {
         sample(&mut reports).await;
     }
+
     // Repeated reloads neither delay nor hasten the checks of a target that is kept.
     let changed = config(&[check(&kept), check(&new)]);
     let started = now();
@@ -213,6 +222,7 @@ async fn a_reload_keeps_the_schedule_and_probes_new_targets_at_once() {
         (probes, latest) = probes.replace(&changed).await;
         tokio::time::sleep(Duration::from_millis(150)).await;
     }
+
     drop((probes, latest));
     assert_eq!(
         gone.times().len(),
@@ -220,6 +230,7 @@ async fn a_reload_keeps_the_schedule_and_probes_new_targets_at_once() {
         "what is no longer there is no longer probed"
     );
     let times = kept.times();
+
     // Three are due. On a busy machine a reload may abort each of them a few times; one for each
     // reload would be 30.
     assert!(
@@ -236,22 +247,26 @@ async fn a_reload_keeps_the_schedule_and_probes_new_targets_at_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stalled_receiver_stops_no_probe() {
     let server = Counting::start().await;
+
     // More checks than the report channel can hold.
     let checks: Vec<String> = (0..5000)
         .map(|_| tcp(server.server.port(), "1s", "900ms"))
         .collect();
     let (probes, mut reports) = Probes::start(&Net::new(), &config(&checks));
+
     // Checks that waited for room in the channel would fill it, and then probe once more each.
     until_async("probing to go on", Duration::from_secs(60), async || {
         server.times().len() > 12_000
     })
     .await;
+
     // Once the receiver listens again, new results arrive at once.
     let mut last = BTreeMap::new();
     for _ in 0..8000 {
         let (id, finding) = sample(&mut reports).await;
         last.insert(id, finding);
     }
+
     assert!(last.len() > 3000);
     tokio::time::timeout(Duration::from_secs(5), probes.stop())
         .await
@@ -284,6 +299,7 @@ fn carries_30_000_tcp_checks() {
     if std::env::var_os("POINTSMAN_TEST_LISTEN").is_some() {
         return listen(LISTENERS);
     }
+
     // The targets run in a process of their own, so that only the cost of the checks is measured.
     let mut child = std::process::Command::new(std::env::current_exe().unwrap());
     child.args([
@@ -311,6 +327,7 @@ fn carries_30_000_tcp_checks() {
             byte => told.push(byte.into()),
         }
     }
+
     let checks: Vec<String> = (0..CHECKS)
         .map(|n| tcp(ports[n % LISTENERS], "10s", "2s"))
         .collect();

@@ -37,6 +37,7 @@ fn validate(kind: &str, documents: &[Value]) -> Verdicts {
     if !Path::new("/usr/lib/python3/dist-packages/jsonschema").exists() {
         lacks("python3-jsonschema");
     }
+
     let scratch = Scratch::new("schema");
     let request = scratch.path().join("request");
     fs::write(
@@ -101,6 +102,7 @@ fn parse_config(text: &str, site: Option<String>) -> Result<(Config, Diagnostics
 fn parser_errors(kind: &str, text: &str) -> Option<String> {
     static REFERENCE: LazyLock<Config> =
         LazyLock::new(|| parse_config(&reference("config"), None).unwrap().0);
+
     let errors = if kind == "workflow" {
         let use_ = WorkflowUse {
             parameters: BTreeMap::new(),
@@ -110,6 +112,7 @@ fn parser_errors(kind: &str, text: &str) -> Option<String> {
     } else {
         parse_config(text, None).err()
     };
+
     errors.map(|errors| errors.to_string())
 }
 
@@ -153,6 +156,7 @@ fn every_file_of_the_repository_validates() {
             configs.push((path, file));
         }
     }
+
     for (kind, files) in [
         ("config", configs),
         ("workflow", workflows),
@@ -183,9 +187,11 @@ fn mappings(value: &Value, pointer: &str, key: &str, seen: &mut BTreeSet<String>
             found.extend(mappings(value, &pointer, key, seen));
         }
     }
+
     for (nth, item) in value.as_array().into_iter().flatten().enumerate() {
         found.extend(mappings(item, &format!("{pointer}/{nth}"), key, seen));
     }
+
     found
 }
 
@@ -217,6 +223,7 @@ fn excerpt(file: &Value, pointer: &str) -> Value {
             entries.retain(|key, _| Some(key) == kept.as_ref());
         }
     }
+
     // A pool's check is read when a service uses the pool.
     if keys[0] == "pools" {
         excerpt["services"] = json!({"downloads": file["services"]["downloads"]});
@@ -224,6 +231,7 @@ fn excerpt(file: &Value, pointer: &str) -> Value {
     if ["services", "pools"].contains(&keys[0]) {
         excerpt["regions"] = json!({"eu-west": {}, "us-east": {}});
     }
+
     excerpt
 }
 
@@ -239,6 +247,7 @@ fn both_refuse_an_unknown_key_in_every_mapping() {
                 .unwrap()
                 .as_object_mut()
                 .unwrap();
+
             // In a mapping from names, a copy of another entry is valid.
             let value = mapping.values().next().cloned().unwrap_or_default();
             mapping.insert(UNKNOWN.to_owned(), value);
@@ -257,6 +266,7 @@ fn both_refuse_an_unknown_key_in_every_mapping() {
                 wrong.push(format!("{pointer}: schema: {error:?}; parser: {errors}"));
             }
         }
+
         assert!(wrong.is_empty(), "{wrong:#?}");
         assert!(
             refused >= least,
@@ -290,6 +300,7 @@ fn the_parser_knows_every_key_of_the_schema() {
             for key in keys {
                 mapping.entry(key).or_insert(Value::Null);
             }
+
             let errors = parser_errors(kind, &changed.to_string()).unwrap_or_default();
             assert!(!errors.contains("unknown key"), "{pointer}: {errors}");
         }
@@ -427,6 +438,7 @@ fn keys_are_described_by_the_comments_of_the_references() {
             .unwrap_or_default()
             .to_owned()
     };
+
     for key in config["properties"].as_object().unwrap().keys() {
         assert_ne!(
             described(&config, &format!("/properties/{key}")),
@@ -434,6 +446,7 @@ fn keys_are_described_by_the_comments_of_the_references() {
             "{key}"
         );
     }
+
     assert!(described(&config, "/properties/mode").ends_with("act: also run workflows"));
     assert!(described(&config, "/properties/tls/properties/key").starts_with("required; PEM"));
     assert!(

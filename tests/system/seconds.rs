@@ -41,6 +41,7 @@ fn a_failed_web_server_is_detected_within_the_printed_bound() {
         regions += &format!("  r{host}: {{layers: {{service: [{{http: {{url: \"{url}\"}}}}]}}}}\n");
         answers += &format!("      r{host}: {{a: [192.0.2.{host}]}}\n");
     }
+
     let mut daemon = Daemon::prepare("seconds");
     daemon.write(
         "pointsman.yaml",
@@ -64,6 +65,7 @@ fn a_failed_web_server_is_detected_within_the_printed_bound() {
             .unwrap();
         serde_json::from_value(region[1][bound].clone()).unwrap()
     };
+
     let refused = promised(REFUSES, "refused");
     let silent = promised(SILENT, "within");
     assert!(
@@ -103,6 +105,7 @@ services:
         let output = daemon.cli(&["check"]);
         (output.succeeded(), output.err.contains("`rto`"))
     };
+
     assert_eq!(check("1m"), (false, true));
     assert_eq!(check("2m"), (true, true));
     assert_eq!(check("3m"), (true, false));

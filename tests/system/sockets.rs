@@ -136,6 +136,7 @@ fn answers_over_udp_and_tcp_on_both_families() {
             assert_eq!(over_tcp(*address, &query), udp);
         }
     }
+
     eventually("counts are told", || {
         running.server.counts()[Counter::NoError] == 8
     });
@@ -166,6 +167,7 @@ fn dig_agrees() {
     if Command::new("dig").arg("-v").output().is_err() {
         lacks("dig (bind9-dnsutils)");
     }
+
     let running = start(&["127.0.0.1:0"], 1, &limits());
     let port = running.addresses[0].port().to_string();
     let dig = |args: &[&str]| {
@@ -175,6 +177,7 @@ fn dig_agrees() {
             .output();
         String::from_utf8(output.unwrap().stdout).unwrap()
     };
+
     assert_eq!(
         dig(&["+short", "storefront.example.com", "A"]),
         "192.0.2.10\n"
@@ -183,6 +186,7 @@ fn dig_agrees() {
         dig(&["+short", "shop.example.com", "A"]),
         "storefront.example.com.\n192.0.2.10\n"
     );
+
     // dig repeats the query over TCP automatically.
     assert_eq!(
         dig(&["+short", "big.example.com", "TXT"]).lines().count(),
@@ -190,6 +194,7 @@ fn dig_agrees() {
     );
     let text = dig(&["-x", "192.0.2.1"]);
     assert!(text.contains("status: REFUSED"), "{text}");
+
     // Cookies and padding do not disturb a server that does not use them.
     let text = dig(&["+cookie", "+dnssec", "host.example.com", "A"]);
     assert!(
@@ -202,6 +207,7 @@ fn dig_agrees() {
         !text.contains("malformed") && !text.contains("Warning"),
         "{text}"
     );
+
     // Our output of a message is the same as dig's.
     let ours = over_udp(running.addresses[0], &query("lab", RecordType::A))
         .unwrap()
@@ -217,6 +223,7 @@ fn dig_agrees() {
         lines.sort();
         lines
     };
+
     assert_eq!(records(&ours), records(&theirs));
 }
 
@@ -224,6 +231,7 @@ fn dig_agrees() {
 fn answers_come_from_the_address_that_was_asked() {
     let running = start(&["0.0.0.0:0"], 1, &limits());
     let port = running.addresses[0].port();
+
     // Every address of 127/8 is local. Unless the server sets the source address, replies to a
     // local client leave from 127.0.0.1.
     for last in [1, 2, 77] {
@@ -257,8 +265,10 @@ fn answers_come_from_the_address_that_was_asked_of_several() {
             Ok(output) => crate::common::assert_one_test_passed(&output),
             Err(_) => lacks("unshare(1)"),
         }
+
         return;
     }
+
     let running = start(&["0.0.0.0:0", "[::]:0"], 1, &limits());
     for address in [
         "127.0.0.1",
@@ -297,6 +307,7 @@ fn garbage_does_not_disrupt_the_server() {
         let octets: Vec<_> = (0..rng.usize(0..1400)).map(|_| rng.u8(..)).collect();
         socket.send_to(&octets, address).unwrap();
     }
+
     assert!(over_udp(address, &query("host", RecordType::A)).is_some());
     let counts = running.server.counts();
     assert!(counts[Counter::Dropped] > 100, "{counts:?}");
@@ -329,9 +340,11 @@ fn nothing_is_lost_while_tables_are_swapped() {
                 )));
                 thread::sleep(Duration::from_millis(10));
             }
+
             generation.0
         })
     };
+
     let clients: Vec<_> = (0..4)
         .map(|_| {
             thread::spawn(move || {
@@ -351,6 +364,7 @@ fn nothing_is_lost_while_tables_are_swapped() {
                         ref other => panic!("neither table says {other:?}"),
                     }
                 }
+
                 seen
             })
         })
@@ -385,6 +399,7 @@ fn stops_at_once() {
         started.elapsed()
     );
     drop(idle);
+
     // The port is free again.
     let again = Sockets::bind(&[running.addresses[0]], 1);
     assert!(again.is_ok(), "{again:?}");
@@ -399,6 +414,7 @@ fn queued_queries_are_answered_at_shutdown() {
             .send_to(&query("host", RecordType::A), socket.local_addr().unwrap())
             .unwrap();
     }
+
     let running = run(
         Sockets::adopt(vec![vec![socket]], vec![], 1).unwrap(),
         &limits(),
@@ -418,9 +434,11 @@ fn several_threads_share_an_adopted_socket() {
     for _ in 0..50 {
         assert!(over_udp(running.addresses[0], &query("host", RecordType::A)).is_some());
     }
+
     over_tcp(running.addresses[0], &query("host", RecordType::A));
     let address = running.addresses[0];
     running.server.stop();
+
     // The server does not own this socket and leaves it open: new queries wait in it for the next
     // process.
     let client = UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -445,6 +463,7 @@ fn a_failure_to_listen_names_the_cause_and_a_fix() {
         why.contains(&format!("{taken} (TCP): ")) && why.contains("ss -lntp"),
         "{why}"
     );
+
     // A port that is in use over UDP, but not over TCP.
     let free_over_tcp =
         |socket: &UdpSocket| std::net::TcpListener::bind(socket.local_addr().unwrap()).is_ok();
@@ -469,7 +488,9 @@ fn queries_may_come_in_pieces_and_all_at_once() {
     for octet in frame(&query("host", RecordType::A)) {
         stream.write_all(&[octet]).unwrap();
     }
+
     assert_eq!(read_frame(&mut stream).unwrap().rcode(), Rcode::NOERROR);
+
     // Two hundred queries at once: the answers come in the same order, and do not fit into one
     // write.
     let many: Vec<u8> = (0..200u16)
@@ -493,6 +514,7 @@ fn queries_may_come_in_pieces_and_all_at_once() {
             }
         );
     }
+
     writing.join().unwrap();
 }
 
@@ -512,9 +534,11 @@ fn a_connection_that_sends_garbage_is_closed() {
         stream.write_all(&rubbish).unwrap();
         assert!(is_closed(&mut stream), "{rubbish:x?}");
     }
+
     eventually("they are counted", || {
         running.server.counts()[Counter::TcpBroken] == 5
     });
+
     // A malformed query gets an error, and the connection stays open.
     let mut stream = connect(running.addresses[0]);
     stream
@@ -538,6 +562,7 @@ fn connections_are_limited_in_number() {
     let [ipv4, ipv6] = running.addresses[..] else {
         panic!()
     };
+
     let works = |stream: &mut TcpStream| {
         stream
             .write_all(&frame(&query("host", RecordType::A)))
@@ -546,17 +571,20 @@ fn connections_are_limited_in_number() {
     };
     let mut open: Vec<_> = (0..3).map(|_| connect(ipv4)).collect();
     assert!(open.iter_mut().all(works));
+
     // One connection too many for this client.
     assert!(is_closed(&mut connect(ipv4)));
     let mut other = connect(ipv6);
     assert!(works(&mut other));
     assert_eq!(running.server.counts()[Counter::TcpRefused], 1);
+
     // One connection too many in total: the one that has been idle longest is closed.
     assert!(works(&mut open[0]));
     let mut late = connect(ipv6);
     assert!(works(&mut late) && is_closed(&mut open[1]));
     assert!(works(&mut open[0]) && works(&mut open[2]) && works(&mut other) && works(&mut late));
     assert_eq!(running.server.counts()[Counter::Displaced], 1);
+
     // A connection slot that becomes free is used again, and no other connection is closed for it.
     drop(open.swap_remove(1));
     drop(open.pop());
@@ -577,12 +605,15 @@ fn idle_connections_do_not_lock_out_other_clients() {
     let [ipv4, ipv6] = running.addresses[..] else {
         panic!()
     };
+
     let mut silent: Vec<_> = (0..8).map(|_| connect(ipv4)).collect();
+
     // One of them sends single bytes, which does not protect it.
     silent[0].write_all(&[0]).unwrap();
     for _ in 0..8 {
         over_tcp(ipv6, &query("host", RecordType::A));
     }
+
     assert!(is_closed(&mut silent[0]));
     assert!(running.server.counts()[Counter::Displaced] > 0);
 }
@@ -598,6 +629,7 @@ fn idle_connections_time_out() {
     let mut silent = connect(running.addresses[0]);
     let mut trickling = connect(running.addresses[0]);
     let mut writer = trickling.try_clone().unwrap();
+
     // Single bytes at long intervals do not count as a query.
     let trickle = thread::spawn(move || {
         for octet in frame(&query("host", RecordType::A)) {
@@ -627,15 +659,18 @@ fn a_client_that_does_not_read_is_disconnected() {
     let many: Vec<u8> = (0..100)
         .flat_map(|_| frame(&query("big", RecordType::TXT)))
         .collect();
+
     // The client reads nothing: its answers fill all buffers, and after a timeout the server closes
     // the connection.
     let started = Instant::now();
     while stream.write_all(&many).is_ok() {
         assert!(started.elapsed() < PATIENCE * 2, "it takes everything");
     }
+
     eventually("it is counted", || {
         running.server.counts()[Counter::TcpBroken] == 1
     });
+
     // Other clients are answered all the time.
     over_tcp(running.addresses[0], &query("host", RecordType::A));
 }

@@ -74,6 +74,7 @@ fn secrets_and_control_characters_are_not_exposed() {
     );
     site.daemon.write("api", "SEKRET0123456789");
     site.daemon.run(&["reload"]);
+
     // Counters exist before their first event.
     let refused =
         "pointsman_stages_total{workflow=\"move\",stage=\"leak\",outcome=\"not_applied\"}";
@@ -84,6 +85,7 @@ fn secrets_and_control_characters_are_not_exposed() {
     ] {
         assert_eq!(site.daemon.metric(counter), Some(0.0), "{counter}");
     }
+
     assert_eq!(
         ask(
             &site,
@@ -171,6 +173,7 @@ fn another_program_starts_a_workflow_with_its_token() {
             "{body}: {found} {output}"
         );
     }
+
     assert!(site.daemon.executions().is_empty(), "nothing has started");
     assert_eq!(site.daemon.events("api.denied").len(), 2);
     assert_eq!(site.daemon.events("audit.refused").len(), 5);
@@ -186,6 +189,7 @@ fn another_program_starts_a_workflow_with_its_token() {
     let Cause::Person(by) = site.daemon.executions()[0].cause.clone() else {
         panic!("nothing has flipped")
     };
+
     assert_eq!(
         (by.who.as_str(), by.why.as_str()),
         ("webhook", "work is announced (with file=webhook)")
@@ -209,6 +213,7 @@ fn a_schedule_starts_a_drill() {
     let Cause::Person(by) = &drill.cause else {
         panic!("nothing has flipped")
     };
+
     assert_eq!(
         (drill.workflow.as_str(), by.who.as_str()),
         ("move-drill", "schedule")
@@ -240,6 +245,7 @@ fn a_plan_lists_obstacles_and_changes_nothing() {
                 .succeeded()
         );
     }
+
     for text in [obstacles().to_string(), site.daemon.run(&plan).out] {
         assert!(
             ["automation", "east", "drained"]
@@ -248,6 +254,7 @@ fn a_plan_lists_obstacles_and_changes_nothing() {
             "{text}"
         );
     }
+
     assert!(
         site.daemon.executions().is_empty() && !site.daemon.directory().join("nobody").exists()
     );
@@ -282,6 +289,7 @@ finally:
     ] {
         site.daemon.run(command);
     }
+
     until("the execution to be over", PATIENCE, || {
         site.daemon.executions()[0].state.is_over()
     });

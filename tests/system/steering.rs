@@ -222,6 +222,7 @@ fn a_rolling_restart_of_haproxy_is_forgiven_once() {
         });
         hosts(&daemon)
     };
+
     assert_eq!(
         [restart(0, "23"), restart(1, "13"), restart(2, "12")],
         ["123"; 3]
@@ -253,6 +254,7 @@ fn the_floor_tells_the_application_from_haproxy() {
     for (web, status) in webs.iter().zip(["500", "502", "502"]) {
         std::fs::write(web.file(status), "").unwrap();
     }
+
     until("the failures", PATIENCE, || {
         REGIONS
             .iter()
@@ -291,6 +293,7 @@ fn clients_behind_real_caches_spill_until_the_load_fits() {
             .map(|(region, log)| format!("requests{{region=\"{region}\"}} {}\n", count(log)));
         std::future::ready(lines.collect::<String>())
     };
+
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let exporter = runtime.block_on(Server::http(
         axum::Router::new().route("/metrics", axum::routing::get(export)),
@@ -324,12 +327,14 @@ fn clients_behind_real_caches_spill_until_the_load_fits() {
              '{query}', interval: 2s}}}}"
         )
     };
+
     let mut daemon = start(
         "spill",
         &webs,
         load,
         "policy: {failover: [a, b, c]}, spill: true",
     );
+
     // The ranks of the caches are spread evenly.
     let source = |tenth: u16| {
         let mut networks =
@@ -340,9 +345,11 @@ fn clients_behind_real_caches_spill_until_the_load_fits() {
             })
             .unwrap()
     };
+
     let caches =
         (0..10).map(|tenth| Unbound::asking_from(source(tenth), "gtm.example.com", daemon.dns()));
     let caches = caches.collect::<Vec<Unbound>>();
+
     // One request for each cache. Returns the last digit of each address.
     let visit = |port: u16| {
         let each = caches.iter().map(|cache| {
@@ -354,6 +361,7 @@ fn clients_behind_real_caches_spill_until_the_load_fits() {
         });
         each.collect::<String>()
     };
+
     let port = webs[0].address.port();
     let load_of_a = |daemon: &Daemon| {
         daemon.region("a")["load"]["value"]

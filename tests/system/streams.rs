@@ -75,6 +75,7 @@ fn serve_for(limits: &DnsLimits, balancers: &str) -> Served {
             .add_listener(any, carries, Some(&balancers), None)
             .unwrap();
     }
+
     sockets.add_quic(any, None).unwrap();
     sockets.set_certificate(Certificate::open(pki.files()).unwrap());
     let tcp = sockets.tcp_addresses()[0];
@@ -166,6 +167,7 @@ impl Pki {
         if !protocol.is_empty() {
             config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
         }
+
         config
     }
 
@@ -250,11 +252,13 @@ fn kdig_is_answered_over_every_transport() {
             vec!["+https=ns1.example.com/dns-query", "+https-get", &ca, &host],
         ),
     ];
+
     // Debian 12 builds kdig without QUIC, although its help mentions it.
     let speaks_quic = run(Path::new("ldd"), &[kdig.to_str().unwrap()]).contains("ngtcp2");
     if speaks_quic {
         ways.push((served.quic, vec!["+quic", &ca, &host]));
     }
+
     for (address, how) in &ways {
         for (name, rtype, wanted) in [
             ("storefront.example.com", "A", "192.0.2.10"),
@@ -279,6 +283,7 @@ fn kdig_is_answered_over_every_transport() {
             );
         }
     }
+
     let counts = served.server.stop();
     let asked =
         [Counter::Tcp, Counter::Tls, Counter::Https, Counter::Quic].map(|counter| counts[counter]);
@@ -321,6 +326,7 @@ fn dig_is_answered_over_tls_and_https() {
             &[&shared[..], &["+short", "shop.example.com", "A"]].concat(),
         );
         assert_eq!(output, "storefront.example.com.\n192.0.2.10\n", "{how}");
+
         // dig parses the whole reply, including the OPT record and the case of the name.
         let output = run(
             &dig,
@@ -460,6 +466,7 @@ fn https_errors_explain_the_invalid_request() {
         )
         .to_lowercase()
     };
+
     let query = data("query");
     let long = data("long");
     let posted = [
@@ -474,12 +481,14 @@ fn https_errors_explain_the_invalid_request() {
             && printed.contains("content-type: application/dns-message"),
         "{printed}"
     );
+
     // The cache lifetime is the service's TTL, and `private` because the answer is for this client
     // only.
     assert!(
         printed.contains("cache-control: private, max-age=20\r\n"),
         "{printed}"
     );
+
     // The GET request from RFC 8484 §4.1.1: without a content type, because it has no content.
     let get = "/dns-query?dns=AAABAAABAAAAAAAABGhvc3QHZXhhbXBsZQNjb20AAAEAAQ";
     let printed = ask(get, &["--header", "accept: application/dns-message"]);
@@ -521,7 +530,9 @@ fn https_errors_explain_the_invalid_request() {
             "{path} {more:?}: {printed}"
         );
     }
+
     served.counted(Counter::HttpsUnfit, unfit.len() as u64);
+
     // The body is the DNS message, byte for byte.
     let answer = served.pki.path("answer");
     let url = format!("{base}/dns-query");
@@ -574,6 +585,7 @@ fn all_transports_give_the_same_answers() {
                 RecordType(65_280),
             ] {
                 let mut query = query(0, name, rtype);
+
                 // An unknown option must do no harm.
                 let len = query.len();
                 query[len - 1] = 6;
@@ -601,6 +613,7 @@ fn all_transports_give_the_same_answers() {
 #[test]
 fn a_half_closed_connection_is_still_answered() {
     let served = serve(&limits());
+
     // All queries at once, then the end of the client's side, as `nc -N` does.
     let questions: Vec<u8> = (0..50)
         .flat_map(|id| frame(&query(id, "big", RecordType::TXT)))
@@ -614,7 +627,9 @@ fn a_half_closed_connection_is_still_answered() {
             id
         );
     }
+
     assert!(is_closed(&mut tcp));
+
     // The same over TLS.
     let mut tls = served.pki.secure(connect(served.tls), "dot");
     tls.write_all(&questions).unwrap();
@@ -626,6 +641,7 @@ fn a_half_closed_connection_is_still_answered() {
             id
         );
     }
+
     assert!(matches!(tls.read(&mut [0; 1]), Ok(0)), "it says goodbye");
     assert_eq!(
         served.server.counts()[Counter::TcpBroken] + served.server.counts()[Counter::TlsBroken],
@@ -638,8 +654,10 @@ fn a_half_closed_connection_is_still_answered() {
 #[test]
 fn other_protocols_are_refused_on_tls_listeners() {
     let served = serve(&limits());
+
     // A client may leave out ALPN (RFC 7858 §3.1) …
     assert!(works(&mut served.pki.secure(connect(served.tls), "")));
+
     // … but one that names another protocol is refused.
     for (address, protocol) in [
         (served.tls, "h2"),
@@ -655,6 +673,7 @@ fn other_protocols_are_refused_on_tls_listeners() {
             "{protocol}"
         );
     }
+
     // No TLS at all, and garbage inside TLS.
     for address in [served.tls, served.https] {
         let mut stream = connect(address);
@@ -673,6 +692,7 @@ fn other_protocols_are_refused_on_tls_listeners() {
             "the settings of HTTP/2 and a goodbye at most: {rest:x?}"
         );
     }
+
     served.counted(Counter::TlsBroken, 3);
     served.counted(Counter::HttpsBroken, 4);
 }
@@ -693,6 +713,7 @@ fn a_renewed_certificate_is_shown_from_the_next_handshake_on() {
                 .into_owned()
         })
     };
+
     let first = shown().unwrap();
     let mut before = served.pki.secure(connect(served.tls), "dot");
     assert!(works(&mut before));
@@ -731,6 +752,7 @@ fn encrypted_transports_share_a_connection_limit_separate_from_tcp() {
         .map(|_| served.pki.secure(connect(served.tls), "dot"))
         .collect();
     assert!(open.iter_mut().all(works));
+
     // A client over another encrypted transport gets the connection slot of the one that has been
     // idle longest.
     let _https = connect(served.https);
@@ -746,9 +768,11 @@ fn encrypted_transports_share_a_connection_limit_separate_from_tcp() {
     });
     assert!(asked.is_some() && is_closed(&mut open[1]));
     served.counted(Counter::Displaced, 2);
+
     // Plain TCP has connection slots of its own.
     assert!(works(&mut connect(served.tcp)) && works(&mut open[2]));
     served.counted(Counter::Displaced, 2);
+
     // The HTTPS client never sent a query, and the QUIC client sent its last one before the third
     // TLS client.
     let mut more: Vec<_> = (0..2)
@@ -782,6 +806,7 @@ fn a_client_has_its_share_of_slots_over_all_encrypted_transports() {
         .unwrap();
     assert!(runtime.block_on(quic(&served.pki, served.quic)).is_err());
     served.counted(Counter::QuicRefused, 1);
+
     // Its share for plain TCP is separate, and no connection was closed.
     assert!(works(&mut connect(served.tcp)) && open.iter_mut().all(works));
     served.counted(Counter::Displaced, 0);
@@ -795,6 +820,7 @@ fn stalled_clients_time_out() {
     };
     let served = serve(&limits);
     let started = Instant::now();
+
     // No TLS handshake, on every listener that expects one.
     let mut silent: Vec<_> = [
         served.tls,
@@ -805,6 +831,7 @@ fn stalled_clients_time_out() {
     .map(connect)
     .into_iter()
     .collect();
+
     // A finished handshake without a query, a client with a single query, and an HTTP/2 client that
     // sends only pings.
     let mut mute = served.pki.secure(connect(served.tls), "dot");
@@ -836,12 +863,14 @@ fn stalled_clients_time_out() {
         {
             break;
         }
+
         match pinging.read(&mut [0; 4096]) {
             Ok(0) => break,
             Err(error) if !matches!(error.kind(), std::io::ErrorKind::WouldBlock) => break,
             _ => {}
         }
     }
+
     assert!(silent.iter_mut().all(is_closed));
     assert!(
         started.elapsed() < Duration::from_secs(20),
@@ -874,6 +903,7 @@ fn stops_while_connections_of_all_kinds_are_open() {
     let quinn::ConnectionError::ApplicationClosed(close) = why else {
         panic!("{why}")
     };
+
     assert_eq!(close.error_code, 0u32.into(), "DOQ_NO_ERROR");
 }
 
@@ -934,6 +964,7 @@ fn quic_answers_each_query_on_its_stream() {
         .unwrap();
     runtime.block_on(async {
         let connection = quic(&served.pki, served.quic).await.unwrap();
+
         // An unfinished stream does not hold up the others.
         let (mut begun, _unread) = connection.open_bi().await.unwrap();
         begun.write_all(&[0, 40, 0]).await.unwrap();
@@ -947,6 +978,7 @@ fn quic_answers_each_query_on_its_stream() {
                 (0, Rcode::NOERROR, 1)
             );
         }
+
         // A stream that the client resets does not end the connection.
         begun.reset(3u32.into()).unwrap();
         assert!(
@@ -999,9 +1031,11 @@ fn quic_closes_the_connection_on_rfc_9250_violations() {
             let quinn::ConnectionError::ApplicationClosed(close) = why else {
                 panic!("{why}")
             };
+
             assert_eq!(close.error_code, 2u32.into(), "DOQ_PROTOCOL_ERROR");
         });
     }
+
     served.counted(Counter::QuicBroken, forbidden.len() as u64);
 }
 
@@ -1053,6 +1087,7 @@ fn quic_clients_prove_their_address_once_slots_are_short() {
         let served = serve(&limits);
         runtime.block_on(async {
             let mut open = Vec::new();
+
             // Three clients connect while at most half of the connection slots are taken; the last
             // one must prove its address with a Retry.
             for retried in [0, 0, 0, 1] {
@@ -1066,6 +1101,7 @@ fn quic_clients_prove_their_address_once_slots_are_short() {
                     open.len()
                 );
             }
+
             for connection in &open {
                 assert!(
                     over_quic(connection, &frame(&query(0, "host", RecordType::A)))
@@ -1073,6 +1109,7 @@ fn quic_clients_prove_their_address_once_slots_are_short() {
                         .is_some()
                 );
             }
+
             // A client above its own share is refused. Above the total limit it gets the connection
             // slot of another client.
             assert_eq!(quic(&served.pki, served.quic).await.is_err(), is_refused);
@@ -1112,11 +1149,13 @@ fn quic_answers_from_the_address_that_was_asked() {
         assert!(output.status.success() && out.contains("1 passed"), "{out}");
         return;
     }
+
     let pki = Pki::new();
     let mut sockets = Sockets::default();
     for any in ["0.0.0.0:0", "[::]:0"] {
         sockets.add_quic(any.parse().unwrap(), None).unwrap();
     }
+
     let ports: Vec<_> = sockets
         .quic_addresses()
         .iter()
@@ -1182,6 +1221,7 @@ fn the_proxy_header_identifies_the_client() {
         stream
     };
     let one = Some(Ipv4Addr::new(192, 0, 2, 1));
+
     // Two connection slots for each client, even if all of them come through one balancer.
     let mut open = Vec::new();
     for last in 1..=4 {
@@ -1189,16 +1229,20 @@ fn the_proxy_header_identifies_the_client() {
             open.push(for_client(dns, Some(Ipv4Addr::new(192, 0, 2, last))));
         }
     }
+
     assert!(open.iter_mut().all(works));
     let mut third = for_client(dns, one);
     assert!(!works(&mut third));
     served.counted(Counter::TcpRefused, 1);
+
     // The header also comes before TLS, whose connection slots are counted separately.
     let mut secured = [(); 2].map(|()| served.pki.secure(for_client(tls, one), "dot"));
     assert!(secured.iter_mut().all(works));
     assert!(!works(&mut served.pki.secure(for_client(tls, one), "dot")));
+
     // A health check by the balancer.
     assert!(works(&mut for_client(dns, None)));
+
     // A connection without the header is refused.
     let mut bare = connect(dns);
     bare.write_all(&frame(&query(7, "host", RecordType::A)))
@@ -1259,6 +1303,7 @@ backend tls
     until("haproxy to balance", PATIENCE, || {
         TcpStream::connect(plain).is_ok()
     });
+
     // Connections from two loopback addresses: haproxy passes the addresses on, so that each has
     // its own connection slot.
     let from = |last: u8, to: SocketAddr| {
@@ -1272,6 +1317,7 @@ backend tls
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream
     };
+
     let mut one = from(1, plain);
     let mut other = from(2, plain);
     assert!(works(&mut one) && works(&mut other));
@@ -1356,6 +1402,7 @@ tls: {{certificate: {}, key: {}}}
     assert_eq!(daemon.metric(expiry), Some(year(2040)));
     let tls = SocketAddr::from(([127, 0, 0, 1], tls));
     assert!(works(&mut pki.secure(connect(tls), "dot")));
+
     // A reload reads the certificate at once.
     pki.renew(2041);
     daemon.hang_up();
@@ -1367,6 +1414,7 @@ tls: {{certificate: {}, key: {}}}
         daemon.metric("pointsman_query_events_total{event=\"tls\"}"),
         Some(2.0)
     );
+
     // A certificate and a key that do not match are reported like any other configuration error,
     // and change nothing.
     std::fs::write(

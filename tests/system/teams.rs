@@ -47,8 +47,10 @@ impl Teams {
                 chat.accepted.push((uri.path()[1..].to_owned(), body));
                 StatusCode::OK
             };
+
             (status, [("retry-after", "4")])
         };
+
         let server = runtime().block_on(Server::http(axum::Router::new().fallback(take)));
         let site = Deployment::new(name, &["eu", "us"]);
         std::fs::create_dir(site.daemon.directory().join("conf.d")).unwrap();
@@ -76,8 +78,10 @@ impl Teams {
                     "  - {{name: {name}, file: ../move.yaml, parameters: {{service: {name}}}}}\n"
                 );
             }
+
             site.write(&format!("conf.d/{team}.yaml"), &(text + &entries));
         }
+
         site.configure(&format!(
             "include: conf.d\ndefaults: {{check: {{interval: 10s, rise: 1}}}}\n\
              workflows: [{{file: ask.yaml}}]\n\
@@ -140,6 +144,7 @@ fn a_limited_channel_is_left_alone_then_gets_the_question_first_and_the_successe
             &teams.site.daemon.read(file).replace("file:", triggered),
         );
     }
+
     teams
         .site
         .daemon
@@ -228,6 +233,7 @@ fn lists_are_short_and_can_be_filtered_by_team_and_state() {
             "{line}: {printed}"
         );
     }
+
     let count = |query: &str| {
         teams
             .site
@@ -237,6 +243,7 @@ fn lists_are_short_and_can_be_filtered_by_team_and_state() {
             .unwrap()
             .len()
     };
+
     assert_eq!(
         ["team=blue", "team=red", "state=succeeded", "state=failed"].map(count),
         [1, 0, 1, 0]

@@ -271,6 +271,7 @@ fn restores_the_terminal() {
         window.signal(signal);
         window.assert_restored();
     }
+
     for (line, key) in [
         ("sh top", "C-z"),
         ("fg", "C-c"),
@@ -280,6 +281,7 @@ fn restores_the_terminal() {
         window.press(&[key]);
         window.assert_restored();
     }
+
     // Without a keyboard: in the background, and without a controlling terminal.
     for line in ["sh top & wait", "setsid -w sh top < /dev/null"] {
         start(line);

@@ -98,6 +98,7 @@ fn a_collector_that_comes_late_gets_each_execution_once() {
             break body;
         }
     };
+
     stream
         .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\nconnection: close\r\n\r\n{}")
         .unwrap();
@@ -108,6 +109,7 @@ fn a_collector_that_comes_late_gets_each_execution_once() {
     let [whole, freeze, refused] = spans.as_slice() else {
         panic!("{spans:#?}")
     };
+
     assert_eq!(
         (&whole["name"], &whole["status"]["code"]),
         (&"move".into(), &2.into())
@@ -175,6 +177,7 @@ fn a_real_collector_accepts_the_trace() {
             "{text}"
         );
     }
+
     assert_eq!(
         told(&daemon),
         format!(

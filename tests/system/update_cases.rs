@@ -116,6 +116,7 @@ fn an_update_that_conflicts_with_its_zone_is_refused_and_changes_nothing() {
             "{misfit:?}"
         );
     }
+
     assert_eq!(
         (
             ask(&daemon, "part.a.example", RecordType::TXT),
@@ -164,6 +165,7 @@ fn a_delegation_is_deleted_whole_and_no_serial_wraps_past_the_file() {
         assert_eq!(send(&daemon, a().without(name, deleted)), Rcode::NOERROR);
         assert!(!has(name), "{}", export());
     }
+
     assert_eq!(
         send(
             &daemon,
@@ -222,6 +224,7 @@ fn a_later_conflict_withholds_one_set_and_is_named() {
         answers(&daemon),
         ["new.example.net.", "192.0.2.10", "192.0.2.3"]
     );
+
     // The client removes one of them, and the other returns when the conflict is gone.
     assert_eq!(send(&daemon, a().without("shop", "A")), Rcode::NOERROR);
     daemon.write("a.zone", HEAD);
@@ -250,6 +253,7 @@ fn reverted_updates_leave_no_stored_state() {
             Rcode::NOERROR
         );
     }
+
     assert_eq!(send(&daemon, a().with("@ 300 TXT verify")), Rcode::NOERROR);
     assert_eq!(
         send(
@@ -296,6 +300,7 @@ fn every_change_has_a_higher_serial_in_answers_transfers_and_exports() {
         );
         answered
     };
+
     send(
         &daemon,
         a().with("@ 300 SOA ns1 admin 20 7200 900 1209600 30"),
@@ -305,6 +310,7 @@ fn every_change_has_a_higher_serial_in_answers_transfers_and_exports() {
         send(&daemon, a().with(&format!("h{nth} 60 A 192.0.2.1")));
         seen.push(version(&daemon));
     }
+
     daemon.write("a.zone", &format!("{HEAD}new A 192.0.2.2\n"));
     reload(&daemon);
     seen.push(version(&daemon));
@@ -528,6 +534,7 @@ fn no_acknowledged_update_is_lost() {
             daemon.write("a.zone", &format!("{HEAD}file{nth} A 192.0.2.2\n"));
             reload(&daemon);
         }
+
         stops.store(true, Ordering::Relaxed);
         clients
             .into_iter()
@@ -593,6 +600,7 @@ fn explain_and_alias_targets_respect_views() {
 #[test]
 fn follow_waits_until_the_writer_has_closed_the_file() {
     let daemon = start("follow-open", "follow: true", "www A 192.0.2.1\n", "");
+
     // The first change shows that the file is followed.
     daemon.write("a.zone", &format!("{HEAD}www A 192.0.2.2\n"));
     until("the first change", PATIENCE, || {

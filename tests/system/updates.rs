@@ -98,6 +98,7 @@ pub fn nsupdate(server: SocketAddr, zone: &str, tcp: bool, lines: &str) -> Strin
     if tcp {
         command.arg("-v");
     }
+
     let mut client = command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -151,9 +152,11 @@ fn an_acknowledged_update_is_served_at_once_and_survives_restarts() {
         let output = nsupdate(daemon.dns(), "a.test", true, refused);
         assert!(output.contains("REFUSED"), "{refused}: {output}");
     }
+
     daemon.kill();
     daemon.start();
     assert!(token(&daemon), "{}", daemon.log());
+
     // A changed zone file does not undo the update. The log reports record sets that both the file
     // and an update define.
     daemon.write(
@@ -211,6 +214,7 @@ fn updates_have_the_same_effect_as_in_bind() {
             assert_eq!(records(daemon.dns()), records(bind.address), "{lines}");
         }
     };
+
     for lines in [
         "update add host.a.test 60 A 192.0.2.9\nupdate add host.a.test 60 A 192.0.2.10",
         "update delete host.a.test A 192.0.2.9",

@@ -109,6 +109,7 @@ fn connections(site: &Deployment) -> Vec<Connects> {
         config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
         config
     };
+
     let dot = trust("dot");
     let h2 = Arc::new(trust("h2"));
     let doq = trust("doq");
@@ -205,6 +206,7 @@ pub fn program(daemon: &Daemon) -> PathBuf {
 /// Replaces the program file as a package manager does: running processes keep the old file.
 pub fn install(daemon: &Daemon, what: &std::path::Path) {
     let beside = daemon.directory().join("pointsman.new");
+
     // `cp` does the writing, not this process: a child that another test starts meanwhile would
     // inherit the open file, and a program that is open for writing cannot be run.
     assert!(
@@ -274,14 +276,17 @@ impl Load {
                         Arc::clone(&stopped),
                     )));
                 }
+
                 for _ in 0..CLIENTS {
                     clients.push(tokio::spawn(ask_over_udp(server, Arc::clone(&stopped))));
                     tokio::time::sleep(EVERY / CLIENTS as u32).await;
                 }
+
                 let mut tallies = Vec::new();
                 for client in clients {
                     tallies.push(client.await.unwrap());
                 }
+
                 tallies
             })
         });
@@ -327,6 +332,7 @@ async fn ask_over_udp(server: SocketAddr, stop: Arc<AtomicBool>) -> Tally {
         if stop.load(Ordering::Relaxed) {
             break;
         }
+
         socket
             .send(&ask(id, &Name::parse(NAME).unwrap(), RecordType::A, None))
             .await
@@ -342,6 +348,7 @@ async fn ask_over_udp(server: SocketAddr, stop: Arc<AtomicBool>) -> Tally {
             Err(why) => tally.lost.push(why),
         }
     }
+
     tally
 }
 
@@ -353,11 +360,13 @@ type Connecting =
 async fn ask_over_connections(connects: Connects, stop: Arc<AtomicBool>) -> Tally {
     let mut tally = Tally::default();
     let mut pace = interval(EVERY);
+
     // Its background tasks end when the last clone of this is dropped.
     let provider = TokioRuntimeProvider::new();
     let mut connection = connects(provider.clone()).await.unwrap();
     loop {
         pace.tick().await;
+
         // After the stop signal each client sends one last query, which shows whether its
         // connection was closed.
         let last = stop.load(Ordering::Relaxed);
@@ -373,6 +382,7 @@ async fn ask_over_connections(connects: Connects, stop: Arc<AtomicBool>) -> Tall
                 Err(why) => Err(why.to_string()),
             };
         }
+
         match answer {
             Ok(1) => tally.answered += 1,
             other => tally.lost.push(format!("{other:?}")),
@@ -405,6 +415,7 @@ fn an_upgrade_loses_no_query_and_no_state() {
     assert_eq!(client::addresses(site.address("dns"), NAME), [US]);
     let mut generation = table_generation(&site);
     let load = Load::start_with(site.address("dns"), connections(&site));
+
     // A successor can be upgraded too.
     let turns = 3;
     let mut before = None;
@@ -417,6 +428,7 @@ fn an_upgrade_loses_no_query_and_no_state() {
                 test_kill_process(before).is_err()
             }),
         }
+
         before = Some(successor);
         assert_eq!(
             Pid::from_raw(main_process.load(Ordering::Relaxed)),
@@ -432,8 +444,10 @@ fn an_upgrade_loses_no_query_and_no_state() {
         generation = now;
         kill_process(successor, Signal::HUP).unwrap();
     }
+
     load.stop(turns);
     assert_eq!(client::addresses(site.address("dns"), NAME), [US]);
+
     // The last process accepts orders and writes them.
     release(&site, "eu-west");
     until("the region to be back", PATIENCE, || {
@@ -500,6 +514,7 @@ fn a_successor_signs_zones_before_the_handover() {
             .iter()
             .all(|zone| zone.in_force)
     };
+
     until("the keys to be in force", PATIENCE, settled);
     assert!(
         is_signed(site.address("dns")) && signed() > 0,
@@ -520,6 +535,7 @@ fn a_successor_signs_zones_before_the_handover() {
         assert!(is_signed(site.address("dns")));
         std::thread::sleep(Duration::from_millis(100));
     }
+
     drain(&site, "us-east");
     release(&site, "us-east");
     assert!(is_signed(site.address("dns")));
@@ -585,6 +601,7 @@ fn neither_a_reload_nor_a_new_table_loses_a_query() {
         );
         release(&site, "eu-west");
     }
+
     load.stop(0);
 }
 
@@ -602,12 +619,15 @@ fn a_successor_that_fails_to_start_changes_nothing() {
         assert_eq!(duty(&site, "us-east"), "drained");
         release(&site, "us-east");
     };
+
     // The successor ends at once.
     install_script(&site.daemon, "exit 7");
     refused("exit status: 7");
+
     // The successor sends an unexpected message.
     install_script(&site.daemon, "echo hello >&0; sleep 60");
     refused("`hello`");
+
     // The successor dies after it was allowed to open the store.
     install_script(&site.daemon, "echo prepared >&0; read go; exit 3");
     refused("exit status: 3");
@@ -615,9 +635,11 @@ fn a_successor_that_fails_to_start_changes_nothing() {
     until("the first handover to be logged", PATIENCE, || {
         handovers() == 1
     });
+
     // There is no program file to start.
     std::fs::remove_file(program(&site.daemon)).unwrap();
     refused("cannot start");
+
     // The program is fine, but the configuration has an error.
     install(&site.daemon, BINARY.as_ref());
     site.daemon.write(
@@ -631,6 +653,7 @@ fn a_successor_that_fails_to_start_changes_nothing() {
     ]);
     assert_eq!(output.code, Some(1), "{output}");
     assert_eq!(handovers(), 1, "it ended before a handover began: {output}");
+
     // The successor answers queries already, and then cannot create its control socket.
     site.daemon.write(
         "pointsman.yaml",
@@ -649,6 +672,7 @@ fn a_successor_that_fails_to_start_changes_nothing() {
         handovers() == 2
     });
     site.daemon.write("pointsman.yaml", &config);
+
     // After all these failures an upgrade to a working program succeeds.
     successor_of(&upgrade(&site));
     assert!(site.daemon.ends_well());

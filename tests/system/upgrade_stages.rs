@@ -137,6 +137,7 @@ fn the_daemon_keeps_working_and_hands_over_between_two_stages() {
     });
     site.daemon
         .order(&["region", "drain", "eu", "--expires", "1h"]);
+
     // The prepared successor has read the zone without this record.
     site.daemon
         .write("gtm.example.com.zone", &format!("{ZONE}new A 192.0.2.99\n"));
@@ -230,6 +231,7 @@ fn released() -> PathBuf {
 #[ignore = "long: make test-long builds the released version"]
 fn the_command_waits_on_behalf_of_a_released_daemon() {
     let released = released();
+
     // The successor is the released program too, so only the command can wait.
     let site = start("upgrade-old-daemon", &released, None);
     run(&site, "move");

@@ -19,6 +19,7 @@ fn the_long_version_names_the_build() {
             .unwrap();
         String::from_utf8(output.stdout).unwrap()
     };
+
     let short = concat!("pointsman ", env!("CARGO_PKG_VERSION"));
     assert_eq!(version("-V"), format!("{short}\n"));
     assert_eq!(
@@ -43,6 +44,7 @@ fn the_commit_comes_from_git_or_from_the_package() {
             .output()
             .is_ok_and(|output| output.status.success())
     };
+
     assert!(git(&["init"]), "this test needs git");
     assert!(git(&["commit", "--allow-empty", "-m", "one"]) && git(&["pack-refs", "--all"]));
     let (first, watched) = identify(&root);

@@ -83,6 +83,7 @@ fn compare_with(site: &Deployment, prediction: &Value) -> String {
             "{name}"
         );
     }
+
     service(prediction, "shop")["after"]
         .as_str()
         .unwrap()
@@ -123,6 +124,7 @@ fn real_events(log: &str) -> Vec<String> {
             _ => None,
         }
     });
+
     // Answers are also logged if only their TTL has changed.
     let mut seen = BTreeSet::from(["web fra".to_owned(), "shop fra".to_owned()]);
     events.filter(|event| seen.insert(event.clone())).collect()
@@ -256,6 +258,7 @@ fn the_last_client_moves_when_the_longest_cached_answer_expires() {
     let changed = timeline.find(|entry| entry["kind"] == "answers").unwrap()["at"]
         .as_f64()
         .unwrap();
+
     // The probe after the loss begins after 5 s, and times out after 2 s. The shortest TTL is 5 s.
     assert!(
         changed > 7.0 && prediction["last_client_moved"].as_f64().unwrap() >= changed + 5.0,
@@ -292,6 +295,7 @@ fn databases_are_promoted_by_the_real_rules() {
         "us-east",
         "{promoted:#}"
     );
+
     // The standby keeps its connection to the silent writer for a minute.
     assert!(
         service(&promoted, "petstore")["last_client_moved"]
@@ -324,6 +328,7 @@ fn every_system_is_healthy_at_first_and_can_be_lost() {
         };
         assert!(timeline.iter().any(is_lost), "{group}: {prediction:#}");
     }
+
     assert!(
         !prediction["not_modelled"]
             .to_string()
@@ -373,6 +378,7 @@ fn sites_need_evidence_a_leader_and_their_store() {
             (&json!("ams"), &json!("fra"))
         );
     }
+
     let output = site.daemon.cli(&[
         "what-if",
         "--lose",
@@ -529,6 +535,7 @@ fn errors_in_a_scenario_file_have_their_place() {
             "{output}"
         );
     }
+
     for (scenarios, message) in [
         ("[]", "no scenario"),
         ("[{name: a, lose: [eu-west], expect: []}]", "no assertion"),

@@ -72,6 +72,7 @@ fn until_kept(daemon: &Daemon) {
 #[test]
 fn a_start_serves_the_last_valid_version_of_a_broken_file() {
     let mut daemon = prepare("start");
+
     // The zone includes a second file, so that its main file alone is not the whole zone.
     daemon.write(
         "a.zone",
@@ -101,6 +102,7 @@ fn a_start_serves_the_last_valid_version_of_a_broken_file() {
     let [(_, why), (_, none)] = &refused(&daemon)[..] else {
         panic!("{:?}", refused(&daemon))
     };
+
     assert!(why.as_ref().unwrap().contains("a.zone:5:8: `192.0.2.300`") && none.is_none());
     assert_eq!(
         daemon.metric("pointsman_zone_refused{zone=\"a.test.\"}"),
@@ -166,6 +168,7 @@ fn a_start_without_an_older_version_serves_the_other_zones() {
     daemon.write("pointsman.yaml", &config);
     daemon.write("b.zone", &zone("192.0.2.300", ""));
     daemon.write("c.zone", &zone("192.0.2.1", ""));
+
     // `check` reports every error, and no part of a broken zone is served.
     let output = daemon.cli(&["check"]);
     assert!(
@@ -185,6 +188,7 @@ fn a_start_without_an_older_version_serves_the_other_zones() {
     ] {
         assert_eq!(told(&daemon, name, rtype), DARK, "{name} {rtype}");
     }
+
     assert_eq!(
         told(&daemon, "b.test", RecordType::AXFR),
         (Rcode::REFUSED, None)
@@ -237,6 +241,7 @@ fn a_start_without_an_older_version_serves_the_other_zones() {
     assert_eq!(daemon.addresses("host.a.test"), ["192.0.2.2"]);
     assert_eq!(daemon.addresses("host.c.b.test"), ["192.0.2.1"]);
     assert_eq!(told(&daemon, "host.b.test", RecordType::A), DARK);
+
     // A configuration with a new zone that is broken is refused as a whole, so that nothing served
     // is lost.
     daemon.write(
@@ -292,6 +297,7 @@ fn a_start_distinguishes_zone_conflicts_from_configuration_errors() {
             daemon.stop();
             daemon.write("pointsman.yaml", CONFIG);
         }
+
         daemon.start();
         assert_eq!(daemon.addresses("host.a.test"), ["192.0.2.1"]);
         assert_eq!(
@@ -303,6 +309,7 @@ fn a_start_distinguishes_zone_conflicts_from_configuration_errors() {
         assert!(why.contains("www.b.test."), "{refused:?}");
         daemon.stop();
     }
+
     let config = CONFIG
         .replace("[www.b.test]", "[b.test]")
         .replace("a: [192.0.2.10]", "cname: x.example");
@@ -356,6 +363,7 @@ fn a_start_serves_a_parent_zone_whose_child_is_broken() {
             });
             daemon.stop();
         }
+
         daemon.write("pointsman.yaml", &after);
         daemon.write("a.zone", &zone("192.0.2.2", cut));
         daemon.start();
@@ -376,6 +384,7 @@ fn no_upgrade_begins_before_all_served_zones_are_saved() {
     daemon.start();
     until_kept(&daemon);
     let kept = daemon.directory().join("state/zones");
+
     // Even root cannot write a file in place of a directory.
     std::fs::remove_file(kept.join("a.test")).unwrap();
     std::fs::create_dir(kept.join("a.test")).unwrap();
@@ -384,6 +393,7 @@ fn no_upgrade_begins_before_all_served_zones_are_saved() {
     daemon.write("b.zone", &zone("192.0.2.2", ""));
     let output = daemon.cli(&["reload"]);
     assert!(output.succeeded(), "{output}");
+
     // The other zones are saved, and the file of a zone that was removed is deleted.
     assert!(
         std::fs::read_to_string(kept.join("b.test"))
@@ -428,6 +438,7 @@ fn a_reload_applies_all_valid_files() {
             "{output}"
         );
     };
+
     // One zone file is broken, and the configuration has another answer for a service.
     daemon.write("a.zone", &zone("192.0.2.300", ""));
     daemon.write("b.zone", &zone("192.0.2.2", ""));
@@ -474,6 +485,7 @@ fn a_reload_applies_all_valid_files() {
     assert!(output.succeeded(), "{output}");
     assert_eq!(answers(&daemon), ["192.0.2.5", "192.0.2.4", "192.0.2.10"]);
     assert!(refused(&daemon).iter().all(|(_, why)| why.is_none()));
+
     // The served version of a zone is saved before the reload reports success.
     let kept = std::fs::read_to_string(daemon.directory().join("state/zones/b.test")).unwrap();
     assert!(kept.contains("host.b.test. 60 A 192.0.2.4\n"), "{kept}");
@@ -541,6 +553,7 @@ fn octets_of_another_encoding_reach_the_wire() {
     let length = socket.recv(&mut buffer).unwrap();
     let message = Message::read(&buffer[..length]).unwrap();
     assert_eq!(message.sections[0][0].rdata, b"\x05gr\xfc\xdfe");
+
     // A configuration file that is not valid UTF-8.
     let mut config = CONFIG.as_bytes().to_vec();
     config.extend(b"# f\xfcr alle\n");
@@ -637,6 +650,7 @@ fn a_reload_requested_during_startup_runs_afterwards() {
     for event in ["daemon.reloading", "daemon.serving"] {
         until(event, PATIENCE, || !daemon.event(event).is_null());
     }
+
     daemon.stop();
 }
 
@@ -667,6 +681,7 @@ fn a_zonemd_digest_is_transferred_only_with_the_unchanged_zone() {
             .matches("IN\tZONEMD\t1 1 1")
             .count()
     };
+
     let output = daemon.cli(&["check"]);
     assert!(
         output.succeeded() && !output.err.contains("ZONEMD"),

@@ -40,6 +40,7 @@ pub(super) fn run(common: &Common, given: &AgentInstallation) -> Done {
         }
         ensure_no_second_site(common, &config).map_err(Exit::No)?;
     }
+
     let installer = Installer::new(&config, path.with_file_name(""), given).map_err(Exit::No)?;
     installer.write_files().map_err(Exit::No)?;
     let (host, _) = sys::load_database_host(&installer.file("yaml"))?;
@@ -84,6 +85,7 @@ impl<'a> Installer<'a> {
                 "give the agent `{name}` a `url` and `token: {{file: …}}` in the configuration"
             ));
         };
+
         let address =
             HostPort::of_url(url).ok_or_else(|| format!("the `url` of `{name}` has no host"))?;
         let server = LocalServer::find(
@@ -97,6 +99,7 @@ impl<'a> Installer<'a> {
                 ("key", directory.join(&given.key)),
             ]);
         }
+
         for (what, path) in &credentials {
             as_user(&server.account, || File::open(path)).map_err(|why| {
                 let user = server.account.user();
@@ -107,6 +110,7 @@ impl<'a> Installer<'a> {
                 )
             })?;
         }
+
         Ok(Self {
             given,
             directory,
@@ -126,6 +130,7 @@ impl<'a> Installer<'a> {
         if self.server.configured.postgres.is_some() {
             password = self.write_passfile(password)?;
         }
+
         let path = self.file("yaml");
         if path.exists() {
             complain(&format!(
@@ -134,6 +139,7 @@ impl<'a> Installer<'a> {
             ));
             return Ok(());
         }
+
         write_public(&path, &self.server.describe(&self.given.login, &password))
     }
 
@@ -175,6 +181,7 @@ impl<'a> Installer<'a> {
                 data.display()
             ));
         }
+
         as_user(account, || {
             DirBuilder::new()
                 .recursive(true)
@@ -207,6 +214,7 @@ impl<'a> Installer<'a> {
         {
             line += &format!(" --{option} {}", quote(&path.to_string_lossy()));
         }
+
         Ok(line)
     }
 
@@ -229,6 +237,7 @@ impl<'a> Installer<'a> {
         if let Some(unit) = &self.server.unit {
             allow_restarts(account, &property(unit, "Id")?, &state)?;
         }
+
         let writable = host
             .data
             .ancestors()
@@ -255,6 +264,7 @@ impl<'a> Installer<'a> {
                 "the agent has failed, and `journalctl -u {unit}` says why"
             ));
         }
+
         Ok(format!(
             "{unit} listens on {}; `pointsman workflow ready` at a site tests it",
             self.listen
@@ -290,6 +300,7 @@ fn allow_restarts(account: &Account, unit: &str, name: &str) -> Result<(), Strin
             "{unit} is not active: start it, or correct `--unit`"
         ));
     }
+
     let rule = format!(
         include_str!("agent.rules"),
         user = literal(account.user()),

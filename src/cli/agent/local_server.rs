@@ -46,6 +46,7 @@ impl<'a> ConfiguredServer<'a> {
                 });
             }
         }
+
         all.retain(|it| {
             named.map_or(it.address.host == host, |named| {
                 it.address.to_string() == named
@@ -86,6 +87,7 @@ impl<'a> LocalServer<'a> {
                 given.name, configured.address
             ));
         }
+
         let process = running(&configured, given.data.as_deref())?;
         let hidden = || {
             format!(
@@ -104,6 +106,7 @@ impl<'a> LocalServer<'a> {
                  or add `--unit`",
             )?),
         };
+
         Ok(Self {
             account: Account::of_process(process.id()).ok_or_else(hidden)?,
             data: process.directory().ok_or_else(hidden)?,
@@ -139,6 +142,7 @@ impl<'a> LocalServer<'a> {
                 literal(password)
             ),
         };
+
         let mut text = format!(
             "# The database server on this host. `pointsman agent install` writes this file if it \
              is missing.\n\
@@ -151,6 +155,7 @@ impl<'a> LocalServer<'a> {
             text +=
                 &format!("stop: [systemctl, stop, {unit}]\nstart: [systemctl, start, {unit}]\n");
         }
+
         text
     }
 
@@ -221,6 +226,7 @@ fn login(options: &PostgresOptions, tls: PostgresTls, user: &str, passfile: &Pat
         PostgresTls::VerifyCa => "verify-ca",
         PostgresTls::VerifyFull => "verify-full",
     };
+
     // Before version 16, libpq cannot find the system's CA certificates.
     let bundles = [
         "/etc/ssl/certs/ca-certificates.crt",

@@ -118,6 +118,7 @@ async fn serve(
              run programs here: add `--certificate` and `--key`"
         )));
     }
+
     let tls = files.map(|files| tls(files).map_err(missing)).transpose()?;
     let (pooler, keeper) = pgbouncer.map(|it| Pooler::new(it, state)).unzip();
     let worker = Worker::open_with(state, host, pooler.clone());
@@ -134,6 +135,7 @@ async fn serve(
         serving.await;
         return Ok(());
     };
+
     let listen =
         |kind| signal(kind).map_err(|why| missing(format!("cannot listen for signals: {why}")));
     let mut terminate = listen(SignalKind::terminate())?;

@@ -99,6 +99,7 @@ impl Tested {
         if *slow.op == program(&["true"]) {
             *slow.op = program(&["sleep", "5"]);
         }
+
         let kill = async {
             tokio::time::sleep(BEGINS_WITHIN).await;
             restart()
@@ -112,6 +113,7 @@ impl Tested {
                 break late;
             }
         };
+
         let done = self.ask("once", 8, Act::Observe).await;
         let begun = self.ask_as(slow, "killed", 6, Act::Observe).await;
         let one_of = |what, outcome: Outcome, kinds: &[&str]| {
@@ -188,6 +190,7 @@ async fn test(
     if let Outcome::Unreachable { reason, .. } = &first {
         return Err(Exit::Missing(reason.clone()));
     }
+
     let repeated = tested.ask("once", 5, Act::Apply).await;
     let older = tested.ask("once", 4, Act::Apply).await;
     let newer = tested.ask("once", 6, Act::Apply).await;
@@ -252,6 +255,7 @@ async fn test(
     if let Some(restart) = restart {
         results.extend(tested.killed(restart).await.map_err(Exit::Missing)?);
     }
+
     let tried: Tried = results
         .into_iter()
         .map(|(what, outcome, holds)| {
@@ -282,6 +286,7 @@ fn print_results(output: Output, who: &str, tried: &Tried) -> Done {
     if output == Output::Text {
         print(&lines.collect::<String>());
     }
+
     if failed > 0 {
         let message = format!(
             "{who} cannot be relied on: {failed} of {} tests failed",
@@ -289,8 +294,10 @@ fn print_results(output: Output, who: &str, tried: &Tried) -> Done {
         );
         return Err(Exit::No(message).with_field("tests", tests));
     }
+
     if output == Output::Json {
         print_json(&json!({"tests": tests}));
     }
+
     Ok(())
 }

@@ -180,6 +180,7 @@ mod tests {
             let is_shown = help.contains("Example: ") || command.get_name() == "completions";
             assert!(is_shown, "`{}` has no example", command.get_name());
         }
+
         inner.for_each(every_leaf);
     }
 }

@@ -115,6 +115,7 @@ pub fn list_in_help(root: Command) -> Command {
             let _ = writeln!(template, "  {literal}{name:<12}{literal:#} {summary}");
         }
     }
+
     template +=
         "\n`pointsman help COMMAND` has the details and an example.\n\n{all-args}{after-help}";
     let root = names().fold(root, |root, name| {

@@ -38,6 +38,7 @@ fn page() -> String {
         let summary = about.split(". ").next().unwrap().trim_end_matches('.');
         writeln!(out, "| [`{name}`](#{name}) | {summary} |").unwrap();
     }
+
     out.push_str("\n## Global options\n\n");
     out.push_str(&arguments(&root, true));
     out.push_str("\n## Exit codes\n\n");
@@ -45,6 +46,7 @@ fn page() -> String {
     for command in subcommands(&root) {
         section(&mut out, command, command.get_name());
     }
+
     out
 }
 
@@ -82,6 +84,7 @@ fn section(out: &mut String, command: &Command, path: &str) {
             }
         }
     }
+
     for inner in subcommands(command) {
         section(out, inner, &format!("{path} {}", inner.get_name()));
     }
@@ -125,12 +128,14 @@ fn row(arg: &Arg) -> String {
                 .map(|value| format!("`{}`", value.display())),
         );
     }
+
     if let Some(variable) = arg.get_env() {
         write!(description, "<br>Environment: `{}`.", variable.display()).unwrap();
     }
     if arg.is_required_set() {
         default.push_str("required");
     }
+
     format!("| {short}`{arg}` | {description} | {default} |\n")
 }
 
@@ -153,6 +158,7 @@ fn after_help(command: &Command) -> String {
             rows.collect::<String>()
         ));
     }
+
     let examples: Vec<&str> = help
         .lines()
         .filter_map(|line| line.strip_prefix("Example: "))
@@ -160,6 +166,7 @@ fn after_help(command: &Command) -> String {
     if !examples.is_empty() {
         parts.push(format!("```sh\n{}\n```\n", examples.join("\n")));
     }
+
     parts.join("\n")
 }
 
@@ -170,6 +177,7 @@ fn the_page_is_up_to_date() {
     if std::env::var_os("POINTSMAN_BLESS").is_some_and(|bless| bless == "1") {
         std::fs::write(&file, &page).unwrap();
     }
+
     let is_current = std::fs::read_to_string(&file).is_ok_and(|text| text == page);
     assert!(
         is_current,

@@ -73,6 +73,7 @@ impl Remote {
         if !self.is_used() {
             return Vec::new();
         }
+
         let servers: Vec<_> = self.servers.iter().map(ToString::to_string).collect();
         let path = |path: &Option<PathBuf>| path.clone().map(OsString::from);
         let options = [

@@ -36,11 +36,13 @@ pub(super) async fn of_web_servers(config: &Config, now: Timestamp) -> Vec<(Stri
         };
         let mut contact = Contact::new(WAIT);
         let headers = exchange(&mut contact, &net, request).await.ok()?.headers;
+
         // A cache keeps the date of the original response.
         let date = headers.get(header::DATE)?;
         if headers.contains_key(header::AGE) {
             return None;
         }
+
         Some((
             date.to_str().ok()?.to_owned(),
             now.checked_add(contact.took()).ok()?,

@@ -38,6 +38,7 @@ pub(super) fn examine(file: &Path, setup: &Setup, account: &Account) -> Vec<Diag
     let view = View {
         root: account.root(),
     };
+
     // Under `DynamicUser` the directory is a link that only the running service can follow.
     let is_hidden = view.root.is_none() && setup.config.state_directory().is_symlink();
     let written = if is_hidden {
@@ -53,6 +54,7 @@ pub(super) fn examine(file: &Path, setup: &Setup, account: &Account) -> Vec<Diag
         let written = written
             .iter()
             .filter_map(|path| view.defect(path, Access::WRITE_OK, Defect::Unwritable));
+
         // The daemon removes its temporary files at any time.
         Vec::from_iter(
             read.chain(written.filter(|(_, defect)| !matches!(defect, Defect::Missing(_)))),
@@ -66,6 +68,7 @@ pub(super) fn examine(file: &Path, setup: &Setup, account: &Account) -> Vec<Diag
             "run `pointsman doctor` as root",
         )];
     };
+
     defects.extend(
         secrets
             .filter(|path| is_exposed(path))
@@ -94,7 +97,9 @@ fn state(config: &Config) -> Vec<PathBuf> {
             .flatten()
             .map(|entry| entry.path())
     };
+
     let all = own.flat_map(|directory| entries(directory).chain([directory.to_owned()]));
+
     // The directory may be the root of a volume.
     all.filter(|path| !path.ends_with("lost+found"))
         .flat_map(absolute)
@@ -132,6 +137,7 @@ impl View {
         if ![Errno::ACCESS, Errno::PERM, Errno::ROFS].contains(&error) {
             return Some((path.to_owned(), Defect::Missing(error.to_string())));
         }
+
         let target = fs::read_link(path)
             .map_or_else(|_| path.to_owned(), |target| path.with_file_name(target));
         let closed = target

@@ -32,6 +32,7 @@ impl Installation {
                 is_served: true,
             });
         }
+
         let file = ConfigFile::read(&common.config)?;
         let status = match status {
             Ok(status) => Some(status),
@@ -42,9 +43,11 @@ impl Installation {
                 None
             }
         };
+
         if let Some(status) = &status {
             pointsman_sys::name_site(status.site.clone());
         }
+
         let site = common
             .site
             .as_deref()
@@ -68,6 +71,7 @@ impl Installation {
                 is_served: false,
             });
         };
+
         let served = change::served(common).map(|(setup, _)| setup);
         report.examine(Area::Configuration, || match (&on_disk, &served) {
             (Ok(on_disk), Ok(served)) => configuration::unapplied(on_disk, served, &status),

@@ -41,12 +41,14 @@ pub(super) fn run(common: &Common, arguments: &DoctorArguments) -> Done {
             )],
         });
     }
+
     examine_dns(&installation, &runtime, &mut report);
     if !installation.setup.config.services.is_empty() {
         report.examine(Area::Addresses, || {
             runtime.block_on(addresses::examine(&installation.setup))
         });
     }
+
     examine_sites(common, &installation, &runtime, &mut report);
     examine_failover(common, &installation, &mut report);
 
@@ -62,6 +64,7 @@ pub(super) fn run(common: &Common, arguments: &DoctorArguments) -> Done {
     if report.count(Urgency::Error) > 0 || report.count(arguments.fail_on) > 0 {
         return Err(Exit::No(String::new()));
     }
+
     if report.count(Urgency::Unchecked) > 0 {
         Err(Exit::Missing(String::new()))
     } else {
@@ -102,6 +105,7 @@ fn examine_dns(
             }
         }
     }
+
     for survey in runtime.block_on(survey::all(&setup.config, zones, scope)) {
         RULES
             .iter()
@@ -116,6 +120,7 @@ fn examine_sites(
     report: &mut Examination,
 ) {
     let config = &installation.setup.config;
+
     // The status is fetched again each time, because the queries may have taken long.
     let status = || client::get(common, "/v1/status", &[]);
     if installation.status.is_some() {
@@ -132,6 +137,7 @@ fn examine_sites(
             })
         });
     }
+
     report.examine(Area::Clocks, || {
         installation.ask(|| {
             let status = status()?;
@@ -148,6 +154,7 @@ fn examine_sites(
     let Some(store) = &config.store.etcd else {
         return;
     };
+
     report.examine(Area::Etcd, || Vec::from_iter(etcd::too_few_members(store)));
     report.examine(Area::Etcd, || runtime.block_on(failed_members(store)));
     report.examine(Area::Etcd, || {
@@ -178,6 +185,7 @@ async fn failed_members(store: &EtcdStore) -> Vec<Diagnosis> {
             fix,
         )];
     }
+
     pointsman_io::etcd::Client::failed_members(store)
         .await
         .iter()
@@ -191,10 +199,12 @@ fn examine_failover(common: &Common, installation: &Installation, report: &mut E
         status,
         is_served,
     } = installation;
+
     // A witness runs no workflow, and the simulation would give its mode to all sites.
     if setup.config.observers.contains(&setup.config.site.name) {
         return;
     }
+
     if !setup.workflows.is_empty() {
         report.examine(Area::Workflows, || {
             installation.ask(|| {
@@ -214,6 +224,7 @@ fn examine_failover(common: &Common, installation: &Installation, report: &mut E
             })
         });
     }
+
     if setup.config.services.ids().next().is_some() {
         report.examine(Area::Survival, || {
             if status.is_some() && *is_served {

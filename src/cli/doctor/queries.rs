@@ -73,6 +73,7 @@ impl Resolvers {
                 Err(why) => why,
             };
         }
+
         Err(failure)
     }
 

@@ -81,6 +81,7 @@ pub(super) fn text(common: &Common, report: &Examination) -> String {
             }
         }
     }
+
     let [errors, warnings, unchecked] =
         [Urgency::Error, Urgency::Warning, Urgency::Unchecked].map(|it| report.count(it));
     out + &format!(

@@ -123,6 +123,7 @@ async fn find_parent(zone: &Name, resolvers: &Resolvers) -> Result<Vec<SocketAdd
         if hosts.is_empty() {
             continue;
         }
+
         let found = join_all(
             hosts
                 .iter()
@@ -134,6 +135,7 @@ async fn find_parent(zone: &Name, resolvers: &Resolvers) -> Result<Vec<SocketAdd
         if found.is_empty() {
             return Err(format!("no name server of {ancestor} has an address"));
         }
+
         return Ok(found
             .into_iter()
             .take(SERVERS_MAX)
@@ -173,6 +175,7 @@ async fn name_server(expected: &Expected, host: &Name, address: IpAddr) -> NameS
             over_tcp(at, name, rtype).await
         }
     };
+
     let mut server = NameServer {
         host: host.clone(),
         address,
@@ -184,6 +187,7 @@ async fn name_server(expected: &Expected, host: &Name, address: IpAddr) -> NameS
     if server.serial(zone).is_none() {
         return server;
     }
+
     server.keys = Some(ask(zone, RecordType::DNSKEY).await);
     for question in &expected.questions {
         server
@@ -193,5 +197,6 @@ async fn name_server(expected: &Expected, host: &Name, address: IpAddr) -> NameS
             break;
         }
     }
+
     server
 }

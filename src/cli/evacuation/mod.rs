@@ -57,6 +57,7 @@ pub(super) fn give(
     if dry_run.dry_run {
         return order::give_or_preview(common, why, dry_run, what);
     }
+
     let (answer, view) = carry_out(common, region, why, what)?;
     order::print_answer(
         common,
@@ -85,6 +86,7 @@ pub(super) fn drain(
     if dry_run.dry_run {
         return order::give_or_preview(common, why, dry_run, what);
     }
+
     let (answer, view) = carry_out(common, &region, why, what)
         .map_err(|exit| exit.map_refusal(|why: &str| format!("{region} is not drained: {why}")))?;
     complain(&view.progress);
@@ -93,6 +95,7 @@ pub(super) fn drain(
         Some(percent) => drain_wait::run(common, &region, &message, percent, wait.timeout)?,
         None => order::print_answer(common, &OrderAnswer { message, ..answer }, json!({})),
     }
+
     Ok(())
 }
 
@@ -180,6 +183,7 @@ fn show(common: &Common, region: Option<&str>, all: bool) -> Done {
         Output::Json => print_json(&view),
         Output::Text => print(&order::paste(common, &describe(&view, all))),
     }
+
     Ok(())
 }
 
@@ -191,6 +195,7 @@ fn describe(view: &EvacuationView, all: bool) -> String {
     if !view.why.is_empty() {
         out += &format!("{}\n", view.why);
     }
+
     let mut steps = Vec::from_iter(
         view.steps
             .iter()
@@ -226,8 +231,10 @@ fn describe(view: &EvacuationView, all: bool) -> String {
             table(&["STEP", "TO", "STATE", "WHY"], &Vec::from_iter(rows))
         );
     }
+
     if more > 0 {
         out += &format!("… and {more} more; `pointsman evacuation show --all` lists them\n");
     }
+
     out
 }

@@ -26,6 +26,7 @@ pub fn move_out(common: &Common, region: &str, why: &Why) -> Done {
             stuck.why
         )));
     }
+
     for WayOut { what, order, .. } in ways {
         let Some(order) = order else { continue };
         complain(&format!("moving {} out of {region}", what.join(" and ")));
@@ -37,6 +38,7 @@ pub fn move_out(common: &Common, region: &str, why: &Why) -> Done {
             complain(&message)
         }
     }
+
     Ok(())
 }
 
@@ -50,6 +52,7 @@ fn follow(common: &Common, region: &str, execution: &str) -> Done {
                 complain(&format!("  {}: {}: {}", stage.name, stage.state, stage.why));
             }
         }
+
         match view.state {
             State::Succeeded | State::SucceededWithExceptions => return Ok(()),
             State::Running => std::thread::sleep(POLL_EVERY),

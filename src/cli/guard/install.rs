@@ -73,9 +73,11 @@ pub(super) async fn install(
         );
         return Err(format!("{why}\nThe installation {undone}."));
     }
+
     if guard.sites.is_empty() {
         complain("warning: without `--ask`, the guard stops a writer whenever etcd is down\n");
     }
+
     Ok(format!("{} guards {server}", own.name()))
 }
 
@@ -87,6 +89,7 @@ pub(super) fn uninstall(cluster: &str, region: &str, name: &str) -> Result<Strin
             own.name()
         ));
     }
+
     complain(&format!(
         "stopping {}, which waits until etcd has deleted its record\n",
         own.name()
@@ -118,6 +121,7 @@ fn find_server(server: &GuardedServer, named: Option<String>) -> Result<(String,
             "the server is not running on this host: start it with `systemctl start`".to_owned(),
         );
     }
+
     // A server that was started by hand may be in the unit of a login or of cron.
     running.retain(|process| match unit_of(process) {
         Some(unit) if named.is_none() => is_main_process(&unit, process),
@@ -143,12 +147,14 @@ async fn check(guard: &GuardSettings, own: &GuardUnit, server: &str) -> Result<(
             "the name {server} has special characters: rename the unit"
         ));
     }
+
     if guard.stops_within < STOP_TIMEOUT * 2 {
         return Err(format!(
             "systemd needs a `--stops-within` of {} at least",
             show_span(STOP_TIMEOUT * 2)
         ));
     }
+
     for unit in property(server, "BindsTo")?.split_whitespace() {
         if property(unit, "ExecStart")?.contains(" guard ") {
             return Err(format!(
@@ -164,6 +170,7 @@ async fn check(guard: &GuardSettings, own: &GuardUnit, server: &str) -> Result<(
             ));
         }
     }
+
     let registration = guard
         .registration()
         .await
@@ -176,6 +183,7 @@ async fn check(guard: &GuardSettings, own: &GuardUnit, server: &str) -> Result<(
             guard.region, guard.name
         ));
     }
+
     match guard
         .sites_are_alone()
         .await
@@ -207,6 +215,7 @@ fn command(common: &Common, guard: &GuardSettings, server: &str) -> io::Result<V
     if let GuardedServer::Postgres(data) = &guard.server {
         words.push(path("data", data)?);
     }
+
     words.extend(common.site.iter().map(|site| format!("--site={site}")));
     words.extend(guard.sites.iter().map(|site| format!("--ask={site}")));
     words.extend(
@@ -240,6 +249,7 @@ async fn until_vouching(guard: &GuardSettings, own: &GuardUnit) -> Result<(), St
                  be able to read the configuration and its credentials."
             ));
         }
+
         let is_active = property(&unit, "ActiveState")? == "active";
         match guard.registration().await {
             Ok(Registration::Vouches) if is_active => return Ok(()),
@@ -248,6 +258,7 @@ async fn until_vouching(guard: &GuardSettings, own: &GuardUnit) -> Result<(), St
             _ => {}
         }
     }
+
     Err(match doubt {
         Some(why) => format!("the server is not guarded: {why}"),
         None => {
@@ -280,10 +291,12 @@ fn remove(own: &GuardUnit) -> Result<(), String> {
         systemctl(&["stop", &own.name()])?;
         systemctl(&["disable", "--no-reload", &own.name()])?;
     }
+
     let files: Vec<_> = installed_files(own).collect();
     for path in &files {
         fs::remove_file(path).map_err(|why| format!("cannot remove {}: {why}", path.display()))?;
     }
+
     if files.is_empty() {
         Ok(())
     } else {

@@ -29,6 +29,7 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         print_message(common.output, &done);
         return Ok(());
     }
+
     let (config, _) = sys::load_config(&common.config)?;
     let GuardArguments {
         cluster,
@@ -65,6 +66,7 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
                 .to_owned(),
         ));
     };
+
     let runtime = tokio::runtime::Runtime::new()
         .map_err(|why| Exit::Missing(format!("cannot start the async runtime: {why}")))?;
     if arguments.forget {
@@ -74,12 +76,14 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         print_message(common.output, &done);
         return Ok(());
     }
+
     if arguments.install
         && data.is_none()
         && !matches!(config.clusters[cluster_id].kind, ClusterKind::Mysql(_))
     {
         data = install::only_data_directory();
     }
+
     let server = server(&config, cluster_id, region_id, &name, data).map_err(no)?;
     if !sites.is_empty() && sites.len() != config.sites.len() {
         return Err(no(format!(
@@ -88,6 +92,7 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
             config.sites.len()
         )));
     }
+
     // Otherwise a wrong file would be noticed only when etcd is lost.
     if let Some(ca) = &ask_ca {
         let net = Net::new();
@@ -95,6 +100,7 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         let trust = runtime.block_on(async { net.trust(&files, Clock.deadline(lease)).await });
         trust.map_err(|why| Exit::Missing(format!("`--ask-ca`: {why}")))?;
     }
+
     let mut guard = GuardSettings {
         store,
         cluster,
@@ -115,10 +121,12 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         print_message(common.output, &done);
         return Ok(());
     }
+
     let service = Service::find(unit).map_err(no)?;
     guard.stops_within = with_watchdog(&guard, service.watchdog()).map_err(no)?;
     sys::start_logging(log).map_err(Exit::Missing)?;
     let kept = runtime.block_on(guard.keep(Arc::new(service)));
+
     // The exit must not wait for a task that a hanging disk or resolver blocks.
     runtime.shutdown_background();
     kept.map_err(|why| {
@@ -139,6 +147,7 @@ fn with_watchdog(guard: &GuardSettings, watchdog: Duration) -> Result<Duration, 
             show_span(stops_within * 2)
         ));
     }
+
     Ok(stops_within)
 }
 

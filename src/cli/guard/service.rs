@@ -45,6 +45,7 @@ impl Service {
                     .to_owned(),
             );
         };
+
         let installed = match (server, env::var_os("RUNTIME_DIRECTORY")) {
             (None, _) => None,
             (Some(_), None) => {
@@ -55,6 +56,7 @@ impl Service {
                 marker: PathBuf::from(directory).join(MARKER),
             }),
         };
+
         let service = Self {
             systemd,
             watchdog: half * 2,
@@ -87,12 +89,14 @@ impl Service {
                 }
             }
         };
+
         if names.is_empty() {
             return Ok(Reach::Nothing(format!(
                 "no service is bound to {own}, so that nothing would stop the server: run the \
                  guard's command with `--install`"
             )));
         }
+
         let groups: Result<Vec<_>, _> = names
             .split_whitespace()
             .map(|unit| property(unit, "ControlGroup"))

@@ -51,6 +51,7 @@ pub(super) async fn servers(
                         server.address()
                     ));
                 }
+
                 let fix = match failure.class {
                     FailureClass::Denied => {
                         "Name an existing user with --login and --password-file"
@@ -152,6 +153,7 @@ impl Detector<'_> {
             .connect(&self.net, address, Close::Gracefully)
             .await?;
         let mut reply = Vec::new();
+
         // A reset connection is a reply too.
         let _ = contact.bound(stream.write_all(request)).await?;
         let _ = contact
@@ -254,6 +256,7 @@ impl Detector<'_> {
         let [Reply::Text(info), Reply::Array(subscribers)] = &replies[..] else {
             return Err(Failure::rubbish("it does not answer like Redis"));
         };
+
         let info = redis::Info::new(info);
         let sentinel =
             matches!(subscribers[..], [_, Reply::Number(1..)]).then_some(Manager::Sentinel);

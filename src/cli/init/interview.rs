@@ -81,12 +81,14 @@ impl<R: BufRead, W: Write> Interview<R, W> {
                 },
             )?;
         }
+
         if self.given.name.is_none() {
             self.ask(
                 "DNS name that clients use (like shop.example.com)",
                 |it, text| set(&mut it.name, "--name", text),
             )?;
         }
+
         let regions = [
             "Preferred region and its address (like eu-west=192.0.2.10)",
             "Other region (like us-east=198.51.100.10)",
@@ -97,6 +99,7 @@ impl<R: BufRead, W: Write> Interview<R, W> {
                 Ok(vec!["--region".to_owned(), text.to_owned()])
             })?;
         }
+
         if let (None, Some(name)) = (&self.given.check, &self.given.name) {
             let question = format!(
                 "Health check, with a name that the certificate has (Enter for https://{name}/)"
@@ -105,6 +108,7 @@ impl<R: BufRead, W: Write> Interview<R, W> {
                 set_unless_empty(&mut it.check, "--check", text)
             })?;
         }
+
         self.sites()?;
         match self.given.template {
             Some(Template::Database) => self.database()?,
@@ -116,12 +120,14 @@ impl<R: BufRead, W: Write> Interview<R, W> {
             }
             _ => {}
         }
+
         if self.given.channel.is_none() {
             let question = "Webhook URL or PagerDuty key for notifications (Enter for none)";
             self.ask(question, |it, text| {
                 set_unless_empty(&mut it.channel, "--channel", text)
             })?;
         }
+
         Ok(())
     }
 
@@ -152,6 +158,7 @@ impl<R: BufRead, W: Write> Interview<R, W> {
             }
             _ => {}
         }
+
         let _ = writeln!(self.output);
         Ok(())
     }
@@ -171,16 +178,19 @@ impl<R: BufRead, W: Write> Interview<R, W> {
                 }
             })?;
         }
+
         if self.given.name_servers.len() == 2 && self.given.witness.is_none() {
             self.ask(
                 "Third site, which only votes (like lon1=203.0.113.53)",
                 |it, text| set(&mut it.witness, "--witness", text),
             )?;
         }
+
         if self.given.name_servers.len() > 1 && self.given.etcd.is_empty() {
             let question = "URLs of all etcd members (like https://etcd1.example.com:2379)";
             self.ask(question, |it, text| add(&mut it.etcd, "--etcd", "", text))?;
         }
+
         Ok(())
     }
 
@@ -198,11 +208,13 @@ impl<R: BufRead, W: Write> Interview<R, W> {
                 })?;
             }
         }
+
         if self.given.offline && self.given.system.is_none() {
             self.ask("System (postgres, mysql, mariadb or redis)", |it, text| {
                 set(&mut it.system, "--system", text)
             })?;
         }
+
         if !self.given.offline && self.given.login.is_none() && self.given.password_file.is_none() {
             let question =
                 "Existing database user, to find the writer (Enter for the administrator)";
@@ -219,6 +231,7 @@ impl<R: BufRead, W: Write> Interview<R, W> {
                 },
             )?;
         }
+
         if self.given.failback.is_none() && !self.given.no_rejoin {
             let question =
                 "Time in UTC to move the writer back after a failover, or never (Enter for 03:00)";
@@ -226,6 +239,7 @@ impl<R: BufRead, W: Write> Interview<R, W> {
                 set_unless_empty(&mut it.failback, "--failback", text)
             })?;
         }
+
         Ok(())
     }
 
@@ -243,6 +257,7 @@ impl<R: BufRead, W: Write> Interview<R, W> {
                     "the input has ended, so nothing was written".to_owned(),
                 ));
             }
+
             let mut given = self.given.clone();
             match apply(&mut given, line.trim()).and_then(|words| validate(&given).map(|()| words))
             {
@@ -320,6 +335,7 @@ fn add<T: FromStr<Err = String>>(
         list.push(value.parse()?);
         words.extend([option.to_owned(), value]);
     }
+
     if words.is_empty() {
         Err("give at least one".to_owned())
     } else {
@@ -352,6 +368,7 @@ mod tests {
             name: "www.example.com".parse().ok(),
             ..Default::default()
         };
+
         // In each group, only the last answer is valid.
         let typed = [
             "database",

@@ -32,6 +32,7 @@ pub(super) fn run(common: &Common, arguments: InitArguments) -> Done {
     if !stdin().is_terminal() || interview::missing(&arguments).is_empty() {
         return write(common, arguments);
     }
+
     let mut interview = Interview::new(stdin().lock(), stderr(), arguments);
     let result = interview.complete().and_then(|()| {
         interview.complete_for(manager(interview.arguments())?)?;
@@ -47,6 +48,7 @@ pub(super) fn run(common: &Common, arguments: InitArguments) -> Done {
             "This command has your answers, so that you can correct one:\n  {command} {answers}"
         ));
     }
+
     result
 }
 
@@ -75,6 +77,7 @@ fn write(common: &Common, arguments: InitArguments) -> Done {
             ApplicationKind::Database(runtime.block_on(database(&arguments, &answers))?.into())
         }
     };
+
     let (database, patroni_members) = match &application {
         ApplicationKind::Database(it) if !arguments.offline => (
             Some((it.system(), it.writer().clone())),
@@ -82,6 +85,7 @@ fn write(common: &Common, arguments: InitArguments) -> Done {
         ),
         _ => (None, Vec::new()),
     };
+
     let has_address = !arguments.offline
         && answers
             .name_servers
@@ -130,6 +134,7 @@ fn write(common: &Common, arguments: InitArguments) -> Done {
         Output::Json => print_json(&summary.json()),
         Output::Text => print(&summary.to_string()),
     }
+
     Ok(())
 }
 
@@ -146,6 +151,7 @@ fn answers(given: &InitArguments) -> Result<(Template, InitAnswers), Exit> {
             missing.join("\n  ")
         )));
     };
+
     let of_database = [
         ("--database", !given.databases.is_empty()),
         ("--system", given.system.is_some()),
@@ -163,9 +169,11 @@ fn answers(given: &InitArguments) -> Result<(Template, InitAnswers), Exit> {
     {
         return Err(refused(format!("{option} needs `pointsman init database`")));
     }
+
     if given.namespace.is_some() && template != Template::Kubernetes {
         return Err(refused("--namespace needs `pointsman init kubernetes`"));
     }
+
     let regions = given.regions.clone().try_into();
     let answers = InitAnswers {
         name,
@@ -203,6 +211,7 @@ async fn database(given: &InitArguments, answers: &InitAnswers) -> Result<Databa
         )
         .map_err(refused);
     }
+
     let mut found = detect::servers(given, &given.databases).await?;
     let mut expected = None;
     let mut patroni = None;
@@ -219,11 +228,13 @@ async fn database(given: &InitArguments, answers: &InitAnswers) -> Result<Databa
         expected = Some(Manager::Patroni);
         patroni = Some(access);
     }
+
     if given.sentinels.is_empty() {
         return Ok(DatabaseServers::detected(&found, expected, ca)
             .map_err(refused)?
             .with_patroni(patroni));
     }
+
     let run_id = found
         .iter()
         .filter(|(_, it)| it.is_writer)

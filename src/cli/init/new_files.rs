@@ -30,6 +30,7 @@ impl NewFiles {
                 _ => unwritable(&path, &why),
             })?;
         }
+
         Ok(created)
     }
 
@@ -38,6 +39,7 @@ impl NewFiles {
             self.replaced = Some(path.to_owned());
             return fs::write(path, &file.text);
         }
+
         let mode = if file.is_secret { 0o600 } else { 0o644 };
         let mut opened = OpenOptions::new()
             .write(true)
@@ -45,6 +47,7 @@ impl NewFiles {
             .mode(mode)
             .open(path)?;
         self.created.push(path.to_owned());
+
         // The service must be able to read the file under any umask.
         opened.set_permissions(Permissions::from_mode(mode))?;
         opened.write_all(file.text.as_bytes())

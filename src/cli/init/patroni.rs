@@ -44,6 +44,7 @@ pub(super) async fn survey(
             Exit::Missing(format!("Patroni at {api}: {why}. Nothing was written."))
         })?;
     }
+
     let PatroniLayout {
         servers,
         spans_regions,
@@ -71,12 +72,14 @@ async fn members(access: &PatroniAccess, api: &HostPort) -> Result<Vec<ListedMem
             never_leads: it["tags"]["nofailover"] == true,
         })
     };
+
     let members = cluster["members"]
         .as_array()
         .filter(|it| !it.is_empty())
         .and_then(|it| it.iter().map(member).collect());
     let members = members
         .ok_or("it does not list its members; check `patronictl list` and --patroni-port")?;
+
     // Patroni checks the login, and then rejects the empty change.
     match ask(access, api, Method::PATCH, "config", "{}")
         .await?
@@ -112,6 +115,7 @@ async fn ask(
         close: Close::Gracefully,
         ..Request::new(method, &url, &trust)
     };
+
     // Reading needs no login, so the password goes only to a server that has answered like Patroni.
     if let Some((user, password)) = access.login.as_ref()
         && request.method != Method::GET
@@ -122,6 +126,7 @@ async fn ask(
             login.parse().expect("Base64 is valid in a header"),
         );
     }
+
     let answer = exchange(&mut Contact::new(WAIT), &Net::new(), request).await;
     answer
         .map_err(|why| format!("{why}; start it, or set --patroni-port, and --patroni-ca for TLS"))

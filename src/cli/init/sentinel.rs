@@ -55,6 +55,7 @@ async fn masters(given: &InitArguments, address: &HostPort) -> Result<Vec<Reply>
         let mut session = redis::Session::open(&mut contact, &net, &login).await?;
         session.run(&contact, &[&["SENTINEL", "MASTERS"]]).await
     };
+
     let mut replies = match ask(None, given.sentinel_password_file.as_ref()).await {
         Err(failure) if failure.class == FailureClass::Denied => {
             ask(given.login.as_deref(), given.password_file.as_ref()).await?
@@ -71,6 +72,7 @@ fn settings(master: &Reply, run_id: &str) -> Option<MonitorSettings> {
     let Reply::Array(fields) = master else {
         return None;
     };
+
     let text = |name: &str| {
         fields.chunks(2).find_map(|pair| match pair {
             [Reply::Text(key), Reply::Text(value)] if key == name => Some(value),

@@ -39,6 +39,7 @@ impl fmt::Display for Summary {
                  servers.\n"
             )?;
         }
+
         if !self.patroni_members.is_empty() {
             writeln!(
                 f,
@@ -47,6 +48,7 @@ impl fmt::Display for Summary {
             )?;
             writeln!(f, "  {}\n", self.patroni_members.join("\n  "))?;
         }
+
         writeln!(f, "Wrote to {}:", self.directory.display())?;
         let width = self
             .files
@@ -67,6 +69,7 @@ impl fmt::Display for Summary {
                 .iter()
                 .try_for_each(|check| writeln!(f, "  {check}"))?;
         }
+
         writeln!(f, "\nNext steps, in that directory:")?;
         for (number, step) in (1..).zip(&self.steps) {
             writeln!(f, "\n{number}. {}", step.text.replace(". ", ".\n   "))?;
@@ -77,6 +80,7 @@ impl fmt::Display for Summary {
             if step.command.is_some() && step.content.is_some() {
                 writeln!(f, "   That runs:")?;
             }
+
             step.content
                 .iter()
                 .flat_map(|it| it.lines())
@@ -88,6 +92,7 @@ impl fmt::Display for Summary {
                     .try_for_each(|line| writeln!(f, "     {line}"))?;
             }
         }
+
         Ok(())
     }
 }

@@ -43,6 +43,7 @@ pub(super) fn open(
             "systemd passed sockets for {left_over:?}, which `listen:` does not name"
         )));
     }
+
     Ok(Opened {
         sockets,
         ports,
@@ -60,6 +61,7 @@ fn ensure_no_listener_is_lost(
     if closes_sockets {
         faults.extend(listeners.missing_addresses());
     }
+
     for fault in faults {
         let status: Status = client::get(&common.local(), "/v1/status", &[])?;
         if !status
@@ -73,6 +75,7 @@ fn ensure_no_listener_is_lost(
             )));
         }
     }
+
     Ok(())
 }
 
@@ -86,6 +89,7 @@ fn dns_addresses(named: &[SocketAddr], mut of_unit: Vec<SocketAddr>) -> Vec<Sock
     for address in of_unit.iter().filter(|it| !named.contains(it)) {
         info!("DNS is served on {address}, which the socket unit has opened");
     }
+
     let is_covered = |named: &SocketAddr| {
         of_unit
             .iter()
@@ -180,6 +184,7 @@ fn sockets(config: &Config, passed: &mut PassedSockets) -> Result<Sockets, Exit>
             }
         }
     }
+
     let missing = |why: &dyn std::fmt::Display| Exit::Missing(why.to_string());
     let mut sockets = Sockets::adopt(udp, tcp, threads)
         .map_err(|why| missing(&why))?
@@ -193,6 +198,7 @@ fn sockets(config: &Config, passed: &mut PassedSockets) -> Result<Sockets, Exit>
                 .map_err(|why| missing(&why))?;
         }
     }
+
     for Balanced {
         address,
         from,
@@ -204,14 +210,17 @@ fn sockets(config: &Config, passed: &mut PassedSockets) -> Result<Sockets, Exit>
             .add_listener(*address, *carries, Some(from), passed)
             .map_err(|why| missing(&why))?;
     }
+
     for address in &listen.quic {
         let passed = passed.udp(*address).pop();
         sockets
             .add_quic(*address, passed)
             .map_err(|why| missing(&why))?;
     }
+
     if let Some(files) = &config.tls {
         sockets.set_certificate(Certificate::open_or_await(PemFiles::from(files)));
     }
+
     Ok(sockets)
 }

@@ -87,7 +87,9 @@ impl App {
                 return;
             }
         };
+
         let title = self.view.map(|view| self.sections()[view].title);
+
         // The selection follows its row, except on the first row: new problems appear there, and
         // must be seen.
         let followed = if self.selected > 0 {
@@ -199,6 +201,7 @@ impl App {
         if let Some(Item::More(section, _)) = self.item_at(self.selected) {
             return self.open(Some(section));
         }
+
         let selected = self.row_at(self.selected).zip(self.listing.as_ref());
         self.details = selected.map(|((section, row), listing)| Details {
             headings: section.headings,
@@ -249,6 +252,7 @@ impl App {
                 items.extend((more > 0).then_some(Item::More(at, more)));
             }
         }
+
         self.selectable = (0..items.len())
             .filter(|at| matches!(items[*at], Item::Row(..) | Item::More(..)))
             .collect();
@@ -265,6 +269,7 @@ impl App {
             .get(self.selected)
             .copied()
             .unwrap_or_default();
+
         // The line above the selection may hold its headings.
         let latest = at
             .saturating_sub(1)

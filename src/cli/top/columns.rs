@@ -67,6 +67,7 @@ pub(super) fn line(
             );
         }
     }
+
     Line::from(spans).style(if is_selected {
         Style::new().reversed()
     } else {
@@ -91,6 +92,7 @@ fn cells<'a>(
         ]);
         left -= width + gap;
     }
+
     spans
 }
 
@@ -99,6 +101,7 @@ fn widths(section: &Section, room: usize) -> Vec<usize> {
     let Some((last, others)) = section.widths.split_last() else {
         return Vec::new();
     };
+
     let total = |cap: usize| {
         others
             .iter()
@@ -146,6 +149,7 @@ pub(super) fn details(Details { headings, row, .. }: &Details, room: usize) -> V
             ]));
         }
     }
+
     for command in &row.commands {
         lines.push(Line::default());
         lines.extend(
@@ -154,5 +158,6 @@ pub(super) fn details(Details { headings, row, .. }: &Details, room: usize) -> V
                 .map(|line| Line::from(line.cyan())),
         );
     }
+
     lines
 }

@@ -70,6 +70,7 @@ pub(super) fn wrap(mut text: &str, room: usize) -> Vec<&str> {
         lines.push(line);
         text = rest;
     }
+
     lines
 }
 

@@ -27,6 +27,7 @@ impl<'a> Freshness<'a> {
         let Some(received) = received else {
             return Self::NoData { why };
         };
+
         // The monotonic clock stands still while a laptop sleeps, and the wall clock can be set
         // back.
         let by_wall =

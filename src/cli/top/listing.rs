@@ -88,6 +88,7 @@ impl Listing {
         received: Now,
     ) -> Self {
         let mut tables = titled(status, true);
+
         // Where clients are sent matters more than the evidence for it.
         tables.sort_by_key(|(title, _)| !matches!(*title, "Regions" | "Services"));
         let usage = store_usage(status);
@@ -96,6 +97,7 @@ impl Listing {
             let table = copies.unwrap_or_else(|| Table::new(&["SHARED STORE"], Vec::new()));
             tables.push(("Store", table.with_notes(usage)));
         }
+
         let tables = tables
             .into_iter()
             .map(|(title, table)| Section::new(title, table));
@@ -138,6 +140,7 @@ impl Section {
                 Some(_) => owner = row.name().to_lowercase(),
             }
         }
+
         rows.extend(notes.lines().map(|note| Row::new(vec![note.into()])));
         Self {
             title,
@@ -159,6 +162,7 @@ impl Section {
         for (row, problem) in section.rows.iter_mut().zip(problems) {
             row.commands.clone_from(&problem.commands);
         }
+
         section
     }
 }
@@ -171,6 +175,7 @@ impl Row {
             searched.push_str(&cell.text.to_lowercase());
             searched.push('\n');
         }
+
         Self {
             cells,
             commands: Vec::new(),

@@ -60,12 +60,14 @@ pub(super) fn run(common: &Common) -> Done {
 
 fn show(common: Common) -> io::Result<()> {
     let (sender, events) = channel();
+
     // From here on a signal cannot end the process while the terminal is in raw mode.
     watch_signals(&sender)?;
     let mut terminal = FullScreen::enter()?;
     if terminal.has_keyboard() {
         spawn("keys", &sender, read_keys)?;
     }
+
     spawn("requests", &sender, move |sender| {
         while sender.send(Event::Fetched(fetch(&common))).is_ok() {
             std::thread::sleep(REFRESH_EVERY);
@@ -146,6 +148,7 @@ fn watch_signals(sender: &Sender<Event>) -> io::Result<()> {
             let _ = sender.send(Event::End(Ok(())));
         });
     }
+
     spawn("signals", sender, move |_| {
         runtime.block_on(std::future::pending())
     })

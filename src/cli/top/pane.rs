@@ -60,9 +60,11 @@ pub(super) fn lines(problems: &[Problem], room: usize, height: usize) -> Vec<Lin
             );
             lines.push(Line::from(vec![label, Span::raw(text)]));
         }
+
         if !has_next_step {
             continue;
         }
+
         // Nobody should run half a command, or approve half a question.
         let fits = problem.commands.len() <= 1 + spare
             && problem.commands.iter().all(|it| width(it) <= room);
@@ -74,6 +76,7 @@ pub(super) fn lines(problems: &[Problem], room: usize, height: usize) -> Vec<Lin
                 room,
             )]
         };
+
         spare -= commands.len() - 1;
         lines.extend(
             commands
@@ -81,12 +84,14 @@ pub(super) fn lines(problems: &[Problem], room: usize, height: usize) -> Vec<Lin
                 .map(|it| Line::from(vec![pad("", INDENT).into(), it.cyan()])),
         );
     }
+
     if has_hint {
         lines.push(Line::from(format!(
             " … {} more; p lists all problems",
             problems.len() - shown.len()
         )));
     }
+
     lines
 }
 
@@ -113,6 +118,7 @@ fn text(problem: &Problem, room: usize, height: usize) -> Vec<String> {
             rest = &rest[line.len()..];
         }
     }
+
     lines.push(cut(rest, room));
     lines
 }

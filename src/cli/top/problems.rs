@@ -33,11 +33,13 @@ pub(super) fn list(
             format!("pending approvals are unknown: {why}"),
         )),
     }
+
     for problem in &mut problems {
         for text in std::iter::once(&mut problem.text).chain(&mut problem.commands) {
             *text = one_line(&pasted(common, text));
         }
     }
+
     problems.sort_by_key(|problem| problem.level);
     (problems, tally)
 }

@@ -32,6 +32,7 @@ pub(super) fn draw(frame: &mut Frame, app: &mut App, now: Now, colour: bool) {
         };
         lines.push(pane::counts(listing.tally, is_current));
         lines.extend(pane::lines(&listing.problems, room, pane_height));
+
         // Two lines are for the views and the keys.
         if let Some(list_height @ 1..) = height.checked_sub(lines.len() + 2) {
             lines.push(views(app, room));
@@ -39,14 +40,17 @@ pub(super) fn draw(frame: &mut Frame, app: &mut App, now: Now, colour: bool) {
             lines.extend(list(app, room, list_height));
         }
     }
+
     if lines.len() < height {
         lines.resize(height - 1, Line::default());
         lines.push(keys(app, room));
     }
+
     let buffer = frame.buffer_mut();
     for (y, line) in (0..area.height).zip(&lines) {
         buffer.set_line(0, y, line, area.width);
     }
+
     for (at, cell) in buffer.content.iter_mut().enumerate() {
         // Nothing looks healthy on stale data.
         if !colour || (!is_current && cell.fg == Color::Green) {
@@ -77,6 +81,7 @@ fn heading(app: &App, now: Now, room: usize, height: usize) -> Vec<Line<'static>
             (format!("STALE since {at} ({age} ago)"), why)
         }
     };
+
     let mut lines = vec![Line::from(
         pad(&format!(" {title}"), room).red().bold().reversed(),
     )];
@@ -171,6 +176,7 @@ fn list(app: &mut App, room: usize, height: usize) -> Vec<Line<'static>> {
         }
         return lines;
     }
+
     if app.items.is_empty() {
         let text = if app.filter.is_empty() {
             " Nothing to list."
@@ -179,6 +185,7 @@ fn list(app: &mut App, room: usize, height: usize) -> Vec<Line<'static>> {
         };
         return vec![Line::from(text)];
     }
+
     // The headings of a single table do not scroll.
     let headings = if height > 1 {
         app.view.map(Item::Headings)
@@ -220,6 +227,7 @@ fn keys(app: &App, room: usize) -> Line<'static> {
             ("Enter", "details"),
         ],
     };
+
     let mut spans = Vec::new();
     if app.is_typing || !app.filter.is_empty() {
         let filter = cut(&one_line(&app.filter), room / 2);
@@ -229,6 +237,7 @@ fn keys(app: &App, room: usize) -> Line<'static> {
             Style::new().yellow().bold(),
         ));
     }
+
     let mut used = spans.iter().map(|span| width(&span.content)).sum::<usize>();
     for (key, action) in keys {
         used += width(key) + action.len() + 3;
@@ -239,6 +248,7 @@ fn keys(app: &App, room: usize) -> Line<'static> {
             ]);
         }
     }
+
     let position = match (&app.details, app.selectable.len()) {
         (Some(details), _) => format!("as of {}", clock(details.at)),
         (None, 0) => String::new(),

@@ -41,6 +41,7 @@ impl FullScreen {
                 viewport: Viewport::Fixed(area),
             },
         )?;
+
         // The kernel stops a background process that uses the keyboard, such as
         // `timeout 1m pointsman top` in a script.
         let is_background = tcgetpgrp(stdout()).is_ok_and(|foreground| foreground != getpgrp());

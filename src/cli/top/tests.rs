@@ -273,6 +273,7 @@ fn old_data_is_marked_stale_and_has_no_green() {
         );
         assert!(!has_green(&slow));
     }
+
     app.update(Err("no socket".to_owned()));
     assert_shows(
         &text(&mut app),
@@ -346,6 +347,7 @@ fn every_view_fits_every_window() {
             }
         }
     }
+
     let small = text_of(&frame(&mut incident(3, 1), (40, 4), after(0), true));
     assert_shows(&small, &["NEEDS YOU", "eu has been unreachable"]);
 }

@@ -39,6 +39,7 @@ async fn cassandra_by_roles_over_tls() {
             "{statement}"
         );
     }
+
     let address = net.address(0);
     let at = |host: &str, options: &str| {
         house
@@ -52,6 +53,7 @@ async fn cassandra_by_roles_over_tls() {
              canary: {{table: pointsman.canary, level: quorum}}"
         )
     };
+
     let right = at(&address, &login("pointsman"));
     right.until_well().await;
     house.write("password", WRONG);

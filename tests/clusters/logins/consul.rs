@@ -60,6 +60,7 @@ async fn consul_by_token_over_tls() {
         let answer = command.output().unwrap().stdout;
         serde_json::from_slice::<serde_json::Value>(&answer).unwrap_or_default()
     };
+
     // Tokens with the permissions that docs/reference/systems.md lists, and with one permission
     // missing.
     let token = |name: &str, rules: &str| {
@@ -77,6 +78,7 @@ async fn consul_by_token_over_tls() {
         });
         secret
     };
+
     let agent = r#"agent_prefix "" { policy = "read" }"#;
     let right = token(
         "right",

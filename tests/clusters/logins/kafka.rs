@@ -65,6 +65,7 @@ auto.create.topics.enable=false
             String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
         )
     };
+
     let mut format = vec![
         "format".to_owned(),
         "-t".to_owned(),
@@ -82,6 +83,7 @@ auto.create.topics.enable=false
             format!("SCRAM-SHA-{hash}=[name={user},password={RIGHT}]"),
         ]);
     }
+
     let format: Vec<&str> = format.iter().map(String::as_str).collect();
     let (formatted, printed) = tool("kafka.tools.StorageTool", &format);
     assert!(formatted, "{printed}");
@@ -117,6 +119,7 @@ auto.create.topics.enable=false
         "kafka.admin.AclCommand",
         "org.apache.kafka.tools.AclCommand",
     );
+
     // Exactly the permissions that docs/reference/systems.md lists.
     let mut rights = vec!["--add", "--force", "--allow-principal", "User:pointsman"];
     rights.extend([
@@ -163,6 +166,7 @@ async fn kafka_with_every_login_method() {
     for mechanism in ["scram_sha_512", "scram_sha_256", "plain"] {
         let door = at(broker.sasl, &login("pointsman", mechanism));
         door.until_well().await;
+
         // The password changes: first in Kafka, then in the daemon's file.
         house.write("password", WRONG);
         let asked = door.ask().await;
@@ -171,6 +175,7 @@ async fn kafka_with_every_login_method() {
         house.write("password", RIGHT);
         door.well(&door.ask().await);
     }
+
     let door = at(broker.sasl, &login("pointsman", "scram_sha_512"));
     let parts = door.ask().await.judgement.evidence;
     assert_eq!(
@@ -194,6 +199,7 @@ async fn kafka_with_every_login_method() {
     door.ask()
         .await
         .is_unknown("does not support SASL on this port");
+
     // No user name where one is required, and a mechanism that the broker does not offer.
     at(broker.sasl, "tls: {CA}")
         .ask()
@@ -238,6 +244,7 @@ async fn kafka_with_every_login_method() {
         &login("pointsman", "plain").replace("password}", "nowhere}"),
     );
     door.ask().await.is_unknown("cannot read the secret in");
+
     // Clear text to a TLS port.
     let clear = login("pointsman", "plain").replace("tls: {CA}\n", "");
     at(broker.sasl, &clear)

@@ -169,6 +169,7 @@ impl<'a> Door<'a> {
                 last = Some(format!("{:?}", asked.views));
                 tokio::time::sleep(Duration::from_millis(300)).await;
             }
+
             well
         });
         waiting.await;
@@ -194,6 +195,7 @@ impl<'a> Door<'a> {
             let printed = command.output().unwrap();
             all += &String::from_utf8_lossy(&[printed.stdout, printed.stderr].concat());
         }
+
         keeps_secrets(&all);
         all
     }
@@ -217,6 +219,7 @@ async fn asked(config: Arc<Config>, net: Net) -> Asked {
     if cluster::linearizable_budget(&cluster.kind).is_some() {
         proof = Some(cluster::linearizable(&net, &cluster.kind, &group.members[0]).await);
     }
+
     let linearizable = proof.clone().map(|result| Linearizable {
         at: Clock.mono(),
         member: 0,
@@ -279,12 +282,14 @@ impl Asked {
             };
             assert!(told.contains(why), "not `{why}`: {self:#?}");
         }
+
         if let Some(proof) = &self.proof {
             assert!(
                 matches!(proof, LinearizableResult::Unmeasured(_)),
                 "{self:#?}"
             );
         }
+
         assert!(
             self.judgement.reason.contains(why),
             "the verdict does not say `{why}`: {self:#?}"

@@ -86,6 +86,7 @@ async fn make_stream(house: &House, port: u16, connect: &str, first: bool) {
             if !first {
                 wire = wire.secure(contact, &net, &files).await?;
             }
+
             let stream =
                 r#"{"name":"PROBE","subjects":["pointsman.probe"],"num_replicas":3,"max_msgs":1}"#;
             let talk = format!(
@@ -102,6 +103,7 @@ async fn make_stream(house: &House, port: u16, connect: &str, first: bool) {
                 assert!(!line.starts_with("-ERR"), "{line}");
             }
         };
+
         asked.await.is_ok()
     })
     .await;
@@ -134,6 +136,7 @@ async fn nats_users_over_tls() {
             servers.client
         )
     };
+
     let door = |options: &str| house.door("nats", &servers.watched, options);
     let right = door(&publish("pointsman"));
     right.until_well().await;
@@ -157,6 +160,7 @@ async fn nats_users_over_tls() {
         .ask()
         .await
         .is_unproven("Authorization Violation");
+
     // Clear text, which the server refuses; and TLS from the first byte, where the server expects
     // it later.
     let clear = publish("pointsman").replace("tls: after_info", "tls: none");
@@ -227,6 +231,7 @@ async fn nats_with_tls_first_and_a_token() {
     right.shown();
     house.write("password", RIGHT);
     right.well(&right.ask().await);
+
     // A client that waits for the server's first message waits forever, which is no sign of a lost
     // quorum.
     let later = publish.replace("tls: first", "tls: after_info");

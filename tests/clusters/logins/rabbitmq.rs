@@ -31,6 +31,7 @@ fn start(house: &House, api: u16, amqp: u16) -> Server {
     for directory in [&home, &n.join("log")] {
         std::fs::create_dir_all(directory).unwrap();
     }
+
     let cookie = home.join(".erlang.cookie");
     std::fs::write(&cookie, "POINTSMANTESTS").unwrap();
     let only_owner = std::os::unix::fs::PermissionsExt::from_mode(0o400);
@@ -46,6 +47,7 @@ fn start(house: &House, api: u16, amqp: u16) -> Server {
             house.made.server.1.display(),
         )
     };
+
     let text = format!(
         "listeners.tcp = none\nlisteners.ssl.1 = 0.0.0.0:{amqp}\n{}management.ssl.ip = 0.0.0.0\n\
          management.ssl.port = {api}\n{}vm_memory_high_watermark.absolute = 300MB\n\
@@ -132,6 +134,7 @@ async fn rabbitmq_users_over_tls() {
         std::thread::sleep(Duration::from_millis(300));
         tell(&house, &curl, api, "queues/%2F/pointsman", queue)
     });
+
     // Users with the permissions that docs/reference/systems.md lists, without write permission,
     // without the virtual host, and without the tag.
     for (user, tag, write) in [
@@ -153,6 +156,7 @@ async fn rabbitmq_users_over_tls() {
             ));
         }
     }
+
     let members = [format!("https://127.0.0.1:{api}")];
     let login = |user: &str| {
         format!(
@@ -184,6 +188,7 @@ async fn rabbitmq_users_over_tls() {
         .ask()
         .await
         .is_unproven("access to vhost '/' refused");
+
     // Without the tag the API denies access, but a confirmed message still proves the quorum.
     let asked = door(&login("plain")).ask().await;
     assert!(
@@ -207,6 +212,7 @@ async fn rabbitmq_users_over_tls() {
         .ask()
         .await;
     asked.is_unknown("not valid for name \"127.0.0.2\"");
+
     // Clear text AMQP to a TLS port.
     let clear = login("pointsman").replace("tls: true", "tls: false");
     door(&clear)

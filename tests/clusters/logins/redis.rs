@@ -31,6 +31,7 @@ fn launch(house: &House, server: &Path, name: &str, text: &str, sentinel: bool) 
     if sentinel {
         command.arg("--sentinel");
     }
+
     Program::start(&mut command, name, &house.path(&format!("{name}.log")))
 }
 
@@ -39,6 +40,7 @@ async fn redis_users_over_tls() {
     let server = find("redis-server", "redis-server", &[]);
     let house = House::new("redis-logins");
     let [port, watched, renamed] = [(); 3].map(|()| ports::free());
+
     // Users with the permissions that docs/reference/systems.md lists, and with fewer.
     let text = format!(
         "{}save \"\"\nuser default off\nuser sentinel on >{RIGHT} allchannels allkeys +@all\n\
@@ -67,6 +69,7 @@ async fn redis_users_over_tls() {
              sentinels: {{user: {user}, password: {{file: SECRETS/password}}}}"
         )
     };
+
     let door = |options: &str| house.door("redis_sentinel", &members("127.0.0.1"), options);
     let right = door(&login("pointsman"));
     right.until_well().await;

@@ -73,6 +73,7 @@ fn start(house: &House, port: u16) -> Program {
              plugins.security.ssl.{layer}.pemtrustedcas_filepath: ca.pem\n"
         )
     };
+
     let text = format!(
         "cluster.name: logins\nnode.name: m0\npath.data: {data}\npath.logs: {data}\n\
          http.host: 0.0.0.0\n\
@@ -270,6 +271,7 @@ async fn node_behind_a_key(
         let denied = r#"{"error":{"root_cause":[{"type":"security_exception","reason":"unable to authenticate with provided credentials"}],"type":"security_exception","reason":"unable to authenticate with provided credentials"},"status":401}"#;
         return (StatusCode::UNAUTHORIZED, denied);
     }
+
     let asked = |beginning: &str| uri.path().starts_with(beginning);
     let answer = match method {
         Method::GET if asked("/_nodes/_local") => {
@@ -282,6 +284,7 @@ async fn node_behind_a_key(
         Method::PUT if asked("/pointsman/_mapping") => r#"{"acknowledged":true}"#,
         _ => return (StatusCode::NOT_FOUND, "{}"),
     };
+
     (StatusCode::OK, answer)
 }
 

@@ -60,6 +60,7 @@ async fn vault_by_token_over_tls() {
         serde_json::from_slice::<serde_json::Value>(&command.output().unwrap().stdout)
             .unwrap_or_default()
     };
+
     let mut made = serde_json::Value::Null;
     until("Vault to be made", START, || {
         std::thread::sleep(Duration::from_millis(200));
@@ -91,6 +92,7 @@ async fn vault_by_token_over_tls() {
         });
         token
     };
+
     let right = token(r#"{"policies":["default"],"no_parent":true}"#);
     ask(
         "PUT",
@@ -113,6 +115,7 @@ async fn vault_by_token_over_tls() {
         keeps(&format!("{asked:?}"));
         keeps(&with.shown());
     }
+
     house.write("token", &right);
     with.well(&with.ask().await);
     keeps(&with.shown());

@@ -95,7 +95,9 @@ impl Resolver {
                     .iter()
                     .for_each(|region| *summed.entry(*region).or_default() += share);
             }
+
             check_serving(site, service, clients, &summed, verdict);
+
             // Of several CNAME records, one is drawn.
             let is_drawn =
                 listed.keys().all(|it| it.len() == 1) && shares.values().sum::<f64>() > 1.0 + 1e-6;

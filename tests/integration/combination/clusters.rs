@@ -27,6 +27,7 @@ impl Clusters {
                 .watched
                 .insert(region.to_string(), running(app, region, api == Api::Ready)),
         };
+
         let inputs = Inputs {
             config: setup.file_config(),
             image: &setup.image,
@@ -48,6 +49,7 @@ fn running(app: &Keys, region: Region, is_ready: bool) -> Arc<ClusterObjects> {
     if let Failback::Auto { after, .. } = app.failback {
         spec["failbackAfter"] = format!("{after}s").into();
     }
+
     let metadata = json!({"namespace": "shop", "name": "app", "labels": {"kubernetes.io/service-name": "app"}});
     let mut cluster = ClusterObjects::default();
     for (kind, key, value) in [
@@ -69,5 +71,6 @@ fn running(app: &Keys, region: Region, is_ready: bool) -> Arc<ClusterObjects> {
             false,
         );
     }
+
     Arc::new(cluster)
 }

@@ -185,9 +185,11 @@ impl History {
         } else if was_back < Known::Yes {
             self.recover(failback, had_clients, may_skip_wait, now);
         }
+
         if was_back.min(self.is_back) < Known::Yes {
             self.away_at = now;
         }
+
         self.before = self.facts;
     }
 
@@ -200,6 +202,7 @@ impl History {
             self.is_released = self.is_released.min(Known::Perhaps);
             self.forgiven_until[1] = 0;
         }
+
         if self.is_back > Known::No && failback.forgives() && !is_drained {
             for (until, last) in self
                 .forgiven_until
@@ -214,9 +217,11 @@ impl History {
                 self.failed_at = now;
             }
         }
+
         if is_drained || self.facts.state == State::NoQuorum {
             self.forgiven_until = [0; 2];
         }
+
         self.is_back = Known::No;
         self.waits_since = [None; 2];
         self.ramps_since = None;
@@ -256,6 +261,7 @@ impl History {
         if self.is_back == Known::No && returns > Known::No && early == Known::No && !had_clients {
             self.ramps_since = (failback.ramp() > 0).then_some(now);
         }
+
         self.is_back = self.is_back.max(returns);
         if returns == Known::Yes {
             self.is_released = Known::No;

@@ -94,6 +94,7 @@ impl Keys {
         let mut regions = regions.to_vec();
         rng.shuffle(&mut regions);
         let policy = Policy::random(&regions, rng);
+
         // A restart tells clients apart only by their first region.
         regions.reverse();
         let near = rng
@@ -205,6 +206,7 @@ impl Keys {
                 format!(", failback: {{auto: {{after: {after}s, over: {over}s{most}{forgive}}}}}")
             }
         };
+
         let floor = self
             .floor
             .map(|floor| format!(", serve_at_least: {floor}%"))
@@ -339,6 +341,7 @@ impl Layout {
                 .collect::<Vec<_>>()
                 .join(", ")
         };
+
         let addresses = each(&|it| {
             if self.has_pools() {
                 format!("{{pool: {it}}}")
@@ -397,10 +400,12 @@ impl Layout {
                 ""
             },
         );
+
         // It gives the other regions new numbers.
         if version == Some(1) {
             text += "  a0: {}\n";
         }
+
         for &region in &self.regions {
             let at = format!("127.0.0.{}:9", region as u8);
             let quorum = if self.databases {
@@ -414,6 +419,7 @@ impl Layout {
                  quorum: [{quorum}], replication: [{{tcp: '{at}'}}]}}}}\n"
             );
         }
+
         if self.databases {
             let servers = |it: &Region| {
                 [1, 2].map(|port| format!("host=127.0.0.{} port={port} user=u", *it as u8))
@@ -429,10 +435,12 @@ impl Layout {
                 inside.join(", ")
             );
         }
+
         text.extend(version.map(|version| self.services(version)));
         if self.sites > 1 {
             text += "store: {etcd: {endpoints: ['http://127.0.0.1:9']}}\n";
         }
+
         let files = [
             ("p.yaml", text.as_str()),
             (

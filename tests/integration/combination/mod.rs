@@ -80,6 +80,7 @@ fn the_scenarios_reach_every_rule() {
             return;
         }
     }
+
     panic!("no scenario reaches {missing:?}");
 }
 
@@ -116,6 +117,7 @@ fn sites_that_read_different_loads_spill_alike() {
     for (site, load) in sites.all.iter_mut().zip([200.0, 90.0, 10.0]) {
         site.loads.extend([('a', Some(load))]);
     }
+
     sites.now = sites.now.after(SPILL_ROUND);
     sites.probe(1);
     let keeps = sites.all[0].keeps();

@@ -37,10 +37,12 @@ pub fn play(scenario: &Scenario) -> Result<BTreeSet<Rule>, Breach> {
             });
         }
     }
+
     run.finish();
     if scenario.layout.sites > 1 {
         run.empty_a_site();
     }
+
     run.verdict.breach.map_or(Ok(run.verdict.applied), Err)
 }
 
@@ -75,6 +77,7 @@ impl<'a> Run<'a> {
                 .iter()
                 .for_each(|region| clusters.set(&files, app, *region, Api::Ready, START.wall));
         }
+
         let setup = files.with_declared(Arc::clone(&clusters.ledger), None);
         let services = [(Service::Web, &layout.web[0])]
             .into_iter()
@@ -211,6 +214,7 @@ impl<'a> Run<'a> {
         for site in (0..self.layout.sites).filter(|site| sees(*site)) {
             self.sites.all[site].states.insert(region, state);
         }
+
         let own_checks = self.layout.own_checks;
         let has_pools = self.layout.has_pools();
         for (_, service, History { facts, .. }) in self.histories(region).filter(|it| sees(it.0)) {
@@ -224,6 +228,7 @@ impl<'a> Run<'a> {
                 state => state,
             };
         }
+
         self.sites.probe(PROBES);
         self.check();
     }
@@ -286,6 +291,7 @@ impl<'a> Run<'a> {
                 facts.is_ready
             };
         }
+
         self.sites.settle();
         self.check();
     }
@@ -295,7 +301,9 @@ impl<'a> Run<'a> {
         let Some(request) = self.sites.request(order) else {
             return;
         };
+
         self.reconnect();
+
         // Other sites tell two releases apart by their times.
         self.wait(1);
         let leader = self.sites.leader.unwrap();
@@ -315,7 +323,9 @@ impl<'a> Run<'a> {
         if is_accepted {
             self.note(order);
         }
+
         self.check();
+
         // Another site may set the keeps, from other loads.
         if self.layout.sites == 1 || !self.spills() {
             self.check_forecast(Rule::Preview, leader, |service, clients| {
@@ -422,6 +432,7 @@ impl<'a> Run<'a> {
         let (Some(first), Some(last)) = (tables.first(), tables.last()) else {
             return;
         };
+
         let regions = &self.oracles[&(at, Service::Web)].regions;
         let had_working = !first.is_empty()
             && regions.iter().all(|(region, it)| {
@@ -434,6 +445,7 @@ impl<'a> Run<'a> {
                     .any(|nth| member(*region, *nth) == **address && it.facts.state.fails(*nth))
             })
         };
+
         let transient = tables
             .iter()
             .flatten()
@@ -450,6 +462,7 @@ impl<'a> Run<'a> {
         let setup = self.setup(version);
         let listing = Listing::of(&setup, &self.without_services, &self.sites.all[0]);
         let is_new = std::mem::replace(&mut self.version, version) != version;
+
         // `diff` predicts the reload of its own site.
         let first = if self.spills() { self.layout.sites } else { 1 };
         self.sites.reload(&setup, 0..first);
@@ -458,10 +471,12 @@ impl<'a> Run<'a> {
                 listing.variants(service, clients, None)
             });
         }
+
         self.sites.reload(&setup, first..self.layout.sites);
         if is_new {
             self.reorder_db(self.layout.db_order(version)[0]);
         }
+
         for (_, oracle) in self
             .oracles
             .iter_mut()
@@ -473,6 +488,7 @@ impl<'a> Run<'a> {
                 .values_mut()
                 .for_each(|it| it.reloaded(oracle.keys.failback, self.sites.seconds()));
         }
+
         self.check();
     }
 
@@ -500,6 +516,7 @@ impl<'a> Run<'a> {
         self.services().for_each(|it| {
             what_if.check(|it| &it.before, site, it, self.sites.now, &mut self.verdict)
         });
+
         // Otherwise the end depends on when the loss is detected.
         let is_steady = self.oracles.values().all(Oracle::is_steady)
             && site.states.values().all(|state| *state != State::Unknown)
@@ -531,6 +548,7 @@ impl<'a> Run<'a> {
             if self.drained_for_web.contains(&region) {
                 self.order(&Order::Place(region, false));
             }
+
             if self
                 .sites
                 .all
@@ -539,7 +557,9 @@ impl<'a> Run<'a> {
             {
                 self.turn(None, region, State::Healthy);
             }
+
             self.report(region, Api::Ready);
+
             // These wait for an operator, however long the region is healthy.
             let is_manual = self.layout.web[self.version].failback == Failback::Manual;
             if self
@@ -551,6 +571,7 @@ impl<'a> Run<'a> {
                 self.order(&Order::Release(region));
             }
         }
+
         for _ in 0..60 {
             if !self.oracles.values().all(Oracle::is_steady)
                 || self.sites.all.iter().any(|it| !it.keeps().is_empty())
@@ -558,6 +579,7 @@ impl<'a> Run<'a> {
                 self.wait(105);
             }
         }
+
         let mut fresh = Sites::start(self.layout, &self.setup(self.version), LOW_LOAD);
         if let Some(home) = self.db_home
             && !self.dials.contains_key(&Service::Db)
@@ -568,6 +590,7 @@ impl<'a> Run<'a> {
                     .unwrap(),
             );
         }
+
         let dials = self
             .dials
             .iter()
@@ -579,6 +602,7 @@ impl<'a> Run<'a> {
         ) {
             fresh.order(fresh.request(&order).unwrap());
         }
+
         self.check_answers(Rule::FreshStart, &self.answers(&fresh));
     }
 
@@ -625,6 +649,7 @@ impl<'a> Run<'a> {
                 self.check_signing(site);
             }
         }
+
         for (&(site, service), oracle) in &mut self.oracles {
             let site = &self.sites.all[site];
             let answers = CLIENTS
@@ -637,6 +662,7 @@ impl<'a> Run<'a> {
                 &mut self.verdict,
             );
         }
+
         for got in self
             .sites
             .all
@@ -649,6 +675,7 @@ impl<'a> Run<'a> {
             self.verdict
                 .check(Rule::Switched, is_right, || format!("db answers {got:?}"));
         }
+
         let calm = (0..self.layout.sites).filter(|site| self.spills() && self.is_calm(*site));
         let calm: Vec<_> = calm
             .map(|site| CLIENTS.map(|it| self.sites.all[site].shares(Service::Web, it)))
@@ -719,6 +746,7 @@ impl<'a> Run<'a> {
                 check_explain(site, service, oracle, self.sites.now, &mut self.verdict);
             }
         }
+
         if self.layout.view {
             self.resolver
                 .check_view(site, self.sites.now, &mut self.verdict);

@@ -33,6 +33,7 @@ impl Policy {
         if let [only] = regions {
             return Self::Region(*only);
         }
+
         let (head, tail) = regions.split_at(rng.usize(1..regions.len()));
         match rng.u8(..10) {
             0..4 => Self::Failover(vec![Self::random(head, rng), Self::random(tail, rng)]),

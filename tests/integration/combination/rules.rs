@@ -177,10 +177,12 @@ impl Oracle {
                     )
                 });
             };
+
             if self.regions.values().all(|it| it.best() >= Grade::Short) {
                 check(Rule::AllDown, self.follows_all_down(answer));
                 continue;
             }
+
             check(Rule::AllDown, !answer.is_empty());
             check(
                 Rule::BestGrade,
@@ -191,6 +193,7 @@ impl Oracle {
             if answer.keys().any(|region| self.may_readmit(*region)) {
                 check(Rule::Floor, self.needs_floor());
             }
+
             for (region, share) in answer {
                 if self.dial.is_empty()
                     && let Some(since) = self.regions[region].ramps_since
@@ -201,9 +204,11 @@ impl Oracle {
                     );
                 }
             }
+
             let Some(usable) = self.usable(answer) else {
                 continue;
             };
+
             let by_dial = Some(dialled(&self.dial, &usable)).filter(|shares| !shares.is_empty());
             let spills = self.keys.spill && !keeps.is_empty() && by_dial.is_none();
             let expected = by_dial.unwrap_or_else(|| self.keys.policy_of(clients).shares(&usable));
@@ -216,6 +221,7 @@ impl Oracle {
                 check(Rule::Shares, are_equal(answer, &expected));
             }
         }
+
         for (region, history) in &mut self.regions {
             history
                 .keeps
@@ -254,6 +260,7 @@ impl Oracle {
             if may_be_readmitted && is_stopping && self.keys.failback.forgives() {
                 history.may_be_forgiven(now);
             }
+
             if history.best() == Grade::InService
                 || is_forgiven
                 || !dialled(&self.dial, &[*region]).is_empty()
@@ -261,6 +268,7 @@ impl Oracle {
                 history.keeps.extend(CLIENTS);
             }
         }
+
         let whole = self.having(|_, it| it.is_whole(now) && it.facts.state != State::Degraded);
         for (region, history) in &mut self.regions {
             if ramps_may_end
@@ -271,6 +279,7 @@ impl Oracle {
                 history.ramps_since = None;
             }
         }
+
         self.now = now;
     }
 
@@ -362,6 +371,7 @@ impl Oracle {
                 it.is_whole(self.now) || early.contains(&region) || best == Grade::Unready;
             (is_sure && it.facts.state != State::Degraded).then(|| usable.push(region))?;
         }
+
         let keeps_by_memory = |it: &History| it.best() == Grade::Remembered && !it.keeps.is_empty();
         let has_member =
             best == Grade::Unready || self.regions.values().any(|it| it.is_back == Known::Yes);

@@ -205,6 +205,7 @@ fn event(layout: &Layout, repairs: &mut Vec<Event>, rng: &mut Rng) -> Event {
             .into(),
         _ => return Event::Wait(rng.choice([2, 10, 20, 30, 60, 60, 90, 300]).unwrap()),
     };
+
     repairs.push(repair);
     event
 }
@@ -235,6 +236,7 @@ impl fmt::Display for Scenario {
         if self.events.contains(&Event::Reload { version: 1 }) {
             writeln!(f, "web, version 1: {}", web[1].text())?;
         }
+
         app.iter()
             .try_for_each(|app| writeln!(f, "app: {}", app.text()))?;
         write!(f, "{:?}", self.events)

@@ -138,6 +138,7 @@ impl Site {
             };
             self.daemon.sample(&sample, now);
         }
+
         for (id, group) in config.groups.iter() {
             let servers = match self.states[&region(config.regions.name(group.inside.unwrap()))] {
                 State::NoQuorum => "-t",
@@ -147,6 +148,7 @@ impl Site {
             let mut world = World::default();
             world.group(config.groups.name(id), servers);
             let round = world.round(&config, id, now.mono);
+
             // Events take no time here, but silence must last.
             let last = self.daemon.senses().groups[id].round.as_ref();
             if last.is_none_or(|last| last.views != round.views) {
@@ -158,8 +160,10 @@ impl Site {
                     now,
                 );
             }
+
             self.daemon.round(round, now);
         }
+
         for (name, value) in self
             .loads
             .iter()
@@ -200,6 +204,7 @@ impl Sites {
                 store,
             }
         };
+
         let all = SITES[..layout.sites].iter().map(start).collect();
         let leader = (layout.sites == 1).then_some(0);
         let mut sites = Self {
@@ -241,6 +246,7 @@ impl Sites {
         if site.is_signed && site.daemon.publisher().signed().is_none() {
             crate::pools::sign(&mut site.daemon);
         }
+
         site.daemon.conclude(self.now);
         if site.is_signed {
             site.tables.push(crate::pools::answered(
@@ -248,6 +254,7 @@ impl Sites {
                 site.id(Service::Web).unwrap(),
             ));
         }
+
         site.serving.take_if(|last| !last.is_current(&site.daemon));
         site.serving
             .get_or_insert_with(|| ServingState::of(&site.daemon));
@@ -258,6 +265,7 @@ impl Sites {
             site.frames.append(&mut write.frames);
             site.daemon.stored(site.store.write(write), self.now);
         }
+
         if site.is_connected
             && let Some(work) = aftermath.shared
         {
@@ -269,6 +277,7 @@ impl Sites {
                 has_written = true;
             }
         }
+
         has_written
     }
 
@@ -405,6 +414,7 @@ impl Sites {
                 OrderKind::ReleasePart { target }
             }
         };
+
         let what = match order {
             Order::Address(region, on) => {
                 part(DrainTarget::of_address(member(*region, DRAINED)), on)
@@ -445,9 +455,11 @@ impl Sites {
                 }
             }
         };
+
         let what = OrderGuard::ALL
             .into_iter()
             .fold(what, OrderKind::overriding);
+
         // Other sites do not notice a dial that equals the last one in everything.
         let reason = format!("test {}", self.seconds());
         Some(

@@ -116,6 +116,7 @@ impl Site {
             site.put(region, ObjectKind::Service, &service);
             site.endpoints(region, namespace, &json!([{"conditions": {"ready": true}}]));
         }
+
         site
     }
 
@@ -167,6 +168,7 @@ impl Site {
             accepted,
             now,
         };
+
         // Through JSON, as over a restart.
         let ledger =
             serde_json::from_str(&serde_json::to_string(&self.outcome.ledger).unwrap()).unwrap();
@@ -322,6 +324,7 @@ fn a_bad_object_affects_only_itself() {
         assert!(!rejection.message.contains('\u{1b}'), "{rejection:?}");
         assert_eq!(site.served(), ["shop/good eu,us"]);
     }
+
     site.apply("eu", &object("other", "any", "any.apps"));
     assert_eq!(
         site.reason("other", "any", "eu"),
@@ -398,6 +401,7 @@ fn the_first_owner_keeps_a_name_at_all_sites() {
     for object in leader.with_status([&shop, &blog]) {
         follower.apply("eu", &object);
     }
+
     let mut new_site = Site {
         outcome: Reconciled::default(),
         is_follower: false,
@@ -426,9 +430,11 @@ fn a_site_without_state_keeps_refusals_until_it_has_listed_all_clusters() {
     for (region, object) in [("us", &old), ("eu", &new), ("us", &owner), ("eu", &thief)] {
         site.apply(region, object);
     }
+
     for object in site.with_status([&new, &thief]) {
         site.apply("eu", &object);
     }
+
     let mut new_site = Site {
         outcome: Reconciled::default(),
         ..site.clone()
@@ -466,6 +472,7 @@ fn a_wildcard_protects_its_names_unless_a_claim_is_narrower() {
             "{namespace}: {host}"
         );
     }
+
     assert_eq!(site.reason("blog", "early", "eu"), None);
 
     site.config =
@@ -483,6 +490,7 @@ fn a_name_that_was_taken_before_the_object_had_an_address_stays_taken() {
         "eu",
         &with(object("shop", "web", "web.apps"), "targetRef", target),
     );
+
     // Services are compiled with the zone's file, which lacks the records of dynamic updates.
     let file = std::mem::replace(
         &mut site.image,
@@ -547,6 +555,7 @@ fn deletions_beyond_the_guard_are_held_even_if_they_are_slow() {
             site.event("eu", ObjectKind::GlobalService, object, true);
             site.after(pause, &[]);
         }
+
         site.after(3600, &[]);
         assert_eq!(
             (site.served().len(), site.outcome.held["eu"].objects),
@@ -585,6 +594,7 @@ fn a_strict_guard_holds_the_loss_of_one_namespace() {
                 &format!("{namespace}{nth}.apps"),
             )
         };
+
         let deleted: Vec<_> = (0..blogs)
             .map(|it| nth("blog", it))
             .chain([nth("shop", 0)])

@@ -149,6 +149,7 @@ fn a_listener_set_leads_to_the_gateway_that_has_accepted_it() {
         );
         site.expect(addresses, reason);
     }
+
     site.cannot_read(ObjectKind::ListenerSet);
     site.expect(A, "Unknown");
 }

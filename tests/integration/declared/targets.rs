@@ -84,6 +84,7 @@ fn a_shared_gateway_serves_only_the_namespaces_that_may_use_it() {
             json!(gateway),
         )
     };
+
     site.put("eu", ObjectKind::Service, &balanced("blog", &["192.0.2.7"]));
     site.apply("eu", &through("blog", "mesh"));
     site.apply("eu", &through("shop", "mesh"));
@@ -97,6 +98,7 @@ fn a_shared_gateway_serves_only_the_namespaces_that_may_use_it() {
         site.endpoints("eu", namespace, &Value::Null);
         site.expect("192.0.2.7", reason);
     }
+
     site.apply("eu", &through("shop", "typo"));
     assert!(site.unready().is_empty(), "the last accepted gateway stays");
     site.config = parse(&CONFIG.replace("namespaces: [shop]}", "namespaces: []}")).unwrap();

@@ -130,6 +130,7 @@ fn a_published_service_keeps_the_names_that_pollers_ask_for() {
             .edit(MAIN, "    ttl: 30s\n", "    ttl: 30s\n    publish: both\n")
             .served()
     };
+
     assert_eq!(
         published().edit(MAIN, "    publish: both\n", "").hazards(),
         [Unpublished]
@@ -153,6 +154,7 @@ fn a_hash_allows_only_the_same_new_records() {
             .remove(0)
             .hash
     };
+
     assert_eq!(hash("10.8.0."), hash("10.8.0."));
     assert_ne!(hash("10.8.0."), hash("10.9.0."));
 }

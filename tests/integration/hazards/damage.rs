@@ -54,6 +54,7 @@ fn blanks(text: &str) -> Vec<String> {
             _ => drop(found.insert(without(node.place.span().start, node.place.span().end))),
         }
     }
+
     let mut found = BTreeSet::new();
     visit(
         &yaml::parse(&SourceText::new("", text)).unwrap(),
@@ -130,6 +131,7 @@ impl Facts {
             protection
                 .extend(layers.map(|layer| format!("{} {layer:?}", config.regions.name(*id))));
         }
+
         Self { names, protection }
     }
 
@@ -190,8 +192,10 @@ fn damage(mut checkout: Checkout, files: &[&str], step: usize) {
                 }
             }
         }
+
         checkout = checkout.write(file, &text);
     }
+
     println!(
         "{invalid} invalid, {stopped} hazards, {shown} small effects, {without_effect} without \
          effect"

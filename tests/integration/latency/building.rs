@@ -139,6 +139,7 @@ fn an_order_changes_only_for_more_than_10_ms_and_10_percent() {
             );
         }
     }
+
     let groups = |count| {
         built(
             &lines("192.0.2.1", count, "eu=50 us=60", "-"),
@@ -147,6 +148,7 @@ fn an_order_changes_only_for_more_than_10_ms_and_10_percent() {
         .entries()
         .len()
     };
+
     assert_eq!([groups(15), groups(14)], [1, 0]);
 }
 
@@ -205,6 +207,7 @@ fn sample_lines_are_validated() {
     ] {
         assert_eq!(parse(line), Ok(Some(sample)), "{line}");
     }
+
     assert_eq!([parse(" \n"), parse("# note")], [Ok(None), Ok(None)]);
     for (line, error) in [
         ("60 192.0.2.1 eu", SampleError::Fields),
@@ -227,6 +230,7 @@ fn sample_lines_are_validated() {
     ] {
         assert_eq!(parse(line), Err(error), "{line}");
     }
+
     assert!(
         !parse("\u{1b}[2J 192.0.2.1 eu 5")
             .unwrap_err()
@@ -280,6 +284,7 @@ fn a_damaged_map_is_refused() {
             "cut off after {length} bytes"
         );
     }
+
     let error = |text: String| Map::parse(text.as_bytes()).unwrap_err();
     assert_eq!(
         error(text.replace(line, "")),

@@ -33,6 +33,7 @@ impl Client {
         if nth.is_multiple_of(5) {
             times[order[0]] = times[order[1]] * 1.15 + 11.0 + rng.f64() * 60.0;
         }
+
         Self {
             address: Ipv4Addr::from_bits(10 << 24 | (nth as u32) << 8).into(),
             times,
@@ -78,6 +79,7 @@ fn week(clients: &[Client], forged_percent: u8, rng: &mut Rng) -> Samples {
             }
         }
     }
+
     samples
 }
 
@@ -141,6 +143,7 @@ fn run(seed: u64, forged_percent: u8) {
                 );
             }
         }
+
         previous = Some((map, regions));
     }
 }

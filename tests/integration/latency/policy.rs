@@ -86,6 +86,7 @@ fn the_map_orders_regions_and_distance_fills_in() {
         let output = explain_fastest(&service.policy, &world, address(client)).concat();
         assert!(output.contains(reason), "{client}: {output}");
     }
+
     // Neighbours with other times but the same order are one class, and so have one scope.
     assert_eq!(
         audience.class_of(&"192.0.2.0/24".parse().unwrap()).scope,
@@ -137,6 +138,7 @@ fn classes_are_bounded_and_scopes_hold_for_any_map() {
         if rng.u8(..3) > 0 {
             rng.shuffle(&mut regions);
         }
+
         let times: Vec<_> = regions
             .iter()
             .map(|(name, ..)| format!("{name}=9"))

@@ -157,6 +157,7 @@ fn pure_crates_depend_on_no_io_library() {
             "a pure crate depends on {package}; see `cargo tree --invert {package}`"
         );
     }
+
     assert!(dependencies("io").iter().any(|package| package == "tokio"));
 }
 
@@ -186,6 +187,7 @@ fn pure_crates_have_no_effects() {
             }
         }
     }
+
     assert!(
         findings.is_empty(),
         "pure code gets these from its caller:\n{}",

@@ -42,6 +42,7 @@ fn expand<'a>(text: &mut &'a str) -> Vec<Vec<&'a str>> {
             .inspect(|rest| *text = rest)
             .is_some()
     }
+
     if eat(text, "{") {
         let mut paths = expand(text);
         while eat(text, ",") {
@@ -50,6 +51,7 @@ fn expand<'a>(text: &mut &'a str) -> Vec<Vec<&'a str>> {
         eat(text, "}");
         return paths;
     }
+
     let rest = text.trim_start();
     let (name, rest) = rest.split_at(
         rest.find(|c: char| !c.is_alphanumeric() && !"_*".contains(c))
@@ -96,6 +98,7 @@ fn root_names(sources: &Sources) -> BTreeMap<&str, &str> {
             _ => {}
         }
     }
+
     names.extend(modules.into_iter().map(|module| (module, module)));
     names
 }
@@ -119,6 +122,7 @@ fn cycles(sources: &Sources) -> BTreeSet<(&str, &str)> {
                 .filter(|(from, to)| from != to),
         );
     }
+
     loop {
         let before = edges.clone();
         edges.retain(|(from, to)| {
@@ -190,6 +194,7 @@ fn no_two_crates_export_different_types_under_one_name() {
             }
         }
     }
+
     assert!(owners.len() > 500, "only {} types were found", owners.len());
     owners.retain(|_, crates| crates.len() > 1);
     assert!(owners.is_empty(), "rename all but one of each: {owners:?}");

@@ -18,6 +18,7 @@ pub(super) fn table<const N: usize>(
                 .join(" | ")
         ));
     }
+
     lines.concat()
 }
 
@@ -38,6 +39,7 @@ pub(super) fn assert_current(name: &str, title: &str, body: &str) {
     if std::env::var_os("POINTSMAN_BLESS").is_some_and(|bless| bless == "1") {
         std::fs::write(&file, &page).unwrap();
     }
+
     let is_current = std::fs::read_to_string(&file).is_ok_and(|text| text == page);
     assert!(
         is_current,

@@ -48,6 +48,7 @@ fn children(schema: &Value) -> Vec<(String, &Value)> {
             let nested = form.get(keyword).into_iter().flat_map(children);
             found.extend(nested.map(|(path, value)| (format!("{step}{path}"), value)));
         }
+
         for (path, value) in found {
             // A value that may be one item or a list has the same keys twice.
             if keys
@@ -58,6 +59,7 @@ fn children(schema: &Value) -> Vec<(String, &Value)> {
             }
         }
     }
+
     keys
 }
 
@@ -82,11 +84,13 @@ fn type_of(form: &Value) -> Option<String> {
             name => format!("[{name}](#type-{name})"),
         });
     }
+
     if let Some(values) = form["enum"].as_array() {
         return Some(
             Vec::from_iter(values.iter().map(|it| it.to_string().replace('"', "`"))).join(", "),
         );
     }
+
     let collection = |name: &str, item: &Value| match types(item).as_str() {
         item if item.is_empty() || item.starts_with("mapping") => name.to_owned(),
         item => format!("{name} of {item}"),
@@ -134,6 +138,7 @@ fn shared_rows(path: &str, schema: &Value) -> Vec<Row> {
     let Some((_, keys)) = SHARED_KEYS.into_iter().find(|(parent, _)| *parent == path) else {
         return Vec::new();
     };
+
     let first_kind = children(schema)[0].1;
     let row = |key: &str| {
         let value =
@@ -149,6 +154,7 @@ fn shared_rows(path: &str, schema: &Value) -> Vec<Row> {
             inherited(text).unwrap_or(text).to_owned(),
         ]
     };
+
     keys.split(' ').map(row).collect()
 }
 
@@ -170,6 +176,7 @@ fn section(path: &str, schema: &Value, listed_above: &[Row]) -> String {
         {
             continue;
         }
+
         let mut name = format!("`{}`", key.trim_start_matches('.'));
         if count_keys(value) > inline_max {
             let path = format!("{path}{key}").trim_start_matches('.').to_owned();
@@ -189,6 +196,7 @@ fn section(path: &str, schema: &Value, listed_above: &[Row]) -> String {
                     .map(|(below, it)| (format!("{key}{below}"), it)),
             );
         }
+
         let text = description(value);
         if !listed_above
             .iter()
@@ -201,6 +209,7 @@ fn section(path: &str, schema: &Value, listed_above: &[Row]) -> String {
             ]);
         }
     }
+
     let mut parts = vec![table(HEADER, rows)];
     if !shared.is_empty() {
         parts.push(format!(
@@ -210,12 +219,14 @@ fn section(path: &str, schema: &Value, listed_above: &[Row]) -> String {
             table(HEADER, shared)
         ));
     }
+
     if !listed_above.is_empty() {
         let parent = path.split('.').next().unwrap();
         parts.push(format!(
             "\nSee also the [shared keys](#shared-keys-of-{parent}).\n"
         ));
     }
+
     parts.extend(sections);
     parts.concat()
 }
@@ -232,6 +243,7 @@ fn page(kind: &str, reference: &str) -> String {
         if matches!(name.as_str(), "duration" | "parameter" | "secret") {
             continue;
         }
+
         parts.push(format!(
             "## Type `{name}`\n\nWritten as: {}.\n",
             types(definition)
@@ -240,6 +252,7 @@ fn page(kind: &str, reference: &str) -> String {
             parts.push(section(name, definition, &[]));
         }
     }
+
     parts.join("\n")
 }
 

@@ -298,6 +298,7 @@ fn evaluate(expression: &str) -> u64 {
     if let Some((value, shift)) = expression.split_once("<<") {
         return evaluate(value) << evaluate(shift);
     }
+
     let factors = expression
         .split('*')
         .map(|factor| factor.trim().replace('_', "").parse::<u64>());
@@ -339,6 +340,7 @@ fn value(file: &str, name: &str) -> String {
         ],
         None => &[(1, "")],
     };
+
     let number = evaluate(&found[2]);
     let (size, unit) = units
         .iter()
@@ -364,5 +366,6 @@ fn the_list_of_limits_is_current() {
             .map(|&(item, file, name)| [item.to_owned(), value(file, name)]);
         parts.push(format!("## {title}\n\n{}", table(["Item", "Limit"], rows)));
     }
+
     assert_current("limits.md", "Limits", &parts.join("\n"));
 }

@@ -37,6 +37,7 @@ fn files_below(directory: &Path, extension: &str) -> Vec<PathBuf> {
             files.push(path);
         }
     }
+
     files.sort();
     files
 }
@@ -61,6 +62,7 @@ fn commands(page: &str) -> BTreeSet<String> {
     let all = within
         .chain(own)
         .filter(|text| text.starts_with("pointsman ") && !text.ends_with(':'));
+
     // Drop trailing comments, and commands that continue on the next line.
     let bare = all.map(|text| text.split(" #").next().unwrap().trim().to_owned());
     bare.filter(|text| !text.ends_with('\\')).collect()
@@ -80,7 +82,9 @@ fn words(command: &str) -> Vec<String> {
             _ => word.push(letter),
         }
     }
+
     words.push(word);
+
     // The placeholder `ADDRESS` must parse as an address.
     let filled = words.into_iter().map(|word| {
         if word == "ADDRESS" {
@@ -116,13 +120,16 @@ fn commands_are_accepted() {
         }
         for command in commands(&text) {
             let words = words(&command);
+
             // The demo needs no configuration, so it would really run.
             if words.get(1).is_some_and(|word| word == "demo") {
                 continue;
             }
+
             tried += 1;
             let output = run(&words[1..]);
             let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+
             // A command may be mentioned without its required arguments.
             let mentioned = [
                 "required arguments were not provided",
@@ -138,6 +145,7 @@ fn commands_are_accepted() {
             }
         }
     }
+
     assert!(
         tried > 40,
         "only {tried} commands found: does this test still read the manual?"
@@ -202,6 +210,7 @@ fn parts(yaml: &str) -> Vec<(String, String)> {
             (true, None) => {}
         }
     }
+
     parts
 }
 
@@ -235,6 +244,7 @@ fn completed(example: &str) -> String {
         }
         _ => example.to_owned(),
     };
+
     let given = parts(&example);
     let rest = parts(REST)
         .into_iter()
@@ -243,6 +253,7 @@ fn completed(example: &str) -> String {
     if example.starts_with("regions:") {
         return whole + &example;
     }
+
     whole += "regions:\n";
     for region in regions(&example) {
         let place = "location: {latitude: 50.1, longitude: 8.6}";
@@ -252,6 +263,7 @@ fn completed(example: &str) -> String {
         )
         .unwrap();
     }
+
     whole + &example
 }
 
@@ -278,10 +290,12 @@ fn configurations_load() {
     ] {
         std::fs::write(directory.join(name), text).unwrap();
     }
+
     let mut tried = 0;
     let mut wrong = String::new();
     for (page, text) in pages() {
         std::fs::write(directory.join("failover.yaml"), workflow).unwrap();
+
         // A page can give the workflow files of its configurations, each with its name in the first
         // line.
         for name in ["failover.yaml", "rejoin.yaml"] {
@@ -293,11 +307,13 @@ fn configurations_load() {
                 std::fs::write(directory.join(name), own).unwrap();
             }
         }
+
         for example in blocks(&text, "yaml") {
             // The configuration of Alertmanager; other tests run it.
             if example.starts_with("route:") {
                 continue;
             }
+
             // `the_example_for_teams_loads` loads the whole file.
             if let Some(part) = example.strip_prefix("# conf.d/payments.yaml\n") {
                 assert!(
@@ -306,18 +322,22 @@ fn configurations_load() {
                 );
                 continue;
             }
+
             // A Kubernetes object.
             if example.starts_with("apiVersion:") {
                 continue;
             }
+
             // A scenario file; `tests/system/what_if.rs` runs it.
             if example.contains("\nscenarios:") {
                 continue;
             }
+
             // A workflow file; the page's configuration or `tests/system/guides` loads it.
             if example.lines().any(|line| line == "stages:") {
                 continue;
             }
+
             tried += 1;
             let whole = if example.contains("version: 1") {
                 example.to_owned()
@@ -326,6 +346,7 @@ fn configurations_load() {
             };
             let file = directory.join("pointsman.yaml");
             std::fs::write(&file, whole).unwrap();
+
             // Readers copy complete configurations, so these must have no warnings.
             let copied = example.contains("version: 1");
             match sys::load(&file) {
@@ -339,6 +360,7 @@ fn configurations_load() {
             }
         }
     }
+
     std::fs::remove_dir_all(&directory).unwrap();
     assert!(
         tried >= 8,

@@ -31,6 +31,7 @@ fn mentions(pattern: &str) -> Vec<(String, String)> {
                 .map(|it| (name.clone(), it.as_str().to_owned())),
         );
     }
+
     found
 }
 
@@ -39,6 +40,7 @@ fn no_page_names_a_commit_a_seed_or_a_test() {
     let mut found = mentions(r"\b([0-9a-f]{7,10}|[0-9a-f]{40})\b");
     found.retain(|(_, hash)| hash.contains(char::is_alphabetic) && hash.contains(char::is_numeric));
     found.retain(|(_, hash)| hash != "ed25519");
+
     // The changelog names each release as `--version` does.
     found.retain(|(page, _)| page != "CHANGELOG.md");
     found.extend(mentions(

@@ -55,14 +55,17 @@ fn labels<'a>(metric: &str, source: &'a str) -> BTreeSet<&'a str> {
         {
             continue;
         }
+
         let mut arguments = rest_of_call(source[start + name.len()..].trim_start());
         if let [[variable]] = find_all(r"^&([a-z_]+)", arguments)[..] {
             let (_, definition) = before.rsplit_once(&format!("let {variable} =")).unwrap();
             arguments = definition.split(';').next().unwrap();
         }
+
         names_all_labels.push(find_all::<0>(r"^\s*&?\[\s*[a-z]", arguments).is_empty());
         labels.extend(find_all::<1>(r#""([a-z_]+)" =>|\("([a-z_]+)","#, arguments).concat());
     }
+
     let is_complete = names_all_labels.is_empty() || names_all_labels.contains(&true);
     assert!(
         is_complete,
@@ -153,6 +156,7 @@ fn the_list_of_log_events_is_current() {
             .unwrap();
         events.extend(names.split('"').skip(1).step_by(2));
     }
+
     assert!(events.len() > 50, "only {} events found", events.len());
 
     let page = read("docs/reference/log-events.md");

@@ -23,11 +23,13 @@ fn a_repeated_order_returns_the_first_answer_and_does_nothing() {
         .expect("each owner has keys of their own");
     sites.pass(120);
     sites.restart_after(usize::MAX);
+
     // A client sends the same expiry again, and a command that is run again computes a later one.
     for again in [drain, sites.overriding("drain", "eu", 1)] {
         assert_eq!(sites.give(0, ALICE, KEY, &again).unwrap(), first);
         assert_eq!(sites.regions(0)["www"], "eu");
     }
+
     for other in [
         sites.overriding("drain", "eu", 2),
         sites.overriding("drain", "us", 1),
@@ -88,6 +90,7 @@ fn keys_are_bounded_in_length_number_and_age() {
             "{key}"
         );
     }
+
     let mut sites = Sites::single("", 0);
     sites.give(0, ALICE, KEY, &dial("www", "us")).unwrap();
     sites.pass(1);
@@ -136,6 +139,7 @@ fn a_key_counts_at_every_site_and_under_the_next_leader() {
             first
         );
     }
+
     assert_eq!((executions(&sites), &*sites.regions(0)["www"]), (1, "eu"));
 }
 
@@ -180,6 +184,7 @@ fn the_limit_on_a_shared_write_never_separates_a_key_from_its_effect() {
             ),
         );
     }
+
     assert!(sites.answers().iter().all(Result::is_ok));
     let mut found = 0;
     for write in &sites.shared_writes {
@@ -191,6 +196,7 @@ fn the_limit_on_a_shared_write_never_separates_a_key_from_its_effect() {
         assert_eq!(services("state/answered/"), services("state/dial/"));
         found += services("state/answered/").len();
     }
+
     assert_eq!(found, 40);
     (0..200).for_each(|nth| {
         sites.submit(
@@ -234,6 +240,7 @@ fn an_isolated_site_says_that_it_is_alone_and_its_repetition_is_undone() {
             ("eu", "us")
         );
     }
+
     sites.give(0, BOB, None, &dial("shop", "eu")).unwrap();
     sites
         .give(0, ALICE, Some("k2"), &dial("shop", "us"))
@@ -259,6 +266,7 @@ fn a_key_that_cannot_be_honoured_is_refused() {
     let mut sites = Sites::pair(0);
     sites.give(1, ALICE, KEY, &dial("www", "us")).unwrap();
     sites.age_reports();
+
     // An earlier release needs the field `order`, so it refuses this even if the sender misjudges
     // the leader.
     assert!(

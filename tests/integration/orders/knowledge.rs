@@ -49,6 +49,7 @@ fn an_empty_store_is_a_first_installation_unless_a_database_records_a_promotion(
                 [shop, "eu"]
             );
         }
+
         sites
             .give(1, ALICE, None, &json!("start_empty"))
             .unwrap_err();
@@ -115,6 +116,7 @@ fn a_rollover_never_waits_for_an_observer() {
             .len()
     };
     sites.daemons[0].serves_keys([(Name::root(), 7)].into());
+
     // The first site learns the mode from a report, and remembers it.
     for (list, expected) in [("{a: {}, b: {mode: observe}}", 0), ("[a, b]", 1)] {
         sites.list_sites(1, list);
@@ -122,6 +124,7 @@ fn a_rollover_never_waits_for_an_observer() {
         assert_eq!(lagging(&sites), expected);
         sites.reconnect();
     }
+
     sites.cut_off(1);
     sites.list_sites(0, "{a: {}, b: {mode: observe}}");
     assert_eq!(lagging(&sites), 0);
@@ -158,6 +161,7 @@ fn a_late_outcome_counts_only_while_its_attempt_is_open() {
                 .unwrap();
             sites.pass(5);
         }
+
         sites.reconnect();
         let state = sites.daemons[1]
             .execution("move", sites.now)

@@ -18,6 +18,7 @@ fn an_unanswered_order_never_replaces_a_later_one() {
                 sites.cut_off(0);
                 sites.lead(1, 2);
             }
+
             sites.submit(remaining, request(BOB, None, &dial("www", "eu")));
             sites.skip(3);
             sites.cut_off(lost);
@@ -77,6 +78,7 @@ fn replies_have_the_same_kinds_at_every_site() {
                 .map(|accepted| accepted.kind)
                 .map_err(|refused| refused.kind)
         };
+
         for (key, what, expected) in [
             (Some("k"), dial("www", "eu"), Ok(AcceptedKind::Stored)),
             (Some("k"), dial("shop", "eu"), Err(RefusedKind::KeyReused)),
@@ -88,6 +90,7 @@ fn replies_have_the_same_kinds_at_every_site() {
         ] {
             assert_eq!(kind(&mut sites, key, what), expected, "site {site}");
         }
+
         sites.cut_off(site);
         assert_eq!(
             kind(&mut sites, None, dial("www", "eu")),

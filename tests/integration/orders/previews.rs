@@ -46,10 +46,12 @@ fn assert_foreseen(sites: &mut Sites, owner: &str, what: &Value) -> Preview {
         let forced = named.fold(request(owner, None, what).order.what, OrderKind::overriding);
         sites.give(0, owner, None, &json!(forced)).unwrap();
     }
+
     for change in &preview.answers {
         let before = expected.insert(change.service.clone(), regions(&change.after));
         assert_eq!(before, Some(regions(&change.before)), "{what}");
     }
+
     assert_eq!(sites.regions(0), expected, "{what}: {preview:?}");
     preview
 }
@@ -75,12 +77,14 @@ fn random_orders_do_what_their_previews_say() {
                     continue;
                 }
             };
+
             let preview = assert_foreseen(&mut sites, BOB, &what);
             changes += preview.answers.len();
             guarded += preview.guards.len();
             refused += usize::from(preview.refusal.is_some());
         }
     }
+
     assert!(
         changes > 20 && guarded > 5 && refused > guarded,
         "{changes}, {guarded}, {refused}"

@@ -32,6 +32,7 @@ fn two_persons_are_two_humans() {
             "{owner}"
         );
     }
+
     sites.restart_after(usize::MAX);
     assert_eq!(state(&sites), State::Paused);
     sites
@@ -58,6 +59,7 @@ fn a_journal_in_which_an_old_leader_has_counted_one_person_twice_is_replayed() {
             .give(0, owner, None, &sites.answering("approve", None))
             .unwrap();
     }
+
     sites.writes.retain(|write| {
         !write
             .entries
@@ -108,6 +110,7 @@ fn silence_approves_nothing_after_a_decline() {
                 .give(0, owner, None, &sites.answering("approve", None))
                 .unwrap();
         }
+
         assert_eq!(state(&sites), State::Succeeded);
     }
 }
@@ -120,6 +123,7 @@ fn a_journal_in_which_a_declined_approval_has_timed_out_is_replayed() {
             .give(0, BOB, None, &sites.answering(word, None))
             .unwrap();
     }
+
     sites
         .give(0, ALICE, None, &sites.answering("retry", None))
         .unwrap();
@@ -174,6 +178,7 @@ fn an_answer_to_an_earlier_question_does_not_count() {
             "{refusal}"
         );
     }
+
     sites
         .give(1, BOB, None, &sites.answering("approve", Some(&second)))
         .unwrap();
@@ -221,6 +226,7 @@ fn an_old_leader_gets_no_order_that_it_would_check_too_little() {
             .unwrap_err();
         assert_eq!(refusal.kind, RefusedKind::Unavailable, "{refusal}");
     }
+
     assert!(sites.handed.is_empty(), "{:?}", sites.handed);
     sites
         .give(1, BOB, None, &sites.answering("approve", None))
@@ -240,6 +246,7 @@ fn a_notification_links_to_its_question_and_its_commands_name_it() {
     ] {
         assert!(lines.contains(&&*line), "{line} is not in {lines:#?}");
     }
+
     let lacks = |word, question| {
         request(BOB, None, &sites.answering(word, question))
             .order

@@ -310,6 +310,7 @@ impl Sites {
                 None => state.remove(&key),
             };
         }
+
         let entries = self.writes.iter().flat_map(|write| &write.entries);
         let records = (1..).zip(entries.clone()).filter_map(|(index, entry)| {
             let stamp = Stamp {
@@ -362,6 +363,7 @@ impl Sites {
                     .ids()
                     .for_each(|check| daemon.sample(&self.world.sample(config, check), self.now));
             }
+
             self.settle();
         }
     }
@@ -398,6 +400,7 @@ impl Sites {
             self.calls.push(call);
             self.activity += 1;
         }
+
         let aftermath = daemon.aftermath(now);
         self.activity += aftermath.notices.len()
             + aftermath.events.len()
@@ -407,6 +410,7 @@ impl Sites {
             self.messages.push(op.message.clone());
             daemon.notice_ended(&notice, &self.world.channel(&op.channel).unwrap().1, now);
         }
+
         self.replies.extend(
             aftermath
                 .replies
@@ -433,12 +437,14 @@ impl Sites {
                 self.writes.extend((site == 0).then_some(write));
             }
         }
+
         let Some(mut work) = aftermath.shared else {
             return;
         };
         if self.away == Some(site) {
             return;
         }
+
         for (key, text) in &mut work.own {
             if key.starts_with("orders/") {
                 self.handed.extend(text.clone());
@@ -449,6 +455,7 @@ impl Sites {
                 *text = aged(text);
             }
         }
+
         self.change(&work.own);
         if let Some(write) = work.write {
             self.change(&write.changes);
@@ -466,6 +473,7 @@ impl Sites {
                     .retain(|it, _| it != key && !(key.ends_with('/') && it.starts_with(key))),
             }
         }
+
         for (_, daemon) in self
             .daemons
             .iter_mut()
@@ -552,6 +560,7 @@ impl Sites {
                 .collect::<Vec<_>>()
                 .join("+")
         };
+
         services
             .map(|service| (service.name, regions(service.answers)))
             .collect()

@@ -25,11 +25,13 @@ fn use_a_service(sites: &mut Sites, round: usize) {
             .give(round % 2, ALICE, Some(&format!("{round}-{nth}")), order)
             .unwrap();
     }
+
     if round.is_multiple_of(6) {
         sites.set_health("eu", "fail");
         sites.set_health("eu", "pass");
         sites.lead(round / 6 % 2, round as u64);
     }
+
     sites.skip(4 * DAY);
     sites.pass(1);
 }
@@ -54,6 +56,7 @@ fn sizes(sites: &Sites) -> BTreeMap<String, usize> {
             .take_while(|part| !part.contains(|char: char| char.is_ascii_digit()));
         *sizes.entry(Vec::from_iter(kind).join("/")).or_default() += 1;
     }
+
     sizes.extend(
         sites
             .daemons
@@ -97,10 +100,12 @@ fn an_ended_dial_is_kept_while_a_site_is_away() {
         } else {
             sites.reconnect();
         }
+
         for _ in 0..3 {
             sites.skip(20 * DAY);
             sites.pass(1);
         }
+
         assert_eq!(sites.store.contains_key("state/dial/s0"), is_away);
     }
 }

@@ -14,6 +14,7 @@ pub fn in_force(site: &Site) -> BTreeMap<String, String> {
     let Some(daemon) = &site.daemon else {
         return BTreeMap::new();
     };
+
     let config = &daemon.setup().config;
     let mut all = BTreeMap::new();
     for region in config.regions.ids() {
@@ -24,6 +25,7 @@ pub fn in_force(site: &Site) -> BTreeMap<String, String> {
             );
         }
     }
+
     for service in config.services.ids() {
         if let Some(dial) = daemon.traffic().dial(service) {
             all.insert(
@@ -32,12 +34,14 @@ pub fn in_force(site: &Site) -> BTreeMap<String, String> {
             );
         }
     }
+
     if let Some(off) = site.kept.state().get("automation") {
         all.insert(
             "automation".to_owned(),
             off["owner"].as_str().unwrap_or_default().to_owned(),
         );
     }
+
     all
 }
 
@@ -47,6 +51,7 @@ pub fn agreement(site: &Site, now: Mono) -> BTreeMap<String, String> {
     let Some(daemon) = &site.daemon else {
         return all;
     };
+
     for execution in daemon.executions(site.now(now), ENDED_MAX) {
         let state = if execution.state.is_over() {
             execution.state.describe()
@@ -55,9 +60,11 @@ pub fn agreement(site: &Site, now: Mono) -> BTreeMap<String, String> {
         };
         all.insert(format!("execution {}", execution.id), state.to_owned());
     }
+
     for owed in daemon.situation().obligations(site.now(now)) {
         all.insert(format!("obligation {}", owed.id), owed.what);
     }
+
     // The stored overrides must match too, because a restart resumes from them.
     for (key, value) in site
         .kept
@@ -70,5 +77,6 @@ pub fn agreement(site: &Site, now: Mono) -> BTreeMap<String, String> {
             value["owner"].as_str().unwrap_or_default().to_owned(),
         );
     }
+
     all
 }

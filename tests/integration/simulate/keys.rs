@@ -91,6 +91,7 @@ impl Keys {
         if offer.is_none() {
             daemon.serves_keys([(zone.clone(), digest)].into());
         }
+
         if let Some(ring) = self.ring.as_mut()
             && daemon.decides()
             && daemon.storage().has_joined()
@@ -106,6 +107,7 @@ impl Keys {
             }
             ring.step(&policy(), now);
         }
+
         offer
     }
 
@@ -133,6 +135,7 @@ impl Keys {
                 keys,
             });
         }
+
         self.ring = serde_json::from_str(json!(shared?)["sealed"].as_str().unwrap()).unwrap();
         self.mark = mark;
         None

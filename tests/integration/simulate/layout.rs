@@ -37,6 +37,7 @@ pub struct Layout {
 impl Layout {
     pub fn random(rng: &mut Rng) -> Self {
         let postgres = rng.u8(0..3) > 0;
+
         // An etcd needs three members to survive the loss of one.
         let regions = &REGIONS[..if postgres && rng.bool() { 2 } else { 3 }];
         let count = [1, 2, 3, 3, 3, 5][rng.usize(..6)];
@@ -57,6 +58,7 @@ impl Layout {
                 layout.setups.insert((site, variant), setup);
             }
         }
+
         layout
     }
 
@@ -74,6 +76,7 @@ impl Layout {
                 .map(|(n, region)| show(n + 1, region))
                 .collect()
         };
+
         let answers =
             |net: u8| each(&|n, region| format!("      {region}: {{a: [198.51.{net}.{n}]}}\n"));
         let sites: String = self

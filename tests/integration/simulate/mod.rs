@@ -62,6 +62,7 @@ impl Case {
             troubles.extend(trouble::coincidences(&mut rng, &layout));
             troubles.sort_by_key(|timed| timed.at);
         }
+
         Self {
             seed,
             layout,
@@ -101,6 +102,7 @@ fn fails(seed: u64) -> Result<Report, String> {
         )
         .unwrap();
     }
+
     match &report.broken {
         None => Ok(report),
         Some(broken) => Err(shrink::explain(&case, broken)),
@@ -134,6 +136,7 @@ fn whatever_happens_the_rules_hold() {
             }
         }
     }
+
     eprintln!(
         "{count} seeds: {started} workflows were started, {confirmed} orders confirmed, {restored} \
          copies written back without loss, and {stalled} stalls shown"
@@ -143,6 +146,7 @@ fn whatever_happens_the_rules_hold() {
         "{} of {count} seeds break a rule: {failed:?}",
         failed.len()
     );
+
     // A simulation in which nothing happens would satisfy every rule. The seeds of `FOUND` alone
     // reach all of these.
     assert!(started > 0 && confirmed > 0 && restored > 0 && stalled > 0);

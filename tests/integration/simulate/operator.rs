@@ -17,6 +17,7 @@ pub fn wise_order(
     if daemon.arming().disarmed().is_some() && daemon.decides() {
         return Some(OrderKind::Adopt);
     }
+
     let steer = |of, verb| {
         Some(OrderKind::Steer {
             of,
@@ -30,6 +31,7 @@ pub fn wise_order(
             },
         })
     };
+
     for execution in daemon.executions(now, 0) {
         for decision in &execution.decisions {
             let has = |verb| decision.choices.contains(&verb);
@@ -40,6 +42,7 @@ pub fn wise_order(
                     .find(|verb| has(*verb));
                 return verb.and_then(|verb| steer(Subject::Execution(id), verb));
             };
+
             let key = format!("{id}/{stage}");
             let verb = match () {
                 () if has(OrderVerb::Applied) && may_land(&key) => continue,
@@ -52,6 +55,7 @@ pub fn wise_order(
                     .iter()
                     .find(|verb| has(**verb))?,
             };
+
             return steer(
                 Subject::Stage {
                     execution: id,
@@ -61,6 +65,7 @@ pub fn wise_order(
             );
         }
     }
+
     let stuck = daemon
         .situation()
         .obligations(now)

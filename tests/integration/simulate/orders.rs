@@ -201,6 +201,7 @@ impl Orders {
                 .into_iter()
                 .fold(what, OrderKind::overriding);
         }
+
         (
             number,
             Order {
@@ -287,6 +288,7 @@ impl Orders {
             else {
                 continue;
             };
+
             let given = &self.given[&number];
             if is_over(given) && !lately(given) && !clocks_lied {
                 return Some(format!(
@@ -294,12 +296,14 @@ impl Orders {
                     given.say
                 ));
             }
+
             if given.is_refused() {
                 return Some(format!(
                     "{subject}: op{number} ({}) was refused, and is in force",
                     given.say
                 ));
             }
+
             let later = self
                 .about(subject)
                 .find(|(_, other)| other.is_confirmed() && given.precedes(other));
@@ -310,6 +314,7 @@ impl Orders {
                 ));
             }
         }
+
         for (number, given) in &self.given {
             let Some(subject) = given
                 .say
@@ -318,9 +323,11 @@ impl Orders {
             else {
                 continue;
             };
+
             if given.until.is_none() || is_over(given) || !given.is_promised() || given.excused {
                 continue;
             }
+
             let replaced = self.about(&subject).any(|(other, by)| {
                 other != *number
                     && !by.is_refused()
@@ -333,6 +340,7 @@ impl Orders {
                 ));
             }
         }
+
         None
     }
 

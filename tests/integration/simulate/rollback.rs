@@ -68,6 +68,7 @@ impl Rollback {
         let Some(daemon) = &site.daemon else {
             return Ok(());
         };
+
         let head = daemon.storage().shared_head();
         match self.copies.insert(nth, (site.life, head)) {
             Some((life, before)) if life == site.life && head < before && !self.is_chosen => {
@@ -102,6 +103,7 @@ impl Rollback {
         if store.text(FILLING).is_some() {
             return Ok(Outcome::Fill);
         }
+
         let newest = std::mem::replace(&mut self.newest, head_of(store));
         let was_behind = std::mem::take(&mut self.is_behind);
         let has_newer = |than: Option<Head>| sites.iter().find(|site| on_disk(site) > than);
@@ -114,6 +116,7 @@ impl Rollback {
                 Outcome::Ordinary
             });
         }
+
         // A site that has never shared a store seeds an empty one.
         let is_seed = self.source.is_none();
         if let Some(site) = has_newer(self.source)
@@ -131,6 +134,7 @@ impl Rollback {
                 description,
             });
         }
+
         let is_whole = self.source == newest && !self.is_forked;
         self.restored += usize::from(is_whole && !is_seed);
         self.is_forked =

@@ -56,12 +56,14 @@ pub fn answers(daemon: &Daemon, may_doubt_dials: bool) -> Option<String> {
             return (!choice.regions().is_empty())
                 .then(|| format!("the dial of {} is guessed", config.services.name(id)));
         }
+
         let may_be_contradicted = may_doubt_dials
             && service.switched_by == SwitchedBy::Workflow
             && matches!(daemon.storage().knowledge(), Some(Knowledge::Older(_)));
         if !choice.regions().is_empty() || may_be_contradicted {
             return None;
         }
+
         let fit = |region: &&_| traffic.place_of(id, **region).is_some_and(Eligibility::fit);
         let is_wanted = matches!(service.all_down, AllDown::Nodata | AllDown::Servfail);
         let why = match service.regions.iter().find(fit) {
@@ -148,11 +150,13 @@ impl Rules {
             .versions
             .entry(zone.serial.0)
             .or_insert_with(|| version.clone());
+
         // Sites that were disconnected when the store lost its content do not know which serials
         // the others used.
         if *known == version || self.lost_everything {
             return Ok(());
         }
+
         let description = format!("{site} hands out another zone under serial {}", zone.serial);
         Err(Broken {
             rule: "a serial has one content",
@@ -208,6 +212,7 @@ impl Rules {
                 description,
             });
         }
+
         self.head = head;
         let mut records = BTreeMap::new();
         for (key, text) in changes {
@@ -217,6 +222,7 @@ impl Rules {
                 let stamp: serde_json::Value = serde_json::from_str(stamp).unwrap();
                 self.takes_effect(stamp["owner"].as_str().unwrap())?;
             }
+
             let is_record = key.starts_with("journal/") || key.starts_with("ended/");
             let index = key
                 .rsplit('/')
@@ -226,6 +232,7 @@ impl Rules {
                 records.insert(index, text);
             }
         }
+
         for (index, text) in records {
             let row: serde_json::Value = serde_json::from_str(text).unwrap_or_default();
             let part = |name: &str| row[name].as_str().unwrap_or_default();
@@ -238,6 +245,7 @@ impl Rules {
                 )?;
             }
         }
+
         Ok(())
     }
 
@@ -275,6 +283,7 @@ impl Rules {
                         description,
                     });
                 }
+
                 self.open.insert(index, workflow.clone());
                 let (region, generation, health) = match &started.cause {
                     Cause::Flip {
@@ -288,6 +297,7 @@ impl Rules {
                         return self.takes_effect(&by.who);
                     }
                 };
+
                 if !self
                     .flips
                     .insert((workflow.clone(), region.clone(), *generation))
@@ -299,6 +309,7 @@ impl Rules {
                         description,
                     });
                 }
+
                 if let Some((config, decided)) = shared
                     && health.is_bad()
                 {

@@ -140,6 +140,7 @@ impl Run<'_> {
             self.plan(Mono(timed.at), Due::Begins(nth));
             self.plan(Mono((timed.at + timed.lasts).min(TROUBLED)), Due::Ends(nth));
         }
+
         self.plan(Mono(TROUBLED), Due::Heals);
         self.plan(Mono(Duration::from_secs(20)), Due::Attends);
         self.show();
@@ -147,21 +148,25 @@ impl Run<'_> {
             self.sites[site].start(self.now);
             self.collect(site);
         }
+
         for _ in 0..EVENTS_MAX {
             let Some(((at, _), due)) = self.queue.pop_first() else {
                 break;
             };
+
             self.now = at;
             self.take(due);
             if let Some(why) = self.store.wrong.take() {
                 self.breaks("the store can take each write", why);
             }
+
             if let Some(by) = self.rules.by.take()
                 && let Some(why) = self.orders.was_refused(&by)
             {
                 let description = format!("a workflow runs for {by}, who was told: {why}");
                 self.breaks("a refused order does nothing", description);
             }
+
             if let Some(why) = self.targets.wrong.take() {
                 self.breaks("one writer at a time", why);
             }
@@ -169,6 +174,7 @@ impl Run<'_> {
                 return;
             }
         }
+
         self.breaks(
             "it ends",
             format!("{EVENTS_MAX} events, or none are left at {:?}", self.now),
@@ -215,6 +221,7 @@ impl Run<'_> {
                     }
                     _ => {}
                 }
+
                 if let Some(snapshot) = self.snapshots.remove(&nth) {
                     self.restore(&snapshot);
                 }
@@ -298,6 +305,7 @@ impl Run<'_> {
             }
             _ => {}
         }
+
         self.show();
     }
 
@@ -358,6 +366,7 @@ impl Run<'_> {
             site.disk_full = false;
             site.delay = Duration::from_millis(3 + 7 * nth as u64);
         }
+
         for nth in &self.active {
             match self.troubles[*nth].trouble.clone() {
                 Trouble::Region(region) => drop(self.targets.dead.insert(region)),
@@ -383,6 +392,7 @@ impl Run<'_> {
                 _ => {}
             }
         }
+
         for (nth, site) in self.sites.iter_mut().enumerate() {
             self.targets
                 .show(&site.setup.config, &site.cut, &mut site.eyes);
@@ -395,6 +405,7 @@ impl Run<'_> {
                 (false, waiting @ Some(_)) => waiting.take().unwrap_or_default(),
                 _ => continue,
             };
+
             for news in waiting {
                 self.planned += 1;
                 self.queue
@@ -409,9 +420,11 @@ impl Run<'_> {
         if self.sites[site].daemon.is_none() {
             return;
         }
+
         self.sites[site].kill(durable);
         self.stalls.forget(site);
         self.sites[site].paused = None;
+
         // A call in flight arrives immediately, or never.
         let mut calls = Vec::new();
         self.queue.retain(|_, due| match due {
@@ -426,6 +439,7 @@ impl Run<'_> {
                 self.land(site, life, &call);
             }
         }
+
         self.collect(site);
     }
 
@@ -454,10 +468,12 @@ impl Run<'_> {
         for stage in ["first", "dial"] {
             self.targets.world.agent(stage, &["applied".to_owned()]);
         }
+
         for site in 0..self.sites.len() {
             self.start(site);
             self.reload(site, 0);
         }
+
         self.targets.rebuild();
         self.show();
         self.plan(self.now + QUIET, Due::Compares);
@@ -481,6 +497,7 @@ impl Run<'_> {
         if !self.attends {
             return;
         }
+
         let may_land = |key: &str| {
             let mut calls = self.queue.values().filter_map(|due| match due {
                 Due::Lands(_, _, call) if call.act == Act::Apply => Some(call),
@@ -488,9 +505,11 @@ impl Run<'_> {
             });
             calls.any(|call| call.idempotency_key() == key)
         };
+
         let Some(daemon) = &self.sites[site].daemon else {
             return;
         };
+
         if daemon
             .storage()
             .store_trouble()
@@ -498,6 +517,7 @@ impl Run<'_> {
         {
             return self.choose(site, site);
         }
+
         let order = wise_order(
             daemon,
             &self.targets,
@@ -533,6 +553,7 @@ impl Run<'_> {
             self.orders
                 .unexplained(&in_force(&self.sites[0]), self.now, self.clocks_lied());
         let left = self.store.orders();
+
         // A recent change may not have reached the other sites yet.
         let unlike = differ.is_some() || explained.is_some() || leading != 1 || !left.is_empty();
         let lasts = std::mem::replace(&mut self.unlike, unlike) || !unlike;
@@ -543,9 +564,11 @@ impl Run<'_> {
                     format!("{left:?} are left"),
                 );
             }
+
             if leading != 1 {
                 return self.breaks("one site leads in the end", format!("{leading} do"));
             }
+
             if let Some(other) = differ {
                 let one = &sites[0];
                 let two = &sites[other];
@@ -557,6 +580,7 @@ impl Run<'_> {
                         .filter(|(key, state)| two.get(*key) != Some(state));
                     only.map(|(key, state)| format!("{key}: {state}")).collect()
                 };
+
                 let description = format!(
                     "s1 has {:?}, and s{} {:?}",
                     only(one, two),
@@ -565,12 +589,14 @@ impl Run<'_> {
                 );
                 return self.breaks("all sites agree in the end", description);
             }
+
             if let Some(why) = self.rollback.unasked() {
                 return self.breaks("acknowledged state is never lost", why);
             }
             if let Some(why) = explained {
                 return self.breaks("a confirmed order is kept", why);
             }
+
             let withheld = |site: &Site| {
                 let daemon = site
                     .daemon
@@ -578,9 +604,11 @@ impl Run<'_> {
                     .filter(|daemon| daemon.decides() && daemon.storage().has_joined())?;
                 pointsman_report::zones(daemon).first()?.withheld.clone()
             };
+
             if let Some(why) = self.sites.iter().find_map(withheld) {
                 return self.breaks("the site that leads hands out the zone", why);
             }
+
             if let Some((execution, _)) = runs
                 && quiet >= ENDED
                 && !self.clocks_lied()
@@ -590,6 +618,7 @@ impl Run<'_> {
         } else if unlike {
             return self.plan(self.now + Duration::from_secs(2), Due::Compares);
         }
+
         if runs.is_some() {
             self.plan(self.now + Duration::from_secs(5), Due::Compares);
         } else {
@@ -642,6 +671,7 @@ impl Run<'_> {
         if let Some(daemon) = &self.sites[site].daemon {
             self.rules.look(&name, daemon, self.now);
         }
+
         self.check(out.broken.map_or(Ok(()), Err));
         for notice in out.notices {
             self.line(|| format!("{name} notifies: {notice}"));
@@ -650,6 +680,7 @@ impl Run<'_> {
                 self.orders.was_dropped(&notice);
             }
         }
+
         let kept = self.rollback.look(site, &self.sites[site]);
         self.check(kept);
         let kept = self.stalls.look(site, &self.sites[site], self.now);
@@ -658,18 +689,22 @@ impl Run<'_> {
             let kept = self.rules.zone(&name, &zone);
             self.check(kept);
         }
+
         for (first, write) in &out.written {
             if !self.layout.shares {
                 let kept = self.rules.embedded(*first, write);
                 self.check(kept);
             }
         }
+
         for (at, news) in out.plans {
             self.plan(at, Due::Site(site, life, news));
         }
+
         for event in out.events {
             self.event(&name, event);
         }
+
         for (id, ask) in out.asks {
             let there = &self.sites[site];
             let at = self.now
@@ -682,10 +717,12 @@ impl Run<'_> {
                 };
             self.plan(at, Due::Store(site, life, id, ask));
         }
+
         for (number, output) in out.replies {
             self.line(|| format!("op{number} hears: {output:?}"));
             self.orders.answered(number, output, self.now);
         }
+
         for call in out.calls {
             self.line(|| {
                 format!(
@@ -695,6 +732,7 @@ impl Run<'_> {
             });
             let kept = self.rules.call(&name, &call);
             self.check(kept);
+
             // Occasionally a call reaches its target only shortly before its timeout.
             let takes = match self.rng.u8(0..8) {
                 0 => call.timeout.mul_f64(self.rng.f64()),
@@ -702,6 +740,7 @@ impl Run<'_> {
             };
             self.plan(self.now + takes, Due::Lands(site, life, Box::new(call)));
         }
+
         if out.wants_memories {
             let found = self.targets.memories(&self.sites[site].cut);
             self.plan(
@@ -721,6 +760,7 @@ impl Run<'_> {
             let kept = self.rules.leads(site, epoch);
             self.check(kept);
         }
+
         if let Event::Store {
             healthy: false,
             reason,
@@ -729,6 +769,7 @@ impl Run<'_> {
         {
             self.breaks("the journal makes sense", format!("{site}: {reason}"));
         }
+
         if !matches!(
             event,
             Event::Verdict { .. } | Event::Standing { .. } | Event::Zone { .. }
@@ -746,6 +787,7 @@ impl Run<'_> {
                     .collect()
             });
         }
+
         let answer = if self.refuses {
             Err("etcdserver: no leader".to_owned())
         } else {
@@ -760,6 +802,7 @@ impl Run<'_> {
                 self.rules.lose_everything();
                 self.orders.excuse_all();
             }
+
             if let Ok(Write::Ordinary | Write::Lossy) = write {
                 let kept = self
                     .rules
@@ -767,6 +810,7 @@ impl Run<'_> {
                 self.check(kept);
             }
         }
+
         if let Some(end) = self.store.expire(self.now) {
             self.plan(end, Due::Lease);
         }
@@ -774,6 +818,7 @@ impl Run<'_> {
             let at = self.now + self.sites[site].delay;
             self.plan(at, Due::Site(site, life, News::Answer(id, answer)));
         }
+
         self.spread();
     }
 
@@ -791,6 +836,7 @@ impl Run<'_> {
             if !there.links.1 || self.refuses {
                 continue;
             }
+
             let life = there.life;
             let (over, sent, arrives) = self.sent[site];
             let from = if over == (life, connection) {
@@ -801,6 +847,7 @@ impl Run<'_> {
             if from >= self.store.revision {
                 continue;
             }
+
             let begin = self
                 .store
                 .log
@@ -834,6 +881,7 @@ impl Run<'_> {
         if !twice.is_empty() {
             self.breaks("everything is done once", format!("{twice:?}"));
         }
+
         let leader = self
             .store
             .text("leader")
@@ -853,6 +901,7 @@ impl Run<'_> {
                 format!("{outcome:?} for {}", call.token),
             );
         }
+
         self.show();
         if let Some(outcome) = outcome {
             let at = self.now + Duration::from_millis(self.rng.u64(1..200));

@@ -24,6 +24,7 @@ fn shrink(case: &Case, rule: &str) -> Vec<Timed> {
                 left = fewer;
             }
         }
+
         if left.len() == before {
             return left;
         }

@@ -165,6 +165,7 @@ impl Site {
         if self.kept.state().is_empty() {
             daemon.starts_without_state();
         }
+
         daemon.begin_reading_fences(new, now);
         daemon.serves(true);
         self.daemon = Some(daemon);
@@ -191,6 +192,7 @@ impl Site {
         {
             self.store(write);
         }
+
         self.wake = None;
         self.heard.clear();
         self.replies.clear();
@@ -220,6 +222,7 @@ impl Site {
         let targets = probed
             .map(Target::Check)
             .chain(config.groups.ids().map(Target::Group));
+
         // Stagger the probes, as the daemon does.
         for (nth, target) in (0..).zip(targets) {
             self.probe(target, mono + Duration::from_millis(10 * nth));
@@ -236,12 +239,14 @@ impl Site {
         if Arc::ptr_eq(&setup, &self.setup) {
             return;
         }
+
         if let Some(daemon) = &mut self.daemon {
             if daemon.stranded(&setup).is_some() {
                 return;
             }
             daemon.reconfigure(Arc::clone(&setup), "another variant".to_owned());
         }
+
         self.setup = setup;
         if self.daemon.is_some() {
             self.probe_everything(mono);
@@ -255,6 +260,7 @@ impl Site {
         let (Some(daemon), session) = (&mut self.daemon, &mut self.session) else {
             return;
         };
+
         let mut decides = true;
         match news {
             // The target was already probed ahead of schedule.
@@ -279,6 +285,7 @@ impl Site {
                         config.clusters[config.groups[group].cluster].schedule
                     }
                 };
+
                 decides = daemon.has_news();
                 self.probe(target, mono + schedule.interval);
             }
@@ -297,6 +304,7 @@ impl Site {
                         now,
                     );
                 }
+
                 self.out.wants_memories |= daemon.wants_fences();
                 self.out.plans.push((mono + TICK, News::Tick));
             }
@@ -314,6 +322,7 @@ impl Site {
                     daemon.store_failed("no space left on device", now);
                     return self.settle(mono, true);
                 }
+
                 let first = self.store(write);
                 if let Some(daemon) = &mut self.daemon {
                     daemon.stored(first, now);
@@ -342,6 +351,7 @@ impl Site {
             }
             News::Order(number, order) => self.order(number, &order, now),
         }
+
         self.settle(mono, decides);
     }
 
@@ -349,6 +359,7 @@ impl Site {
         let Some(daemon) = &mut self.daemon else {
             return;
         };
+
         let output = match order.what {
             // The control loop asks the databases first.
             OrderKind::Adopt if daemon.decides() => return self.out.wants_memories = true,
@@ -372,6 +383,7 @@ impl Site {
                     .plans
                     .extend(polls.into_iter().map(|at| (at.max(mono), News::Poll)));
             }
+
             let now = self.now(mono);
             if let Some((event, daemon)) = self.heard.pop_front().zip(self.daemon.as_mut()) {
                 daemon.shared(event, now);
@@ -389,6 +401,7 @@ impl Site {
         let Some(daemon) = &mut self.daemon else {
             return;
         };
+
         let effects = daemon.conclude(now);
         if let Some(table) = effects.publish {
             let generation = table.generation().0;
@@ -402,6 +415,7 @@ impl Site {
                     description,
                 });
             }
+
             self.served = generation;
             self.out.zone = table
                 .zones()
@@ -409,6 +423,7 @@ impl Site {
                 .filter(|zone| zone.withheld.is_none())
                 .map(|zone| (**zone).clone());
         }
+
         if let Some(description) = answers(daemon, may_doubt_dials) {
             let description = format!("{}: {description}", self.name);
             self.out.broken = Some(Broken {
@@ -416,6 +431,7 @@ impl Site {
                 description,
             });
         }
+
         self.out.calls.extend(effects.calls);
         self.out.heartbeat = effects
             .heartbeats
@@ -428,6 +444,7 @@ impl Site {
             self.writing = Some(write);
             self.out.plans.push((now.mono + SYNC_TAKES, News::Stored));
         }
+
         for notice in aftermath.notices {
             if let Op::Notify(op) = &notice.op {
                 self.out.notices.push(op.message.clone());
@@ -439,14 +456,17 @@ impl Site {
                 daemon.notice_ended(&notice, &accepted, now);
             }
         }
+
         if let Some((work, session)) = aftermath.shared.zip(self.session.as_mut()) {
             session.work(work, now.mono);
         }
+
         for (order, reply) in aftermath.replies {
             self.out
                 .replies
                 .extend(self.replies.remove(&order).map(|number| (number, reply)));
         }
+
         let wake = aftermath
             .wake
             .map(|wake| wake.max(now.mono + Duration::from_millis(1)));
@@ -454,6 +474,7 @@ impl Site {
             self.wake = wake;
             self.out.plans.extend(wake.map(|wake| (wake, News::Wake)));
         }
+
         for EarlyProbe { target, at, .. } in effects.early_probes {
             let at = at.max(now.mono + Duration::from_millis(1));
             if self.turns.get(&target).is_some_and(|turn| at < *turn) {

@@ -51,6 +51,7 @@ impl Stalls {
         if site.paused.is_some() {
             return Ok(());
         }
+
         let config = &daemon.setup().config;
         let now = site.now(mono);
         let ledger = config.services.id("ledger").expect("every variant has it");
@@ -67,10 +68,12 @@ impl Stalls {
             if daemon.senses().regions[region].health().serves() {
                 self.serving.insert(key.clone(), mono);
             }
+
             let is_used = daemon
                 .traffic()
                 .choice(ledger)
                 .is_some_and(|choice| choice.has(region));
+
             // An operator may send clients back after a failover.
             let is_handled = || {
                 let newest = daemon
@@ -85,6 +88,7 @@ impl Stalls {
                     !view.state.is_over() || (has_succeeded && view.deactivate == name)
                 })
             };
+
             let Some(trigger) = trigger else {
                 self.since.remove(&key);
                 continue;
@@ -93,11 +97,13 @@ impl Stalls {
                 self.since.remove(&key);
                 continue;
             }
+
             let (since, was_shown) = self.since.entry(key).or_insert((mono, false));
             let first = *self.lost.entry(name.to_owned()).or_insert(mono);
             let Some(late) = mono.since(*since).checked_sub(trigger.hold + SHOWN_WITHIN) else {
                 continue;
             };
+
             let stall = daemon
                 .triggers()
                 .stalls(daemon.situation(), now)
@@ -113,10 +119,12 @@ impl Stalls {
             {
                 self.contradicted.insert(name.to_owned(), mono);
             }
+
             let late = self
                 .contradicted
                 .get(name)
                 .map_or(late, |at| late.min(mono.since(*at)));
+
             // A site looks for stalls once a second.
             if stall.is_none()
                 && self
@@ -126,6 +134,7 @@ impl Stalls {
             {
                 continue;
             }
+
             if !stall.is_some_and(|stall| {
                 !stall.why.is_empty() && stall.command.starts_with("pointsman ")
             }) {
@@ -134,6 +143,7 @@ impl Stalls {
                     description: format!("{} does not show that {name} is not left", site.name),
                 });
             }
+
             self.shown += usize::from(!std::mem::replace(was_shown, true));
             if late > NOTIFIED_WITHIN && self.notified < Some(first) {
                 return Err(Broken {
@@ -142,6 +152,7 @@ impl Stalls {
                 });
             }
         }
+
         Ok(())
     }
 }

@@ -53,6 +53,7 @@ impl Targets {
                 Role::Standby
             }
         };
+
         let server = |(nth, region): (usize, &String)| {
             (
                 region.clone(),
@@ -62,6 +63,7 @@ impl Targets {
                 },
             )
         };
+
         Self {
             dead: BTreeSet::new(),
             checks: BTreeMap::new(),
@@ -85,6 +87,7 @@ impl Targets {
             };
             eyes.check(name, finds);
         }
+
         let letters: String = self
             .regions
             .iter()
@@ -107,6 +110,7 @@ impl Targets {
         if let Some(letter) = self.members.get(region) {
             return *letter;
         }
+
         if self.postgres {
             return match self.servers[region].role {
                 Role::Writer | Role::Forsaken => 'w',
@@ -114,6 +118,7 @@ impl Targets {
                 Role::Fenced => 'f',
             };
         }
+
         let mut alive = self
             .regions
             .iter()
@@ -205,6 +210,7 @@ impl Targets {
                 shut: None,
             });
         }
+
         let server = &self.servers[here];
         let is_done = match op.role {
             DatabaseRole::Writer => {
@@ -215,6 +221,7 @@ impl Targets {
                 matches!(server.role, Role::Fenced | Role::Standby)
             }
         };
+
         let applied = |owed| Outcome::Applied {
             detail: "done".to_owned(),
             outputs: BTreeMap::new(),
@@ -227,6 +234,7 @@ impl Targets {
             (false, Act::Observe) => return Some(not_applied("it was not done")),
             (false, Act::Apply) => {}
         }
+
         let reached: Vec<String> = self
             .regions
             .iter()
@@ -242,6 +250,7 @@ impl Targets {
                 reason: format!("{} was here with token {}", newer.by, newer.token),
             });
         }
+
         let fence = |writer: Option<&str>| {
             let writer = writer.map(str::to_owned);
             Some(Fence {
@@ -251,6 +260,7 @@ impl Targets {
                 since: now,
             })
         };
+
         if op.role == DatabaseRole::Reader {
             let outcome = self.world.call(call).map(|(_, outcome)| outcome)?;
             if let Outcome::Applied { .. } | Outcome::Unknown { .. } = outcome {
@@ -262,8 +272,10 @@ impl Targets {
                     },
                 );
             }
+
             return Some(outcome);
         }
+
         let old = self
             .servers
             .iter()
@@ -278,10 +290,12 @@ impl Targets {
                 shut: None,
             });
         }
+
         let outcome = self.world.call(call).map(|(_, outcome)| outcome)?;
         let (Outcome::Applied { .. } | Outcome::Unknown { .. }) = outcome else {
             return Some(outcome);
         };
+
         for region in &reached {
             let server = self.servers.get_mut(region).expect("every region has one");
             if server.role == Role::Writer || server.role == Role::Forsaken {
@@ -291,12 +305,14 @@ impl Targets {
                 };
             }
         }
+
         if let Some(server) = lost
             .as_ref()
             .and_then(|region| self.servers.get_mut(region))
         {
             server.role = Role::Forsaken;
         }
+
         self.servers.insert(
             here.to_owned(),
             Server {
@@ -313,6 +329,7 @@ impl Targets {
         {
             self.wrong = Some(format!("two writers after {key}: {:?}", self.servers));
         }
+
         let lost = if matches!(outcome, Outcome::Applied { .. }) {
             lost
         } else {

@@ -120,6 +120,7 @@ pub fn troubles(rng: &mut Rng, layout: &Layout) -> Vec<Timed> {
                 _ => Duration::from_millis(rng.u64(15_000..60_000)),
             };
             let trouble = one(rng, layout);
+
             // A shorter loss of a region starts no workflow.
             let long = matches!(trouble, Trouble::Region(_)) && rng.u8(0..4) > 0;
             let lasts = if long {
@@ -136,6 +137,7 @@ pub fn troubles(rng: &mut Rng, layout: &Layout) -> Vec<Timed> {
         let trouble = of_shared_state(rng, layout);
         all.push(Timed { at, lasts, trouble });
     }
+
     all.sort_by_key(|timed| timed.at);
     all
 }
@@ -165,6 +167,7 @@ pub fn coincidences(rng: &mut Rng, layout: &Layout) -> Vec<Timed> {
                         true,
                     )
                 };
+
                 // An order is answered within 200 ms.
                 let interruption = (
                     rng.u64(..200),
@@ -181,6 +184,7 @@ pub fn coincidences(rng: &mut Rng, layout: &Layout) -> Vec<Timed> {
                 ]
             }
         };
+
         for (after, trouble) in faults {
             let lasts = Duration::from_millis(rng.u64(50..40_000));
             all.push(Timed {
@@ -190,6 +194,7 @@ pub fn coincidences(rng: &mut Rng, layout: &Layout) -> Vec<Timed> {
             });
         }
     }
+
     all
 }
 

@@ -110,6 +110,7 @@ fn caches(skew: f64, rng: &mut Rng) -> Vec<Cache> {
             answer: home,
         }
     };
+
     let mut caches: Vec<Cache> = (0..CACHES).map(cache).collect();
     let mut totals = [0.0; 3];
     caches
@@ -152,6 +153,7 @@ impl Clients {
                 }
             }
         }
+
         loads[0] *= f64::from(u8::from(!is_a_dead));
         loads
     }
@@ -170,6 +172,7 @@ fn run(setup: &Arc<Setup>, scenario: Scenario, seed: u64) -> Figures {
             answers: (Generation(0), Vec::new()),
         }
     };
+
     let mut sites: Vec<Asked> = (0..scenario.sites).map(asked).collect();
     let mut clients = Clients([[[1.0, 0.0, 0.0], [0.0, 1.0, 0.0], [0.0, 0.0, 1.0]]; 3]);
     let mut history = vec![scenario.demand[0]; scenario.lag + 6];
@@ -187,6 +190,7 @@ fn run(setup: &Arc<Setup>, scenario: Scenario, seed: u64) -> Figures {
             if is_a_dead || (scenario.gap.0..scenario.gap.1).contains(&tick) {
                 site.loads.remove(&'a');
             }
+
             site.states.extend(is_a_dead.then_some(('a', State::Dead)));
             site.tick();
             site.events.clear();
@@ -201,15 +205,18 @@ fn run(setup: &Arc<Setup>, scenario: Scenario, seed: u64) -> Figures {
                     .high;
             }
         }
+
         sites.iter_mut().for_each(|site| site.refresh(&caches));
         for (nth, cache) in caches.iter_mut().enumerate().skip(tick % 2).step_by(2) {
             cache.answer = sites[rng.usize(..sites.len())].answers.1[nth];
         }
+
         let grown = (tick.saturating_sub(START) as f64 / GROWS as f64).min(1.0);
         let [before, after] = scenario.demand;
         let demand = [0, 1, 2].map(|home| before[home] + grown * (after[home] - before[home]));
         history.push(clients.follow(&caches, demand, is_a_dead));
     }
+
     let tails = [0, 1, 2].map(|region| {
         sorted(
             history[history.len() - TAIL..]

@@ -120,6 +120,7 @@ fn the_floor_holds_whenever_it_can_and_admits_no_excluded_region() {
                         .insert(region, STATES[rng.usize(..STATES.len())]),
                 ),
             }
+
             site.run(10);
             let answered = site.answered();
             let state = |region: &char| *site.states.get(region).unwrap_or(&State::Healthy);

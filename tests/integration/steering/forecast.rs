@@ -181,6 +181,7 @@ fn a_drill_is_guarded_and_a_real_move_is_not() {
             even_if_overloaded: false,
         }
     };
+
     assert_has(
         &site.order(drill(50, false)).unwrap_err(),
         "could bring b to a load of 110, above its capacity of 100",
@@ -211,6 +212,7 @@ fn requested(mut site: Site) -> (u32, Option<(f64, f64)>) {
     let [Op::Capacity(op)] = site.calls.as_slice() else {
         panic!("{:?}", site.calls)
     };
+
     (op.percent, op.need.map(|need| (need.load, need.shortfall)))
 }
 
@@ -223,6 +225,7 @@ fn a_capacity_stage_is_sized_by_the_load_before_the_loss() {
             &[80.0, 40.0],
         )
     };
+
     assert_eq!(requested(site()), (150, Some((120.0, 20.0))));
 
     let three = loaded(

@@ -38,12 +38,14 @@ fn clients_return_gradually_and_none_goes_back() {
             let steps = (f64::from(minute) * 1.9).floor() + 1.0;
             assert_near(site.percent(10, 'a'), whole * steps / 20.0);
             assert_eq!(site.answer(network(10, 0)).1, 24, "{policy}: the scope");
+
             // Neither a restart nor a reload that renumbers the regions changes any answer.
             match minute {
                 3 => site.restart(),
                 6 => site.reload(setup("abcd", policy, RAMP)),
                 _ => {}
             }
+
             assert!(site.answers(10) == before, "{policy}");
             site.run(60);
             let after = site.answers(10);
@@ -55,6 +57,7 @@ fn clients_return_gradually_and_none_goes_back() {
             );
             before = after;
         }
+
         assert!(before == healthy.answers(10), "{policy}");
         assert_eq!(site.answer(network(10, 0)), healthy.answer(network(10, 0)));
     }
@@ -77,6 +80,7 @@ fn steps_are_explained_and_not_journaled() {
         "it has 50 % of its clients back, and gets all of them in 5 min",
     );
     assert_has(&explained, "its network has rank");
+
     // A clock that is set back moves no client.
     let answers = site.answers(10);
     site.now.wall -= Duration::from_secs(86400);
@@ -140,6 +144,7 @@ fn regions_that_share_the_clients_while_they_wait_return_together() {
         site.turn(region, State::Dead);
         site.turn(region, State::Healthy);
     }
+
     for _ in 0..15 {
         assert!(site.answers(10) == before);
         site.tick();
@@ -178,6 +183,7 @@ fn the_wait_doubles_while_a_region_keeps_failing() {
             .position(|((), now)| now == "a");
         ticks.unwrap() * 5
     };
+
     assert_eq!([(); 5].map(|()| wait(&mut site)), [60, 120, 240, 300, 300]);
     site.run(305);
     assert_eq!(wait(&mut site), 60, "it has been stable");

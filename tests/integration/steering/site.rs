@@ -58,6 +58,7 @@ pub fn try_setup(regions: &str, policy: &str, keys: &str) -> Result<Arc<Setup>, 
                 .then(|| format!("{name}: 192.0.2.{host}")),
         );
     }
+
     let workflows = if keys.contains("manual") {
         "workflows: [{file: move.yaml}]\n"
     } else {
@@ -180,6 +181,7 @@ impl Site {
                 | (State::ErrorsWithoutQuorum, Layer::Service | Layer::Quorum) => (true, true),
                 _ => (false, true),
             };
+
             let finding = if fails {
                 Finding::Fail(String::new())
             } else {
@@ -195,6 +197,7 @@ impl Site {
             };
             self.daemon.sample(&sample, self.now);
         }
+
         for (letter, &value) in &self.loads {
             let region = config.regions.id(&letter.to_string()).unwrap();
             self.daemon.load(
@@ -208,6 +211,7 @@ impl Site {
                 self.now,
             );
         }
+
         self.decide();
     }
 
@@ -281,6 +285,7 @@ impl Site {
         else {
             return (String::new(), 0);
         };
+
         let (_, set) = variant.set(RecordType::A).unwrap();
         (
             set.data_spans()

@@ -41,6 +41,7 @@ fn just_enough_clients_move_and_the_same_ones_stay_moved() {
         );
         before = after;
     }
+
     assert_eq!(site.answer(network(10, 0)).1, 24);
     assert_has(
         &site.explained(10),
@@ -167,6 +168,7 @@ fn dials_and_forced_regions_take_precedence() {
         .unwrap();
         site.percent(10, 'a')
     };
+
     // The keep stays as it is during a short dial, and is forgotten during a long one.
     assert_near(dial_for(120), 70.0);
     assert_eq!(dial_for(700), 100.0);
@@ -229,6 +231,7 @@ fn a_stale_region_takes_no_spill_from_a_policy_that_shares_clients() {
 fn a_flip_applies_the_forecast_in_the_same_table() {
     let mut site = loaded(IN_A_ROW, &[55.0, 50.0, 45.0]);
     site.states.insert('a', State::Dead);
+
     // The load has collapsed by the time that the loss is detected.
     site.report(&[0.0, 50.0, 45.0]);
     let generation = site.daemon.generation();
@@ -263,6 +266,7 @@ fn losses_are_anticipated_while_kubernetes_objects_change() {
             .redeclare(setup.redeclared(Arc::default()), &setup.image);
         site.tick();
     }
+
     assert_near(site.percent(10, 'c'), 80.0);
 }
 

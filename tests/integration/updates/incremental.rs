@@ -60,6 +60,7 @@ fn set(rng: &mut fastrand::Rng, rtype: RecordType) -> Rrset {
         RecordType::DS => format!("1 13 2 {}", "ab".repeat(32)),
         _ => name(rng).to_string(),
     };
+
     let records = (rng.u8(..3) > 0).then(|| parse_rdata(rtype, &text, &[0]).unwrap());
     Rrset {
         rtype,
@@ -202,6 +203,7 @@ fn an_incrementally_updated_table_answers_like_a_fresh_one() {
                     }
                 }
             }
+
             updates.set(apex.as_wire(), Some(zone));
             let before = std::mem::replace(&mut image, Arc::clone(&file));
             image = before.with_updates(&updates);

@@ -72,6 +72,7 @@ impl Model {
                 .then_some((dropped, lines))
         });
         let choices: Vec<(u32, BTreeSet<String>)> = choices.collect();
+
         // Which of two conflicting updated sets is dropped is unspecified.
         let is_minimal = |dropped: u32| {
             choices
@@ -176,10 +177,12 @@ impl Site {
             if !stores {
                 return replied;
             }
+
             for (key, value) in write.state {
                 self.store.remove(&key);
                 self.store.extend(value.map(|value| (key, value)));
             }
+
             self.daemon.stored(1, self.now);
         }
     }
@@ -273,9 +276,11 @@ fn update(site: &mut Site, model: &mut Model, rng: &mut fastrand::Rng, stores: b
             );
         }
     }
+
     if let Some(data) = &data {
         update = update.with(&format!("{name} 60 {rtype} {data}"));
     }
+
     let message = base64(update.octets());
     let answer = site.order(
         OrderKind::Update {
@@ -317,6 +322,7 @@ fn downgrade(store: &mut BTreeMap<String, Value>, model: &Model) {
     else {
         return;
     };
+
     store.retain(|key, _| !key.starts_with("records/"));
     let sets = model.updated.iter().map(|((name, rtype), data)| {
         let name = format!("{name}.x.test.");
@@ -387,9 +393,11 @@ fn the_served_zone_and_its_serial_follow_the_model() {
                         site.daemon.stop();
                         site.settle(true);
                     }
+
                     if kind == 11 {
                         downgrade(&mut site.store, &model);
                     }
+
                     if let Some(edited) = edited
                         && rng.bool()
                     {
@@ -398,9 +406,11 @@ fn the_served_zone_and_its_serial_follow_the_model() {
                             ..edited
                         };
                     }
+
                     site = Site::start(&model, site.store, site.epoch + 1, site.now);
                 }
             }
+
             let (serial, records) = site.version();
             let at = format!("seed {seed}, step {step} ({kind})");
             for name in NAMES {
@@ -414,11 +424,13 @@ fn the_served_zone_and_its_serial_follow_the_model() {
                     "{at}: {name} has {here:?}\n{model:#?}"
                 );
             }
+
             let stored = site
                 .daemon
                 .stored_updates()
                 .get(b"\x01x\x04test\0")
                 .map_or(0, |zone| zone.size().sets);
+
             // The first update after an upgrade also drops deletions that have become needless.
             let needless =
                 |(key, data): (_, &Option<String>)| data.is_none() && !model.file.contains_key(key);
@@ -431,6 +443,7 @@ fn the_served_zone_and_its_serial_follow_the_model() {
             if stored != model.updated.len() {
                 model.updated.retain(|key, _| !needless.contains(key));
             }
+
             assert_eq!(stored, model.updated.len(), "{at}: {model:#?}");
             if was_counted || model.has_accepted {
                 if records != old_records {
@@ -444,6 +457,7 @@ fn the_served_zone_and_its_serial_follow_the_model() {
             } else {
                 assert_eq!(serial.0, model.file_serial, "{at}");
             }
+
             let history = &site.table.as_ref().unwrap().zones().get(0).unwrap().history;
             if let Some(difference) = history.since(old_serial)
                 && serial != old_serial

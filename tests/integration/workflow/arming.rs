@@ -38,6 +38,7 @@ fn daemon(state: &BTreeMap<String, serde_json::Value>, epoch: u64, head: u64) ->
     ) else {
         panic!()
     };
+
     let (image, _) = Image::build(&[zoo::zone("example.com", zoo::ZONE)], &config).unwrap();
     let setup = Setup::new(
         config,
@@ -98,8 +99,10 @@ impl Site {
                     None => drop(self.state.remove(&key)),
                 }
             }
+
             self.daemon.stored(first, self.now);
         }
+
         replies
     }
 
@@ -126,6 +129,7 @@ impl Site {
                 };
                 self.daemon.sample(&sample, self.now);
             }
+
             self.turn();
         }
         std::mem::take(&mut self.begun)
@@ -198,10 +202,12 @@ fn a_new_state_arms_automatically_once_every_node_reports_no_fence() {
         why.ends_with("pointsman store adopt --reason \"…\""),
         "{why}"
     );
+
     // The daemon stays disarmed over restarts, until every node has answered.
     site.restart();
     assert!(!site.remembered(&[Ok(None), silent()]));
     assert!(site.remembered(&[Ok(None), Ok(None)]) && !site.daemon.wants_fences());
+
     // Once armed, the daemon stays armed when nodes do not respond, because that is when workflows
     // are needed.
     site.restart();
@@ -217,6 +223,7 @@ fn a_state_older_than_a_database_stays_disarmed_until_it_is_adopted() {
     let head = site.head;
     site.restart();
     assert!(site.remembered(&[fence(1, head), silent()]));
+
     // Nor is a fence set by this very process, if the databases are asked again.
     site.minute(false);
     let epoch = site.epoch;
@@ -227,17 +234,20 @@ fn a_state_older_than_a_database_stays_disarmed_until_it_is_adopted() {
         !site.remembered(&[fence(epoch, head + 1), silent()]),
         "it has not written that"
     );
+
     // A restored old copy: restarts have brought the epoch up to that of the fence, but the journal
     // is too short.
     let mut site = Site::new();
     assert!(site.remembered(&[Ok(None), Ok(None)]));
     site.restart();
     assert!(!site.remembered(&[fence(1, 900), silent()]));
+
     // It stays disarmed however often it restarts, and while no node answers.
     for _ in 0..5 {
         site.restart();
         assert!(!site.remembered(&[silent(), silent()]));
     }
+
     site.adopt(&[fence(9, 900), silent()]).unwrap();
     assert!(site.daemon.arming().disarmed().is_none());
     assert_eq!(
@@ -245,11 +255,13 @@ fn a_state_older_than_a_database_stays_disarmed_until_it_is_adopted() {
         10,
         "tokens continue above the fence's epoch"
     );
+
     // The adopted token is known from now on, after a restart too, although its index is beyond the
     // journal's.
     site.restart();
     assert!(site.remembered(&[fence(9, 900), silent()]));
     assert!(site.adopt(&[fence(9, 900), silent()]).is_err());
+
     // Another loss of state is noticed again.
     assert!(!site.remembered(&[fence(12, 1), silent()]));
 }
@@ -260,12 +272,14 @@ fn after_state_loss_only_a_new_flip_starts_the_workflow() {
         let mut site = Site::new();
         assert!(site.remembered(&[Ok(None), Ok(None)]));
         site.minute(true);
+
         // In the restored copy region-b is healthy, but the databases were moved since.
         site.restart();
         assert!(!site.remembered(&[fence(7, 900), Ok(None)]));
         if served_since {
             site.minute(true);
         }
+
         assert_eq!(site.minute(false), [""; 0], "no role is changed");
         let words = site.adopt(&[fence(7, 900), Ok(None)]).unwrap();
         assert_eq!(
@@ -293,6 +307,7 @@ fn disarmed_after(written: usize) {
         run.advance();
         run.stored();
     }
+
     run.engine.disarm(Some("the state is behind".into()));
     settle(&mut run);
     let intents = run
@@ -317,6 +332,7 @@ fn disarmed_after(written: usize) {
         (shown.state, shown.why.as_deref()),
         (State::Paused, Some("the state is behind"))
     );
+
     // The execution's timeout does not run while it is disarmed.
     run.sleep(Duration::from_secs(3 * 3600));
     perform(&mut run, "prescale", Fate::Honest);

@@ -45,12 +45,14 @@ fn a_dead_region_delays_the_run_by_ten_seconds_and_leaves_an_obligation() {
             run.sleep_till_woken();
         }
     }
+
     let view = run.engine.settled().next().expect("it has ended").clone();
     assert_eq!(view.state, State::SucceededWithExceptions);
     assert_eq!(run.world.order, ["prescale", "promote-database", "dial"]);
     let took = run.now.mono.since(began.mono);
     assert!((10..11).contains(&took.as_secs()), "{took:?}");
     assert!(run.engine.owes("region-b"));
+
     // Until the obligation is met, no workflow moves traffic or a writer to region-b.
     run.start(&plan, flip(2)).unwrap(); // region-b is lost again: traffic moves away from it
     run.calm();
@@ -86,6 +88,7 @@ fn a_failed_stage_stops_the_run() {
             run.sleep_till_woken();
         }
     }
+
     let view = run.engine.settled().next().unwrap();
     assert_eq!(
         (view.state, view.why.as_deref()),

@@ -35,6 +35,7 @@ impl ExecutionFacts {
         for last in &mut planned[ahead..] {
             last.needs.iter_mut().for_each(|need| *need += ahead);
         }
+
         let stages = planned.iter().map(|stage| StageFacts {
             settled: stage.left_out.is_some(),
             ..StageFacts::default()
@@ -95,6 +96,7 @@ impl Auditor {
                         "S2: a second execution for {flip:?}"
                     );
                 }
+
                 let clusters: BTreeSet<&str> = started.plan.clusters().collect();
                 for other in self.live.values() {
                     assert_ne!(
@@ -107,6 +109,7 @@ impl Auditor {
                         .any(|cluster| clusters.contains(cluster));
                     assert!(!shared, "S3: two executions on one cluster");
                 }
+
                 self.live.insert(index, ExecutionFacts::new(&started.plan));
             }
             Record::Intent(intent) => {
@@ -126,6 +129,7 @@ impl Auditor {
                     );
                     return;
                 }
+
                 let (execution, at) = self.stage(&intent.of);
                 let needs = execution.planned[at].needs.clone();
                 let op = execution.planned[at].op.clone();
@@ -149,6 +153,7 @@ impl Auditor {
                         );
                     }
                 }
+
                 let stage = &mut execution.stages[at];
                 assert!(!stage.settled, "{intent:?}: it is settled");
                 assert_eq!(stage.open, None, "{intent:?}: a call is under way");
@@ -166,6 +171,7 @@ impl Auditor {
                         assert!(stage.unknown.is_some(), "{intent:?}: nothing is unknown")
                     }
                 }
+
                 stage.open = Some(index);
             }
             Record::Answer(answer) => {
@@ -173,6 +179,7 @@ impl Auditor {
                 if owed || matches!(answer.then, Then::Defer(_)) {
                     self.obligations.insert(index);
                 }
+
                 if let Subject::Obligation(id) = &answer.of {
                     if answer.then == Then::Done {
                         assert!(
@@ -182,6 +189,7 @@ impl Auditor {
                     }
                     return;
                 }
+
                 let act = self.intents[&answer.intent].2;
                 let (execution, at) = self.stage(&answer.of);
                 let on_failure = execution.planned[at].policy.on_failure;
@@ -203,6 +211,7 @@ impl Auditor {
                     (_, Act::Apply) => stage.unknown = None,
                     (_, Act::Observe) => {}
                 }
+
                 match &answer.then {
                     Then::Done | Then::Defer(_) => stage.settled = true,
                     // A stage with an unknown outcome may fail without an operator's answer only if
@@ -234,10 +243,12 @@ impl Auditor {
                 (of, word) => {
                     let (execution, at) = self.stage(of);
                     let redo = may_redo(&execution.planned[at].op);
+
                     // The engine accepts such an order only if nothing is undone.
                     if execution.undone == Some(at) {
                         execution.undone = None;
                     }
+
                     let stage = &mut execution.stages[at];
                     match word {
                         OrderVerb::Skip => {
@@ -292,6 +303,7 @@ impl Auditor {
                     assert!(harmless, "S26: ended while `{name}` may happen");
                     assert!(stage.settled || ending, "ended before `{name}` was settled");
                 }
+
                 self.settled += 1;
             }
         }
@@ -303,6 +315,7 @@ impl Auditor {
         let Some((of_epoch, of, act, attempt)) = self.intents.get(&index).cloned() else {
             panic!("S4: {call:?} has no durable intent");
         };
+
         assert_eq!(call.token.epoch, of_epoch, "S4: the token is the intent's");
         assert_eq!(
             of_epoch, epoch,
@@ -344,6 +357,7 @@ impl Auditor {
         let Subject::Stage { execution, stage } = of else {
             panic!("{of} is no stage")
         };
+
         let facts = self.execution(execution);
         let at = facts
             .planned

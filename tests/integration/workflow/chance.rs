@@ -114,6 +114,7 @@ fn see(run: &mut Run, health: u8, nodes: u8) {
                 .saturating_sub(Duration::from_secs(u64::from(nodes))),
         ),
     };
+
     let nodes = [
         ("region-a".to_owned(), node(nodes / 4)),
         ("region-b".to_owned(), node(nodes)),
@@ -172,6 +173,7 @@ fn play(run: &mut Run, plans: &[Plan], step: Move) {
                 } else {
                     Fate::Refused(RetryAdvice::Backoff)
                 };
+
                 // The answer may still arrive later, after the engine has given the call up.
                 let outcome = run.world.take(&call, fate);
                 run.past.push((call, outcome));
@@ -192,6 +194,7 @@ fn play(run: &mut Run, plans: &[Plan], step: Move) {
                 {
                     return;
                 }
+
                 // Such an order must also name the stage.
                 let knows = matches!(word, OrderVerb::Applied | OrderVerb::NotApplied);
                 if !knows || !matches!(of, Subject::Execution(_)) {
@@ -249,14 +252,17 @@ fn anyone(run: &Run, which: u8, stage: u8) -> Option<Subject> {
     if all == 0 {
         return Some(Subject::Obligation(ObligationId(9999)));
     }
+
     let Some(execution) = executions.get(usize::from(which) % all) else {
         return obligations
             .get(usize::from(which) % all - executions.len())
             .cloned();
     };
+
     if stage.is_multiple_of(4) {
         return Some(Subject::Execution(execution.id.clone()));
     }
+
     let stage = &execution.stages[usize::from(stage / 4) % execution.stages.len()];
     Some(Subject::Stage {
         execution: execution.id.clone(),
@@ -284,6 +290,7 @@ proptest! {
         for step in moves {
             play(&mut run, &plans, step);
         }
+
         // A batch that is being written when the calm phase begins becomes durable.
         run.stored();
         run.calm();

@@ -92,6 +92,7 @@ fn later_stages_run_whatever_the_outcome_of_the_stage() {
                 "{stage} {fate:?}: nobody is asked"
             );
         }
+
         // Observations that only serve to avoid asking an operator must not delay the later stages.
         assert!(run.now.mono.since(began).as_secs() < 60, "{stage} {fate:?}");
         perform(&mut run, "second", Fate::Honest);
@@ -120,6 +121,7 @@ fn a_hanging_hook_delays_later_stages_only_until_its_timeout() {
             .collect::<Vec<_>>(),
         ["second"]
     );
+
     // A late answer changes nothing.
     let outcome = Outcome::Applied {
         detail: "done".into(),
@@ -155,6 +157,7 @@ fn a_stage_left_waiting_by_an_earlier_version_is_given_up() {
             let Record::Answer(told) = &mut answer.1 else {
                 panic!("{answer:?}")
             };
+
             told.then = then.clone();
             run.auditor = Auditor::default();
             run.journal
@@ -173,6 +176,7 @@ fn a_stage_left_waiting_by_an_earlier_version_is_given_up() {
                 let of = Subject::Execution(view.id);
                 run.order(of, OrderVerb::Cancel).unwrap();
             }
+
             settle(&mut run);
             if !ending {
                 assert!(
@@ -182,6 +186,7 @@ fn a_stage_left_waiting_by_an_earlier_version_is_given_up() {
                 );
                 perform(&mut run, "second", Fate::Honest);
             }
+
             let over = run.engine.settled().next().expect("it is over").state;
             assert_eq!(
                 over,

@@ -56,6 +56,7 @@ fn each_server_gets_one_obligation_wherever_the_daemon_crashes() {
             run.advance();
             run.stored();
         }
+
         run.crash(0, |_| Fate::Honest);
         settle(&mut run);
         let mut owed: Vec<_> = run
@@ -112,6 +113,7 @@ fn the_last_promotion_is_read_back_also_from_a_journal_of_the_first_release() {
             view.moves[0].promotion = None;
         }
     }
+
     assert_eq!(last(records), Some(("region-a".to_owned(), None)));
 }
 
@@ -137,9 +139,11 @@ fn a_fence_lifted_by_a_later_attempt_is_dropped_from_the_headline() {
             let stage = of(&run, "promote");
             say(&mut run, stage, OrderVerb::Retry);
         }
+
         settle(&mut run);
         is_shut
     };
+
     let failed = |shut| Outcome::NotApplied {
         reason: "no".to_owned(),
         retry: RetryAdvice::Never,
@@ -196,6 +200,7 @@ fn a_promotion_that_is_not_verified_opens_its_obligation_once() {
             run.stored();
             run.crash(0, |_| Fate::Honest);
         }
+
         settle(&mut run);
         assert!(run.engine.owes(&old.region));
         assert_eq!(

@@ -69,6 +69,7 @@ fn runs_until_it_is_killed() {
     let Ok(directory) = std::env::var(DIRECTORY) else {
         return;
     };
+
     let directory = PathBuf::from(directory);
     let log = Log(directory.join("targets"));
     let mut rng = fastrand::Rng::new();
@@ -98,6 +99,7 @@ fn runs_until_it_is_killed() {
             if views.is_empty() {
                 return;
             }
+
             match views
                 .iter()
                 .find_map(|view| Some((view, view.decisions.first()?)))
@@ -118,8 +120,10 @@ fn runs_until_it_is_killed() {
                 }
                 None => std::thread::sleep(Duration::from_millis(3)),
             }
+
             continue;
         }
+
         for step in steps {
             match step {
                 EngineAction::Append(entries) => {
@@ -141,6 +145,7 @@ fn runs_until_it_is_killed() {
             }
         }
     }
+
     panic!("it never ends");
 }
 
@@ -163,9 +168,11 @@ fn perform(log: &Log, call: &Call, rng: &mut fastrand::Rng) -> Outcome {
             Outcome::not_applied("not there", RetryAdvice::Backoff)
         };
     }
+
     if rng.u8(..6) == 0 {
         return Outcome::not_applied("not now", RetryAdvice::Backoff);
     }
+
     log.add(&key);
     pause(rng);
     if rng.u8(..6) == 0 {
@@ -174,6 +181,7 @@ fn perform(log: &Log, call: &Call, rng: &mut fastrand::Rng) -> Outcome {
             shut: None,
         };
     }
+
     applied()
 }
 
@@ -197,6 +205,7 @@ impl Drop for Scratch {
 #[test]
 fn killed_at_any_instant_the_execution_finishes_and_nothing_is_done_twice() {
     let mut rng = fastrand::Rng::with_seed(3);
+
     // `haste` grows while executions end before their first kill, which happens on a fast and idle
     // machine.
     let mut kills = 0;
@@ -205,6 +214,7 @@ fn killed_at_any_instant_the_execution_finishes_and_nothing_is_done_twice() {
         if round >= times(EXECUTIONS) && kills >= EXECUTIONS {
             break;
         }
+
         let kills_before = kills;
         let name = format!("pointsman-engine-{}-{round}", std::process::id());
         let scratch = Scratch(std::env::temp_dir().join(name));
@@ -223,6 +233,7 @@ fn killed_at_any_instant_the_execution_finishes_and_nothing_is_done_twice() {
                 .spawn()
                 .unwrap();
             let mut child = Child(child);
+
             // Long enough to make progress, but too short to finish; it grows, so that the process
             // finishes in the end.
             let patience =
@@ -235,12 +246,15 @@ fn killed_at_any_instant_the_execution_finishes_and_nothing_is_done_twice() {
                 }
                 std::thread::sleep(Duration::from_millis(2));
             }
+
             drop(child);
             if over {
                 break;
             }
+
             kills += 1;
         }
+
         if !over {
             // The last run is not killed.
             let status = Command::new(std::env::current_exe().unwrap())
@@ -256,9 +270,11 @@ fn killed_at_any_instant_the_execution_finishes_and_nothing_is_done_twice() {
                 .unwrap();
             assert!(status.success(), "round {round}: the child failed");
         }
+
         check(&scratch.0, round);
         haste += u32::from(kills == kills_before);
     }
+
     assert!(
         kills >= EXECUTIONS,
         "{kills} kills: too few to mean anything"
@@ -284,6 +300,7 @@ fn check(directory: &Path, round: u32) {
             last = Some(*view);
         }
     }
+
     let view = last.unwrap_or_else(|| panic!("round {round}: it never ended"));
     assert_eq!(auditor.settled, 1, "round {round}");
     assert_eq!(view.state, State::Succeeded, "round {round}: {view:#?}");
@@ -301,6 +318,7 @@ fn check(directory: &Path, round: u32) {
             stage.name
         );
     }
+
     let first = |stage: &str| done.iter().position(|line| *line == key(stage)).unwrap();
     let last = |stage: &str| done.iter().rposition(|line| *line == key(stage)).unwrap();
     for (before, after) in [

@@ -81,6 +81,7 @@ fn run(kills: &[Kill]) -> (Run, usize) {
             }
         }
     }
+
     let views: Vec<_> = run.engine.executions(run.now).collect();
     panic!("it never ends: {kills:?} {views:#?}");
 }
@@ -88,6 +89,7 @@ fn run(kills: &[Kill]) -> (Run, usize) {
 /// One turn of the control loop; returns whether everything is over.
 fn turn(run: &mut Run, fuse: &mut Fuse, plan: &Plan, idle: &mut u32) -> Result<bool, Killed> {
     fuse.point()?;
+
     // The control loop offers a flip for as long as it lasts.
     let begun = run.engine.ran(&plan.workflow, "region-b").is_some();
     assert!(
@@ -117,6 +119,7 @@ fn turn(run: &mut Run, fuse: &mut Fuse, plan: &Plan, idle: &mut u32) -> Result<b
         assert!(*idle < 500, "it only waits");
         run.sleep_till_woken();
     }
+
     Ok(false)
 }
 
@@ -139,6 +142,7 @@ fn check(run: &Run, kills: &[Kill]) {
             "{stage} was never done: {kills:?}"
         );
     }
+
     for once in ["promote", "warm", "flush", "dial"] {
         assert_eq!(
             run.world.done[&format!("{}/{once}", view.id)],
@@ -146,6 +150,7 @@ fn check(run: &Run, kills: &[Kill]) {
             "{once}: {kills:?}"
         );
     }
+
     let position = |stage: &str| {
         run.world
             .order
@@ -153,6 +158,7 @@ fn check(run: &Run, kills: &[Kill]) {
             .position(|done| done == stage)
             .unwrap()
     };
+
     for (before, after) in [
         ("promote", "warm"),
         ("warm", "dial"),
@@ -164,6 +170,7 @@ fn check(run: &Run, kills: &[Kill]) {
             "{before} before {after}: {kills:?}"
         );
     }
+
     // The obligations of the dead region were met when it came back.
     assert!(
         run.world
@@ -186,6 +193,7 @@ fn without_kills_the_execution_ends_with_one_exception() {
     let (run, points) = run(&[]);
     check(&run, &[]);
     assert!(points > 100, "{points}: eventful enough");
+
     // Without a kill, only the stage whose outcome was reported as unknown is done twice.
     let twice: Vec<_> = run
         .world
@@ -227,6 +235,7 @@ fn a_second_kill_during_recovery_gives_the_same_result() {
                 if !wanted(pairs) {
                     continue;
                 }
+
                 let kills = [
                     Kill { after, landing },
                     Kill {
@@ -274,6 +283,7 @@ fn without_an_operator_a_killed_execution_waits_with_a_reason() {
                 }
             }
         }
+
         assert!(quiet, "killed after {after}: it neither ends nor waits");
         for (_, decision) in run.decisions() {
             assert!(
@@ -281,9 +291,11 @@ fn without_an_operator_a_killed_execution_waits_with_a_reason() {
                 "{decision:?}"
             );
         }
+
         let view = run.engine.executions(run.now).next().unwrap();
         assert_eq!(view.state, State::Paused);
         assert!(view.why.is_some(), "{view:?}");
+
         // Once an operator answers, the execution continues.
         run.calm();
         run.check_ends();
@@ -295,6 +307,7 @@ fn silent_turn(run: &mut Run, fuse: &mut Fuse, plan: &Plan, idle: &mut u32) -> R
     if run.engine.ran(&plan.workflow, "region-b").is_none() {
         let _ = run.start(plan, flip(4));
     }
+
     run.advance();
     if run.batch.is_some() {
         fuse.point()?;
@@ -311,6 +324,7 @@ fn silent_turn(run: &mut Run, fuse: &mut Fuse, plan: &Plan, idle: &mut u32) -> R
         *idle += 1;
         run.sleep_till_woken();
     }
+
     Ok(())
 }
 
@@ -327,10 +341,12 @@ fn a_backoff_is_waited_in_full_after_a_restart_and_never_cut_short() {
             .filter(|(_, record, _)| prescales(record))
             .count()
     };
+
     while asked(&run) < 1 || !run.calls.iter().any(|call| call.stage == "prescale") {
         run.advance();
         run.stored();
     }
+
     let at = run
         .calls
         .iter()
@@ -339,12 +355,14 @@ fn a_backoff_is_waited_in_full_after_a_restart_and_never_cut_short() {
     run.perform(at, Fate::Refused(AFTER));
     run.advance();
     run.stored();
+
     // The wait is almost over when the process is killed …
     run.sleep(Duration::from_millis(6900));
     run.crash(0, |_| Fate::Honest);
     run.advance();
     run.stored();
     let before = asked(&run);
+
     // … and after the restart it begins again in full.
     run.sleep(Duration::from_millis(6900));
     run.advance();

@@ -79,6 +79,7 @@ fn a_failure_undoes_completed_stages_in_reverse_order() {
         assert_eq!(called, [stage], "one after the other");
         perform(&mut run, stage, Fate::Honest);
     }
+
     let why = "stage `dial.verify` failed: not now; undone: `freeze`, `queue`, `dial`";
     assert_eq!(over(&run), (State::Failed, why.to_owned()));
     let over = run.engine.settled().next().unwrap();
@@ -99,6 +100,7 @@ fn stages_that_never_ran_are_not_undone() {
     let mut run = begun(THERE_AND_BACK);
     until(&mut run, "queue");
     perform(&mut run, "queue", Fate::Refused(RetryAdvice::Never));
+
     // A call in flight ends first.
     assert_eq!(
         run.calls
@@ -143,6 +145,7 @@ fn a_change_that_cannot_be_undone_waits_for_an_operator() {
     for stage in ["queue.rollback", "freeze.rollback", "tidy", "page"] {
         perform(&mut run, stage, Fate::Honest);
     }
+
     let (state, why) = over(&run);
     assert!(
         state == State::Failed && why.ends_with("undone: `freeze`, `queue`; not undone: `dial`"),
@@ -255,6 +258,7 @@ fn finally_stages_run_whatever_the_outcome() {
         "{:?}",
         run.world.order
     );
+
     // A failure here is recorded as an exception, and stops nothing.
     perform(&mut run, "tidy", Fate::Refused(RetryAdvice::Never));
     assert_eq!(over(&run).0, State::Cancelled);
@@ -330,6 +334,7 @@ fn killed_at_every_point_everything_is_undone() {
                 killed = true;
                 run.crash(after % 2, fate);
             }
+
             steps += 1;
             assert!(
                 steps < 500,
@@ -348,6 +353,7 @@ fn killed_at_every_point_everything_is_undone() {
                 run.sleep_till_woken();
             }
         }
+
         let id = run.engine.settled().next().unwrap().id.0.clone();
         for stage in ["freeze", "queue", "dial"] {
             assert!(
@@ -355,6 +361,7 @@ fn killed_at_every_point_everything_is_undone() {
                 "{stage} stays, killed after {after}"
             );
         }
+
         assert!(
             run.world.has(&id, "tidy") && run.world.has(&id, "page"),
             "killed after {after}"

@@ -69,6 +69,7 @@ fn asking() -> Run {
         }
         settle(&mut run);
     }
+
     run
 }
 
@@ -110,6 +111,7 @@ fn each_wait() -> Vec<(&'static str, Run)> {
         }
         settle(&mut unresolved);
     }
+
     let mut late = begun(
         "\
 version: 1
@@ -128,6 +130,7 @@ stages:
         late.sleep_till_woken();
         settle(&mut late);
     }
+
     assert_eq!(view(&late).why.as_deref(), Some("timed out after 1m"));
     let mut paused = begun(EVENTFUL);
     let all = whole(&paused);
@@ -139,6 +142,7 @@ stages:
             }
         }
     }
+
     vec![
         ("asking", asking()),
         ("declined", declined),
@@ -164,6 +168,7 @@ fn a_waiting_execution_ends_with_the_outage_that_started_it() {
         assert_eq!(run.engine.len(), 1, "{waits}: the region is lost as before");
         let well = sight(&run, Health::Healthy, AS_BEFORE);
         look(&mut run, &well);
+
         // A stage may have touched the database, so the old writer must be seen writing for a
         // while.
         run.sleep(10 * SECOND);
@@ -178,6 +183,7 @@ fn a_waiting_execution_ends_with_the_outage_that_started_it() {
             }
             settle(&mut run);
         }
+
         ended(&run, "region-b has been serving again since");
         let why = run
             .engine
@@ -200,6 +206,7 @@ fn a_waiting_execution_ends_with_the_outage_that_started_it() {
             "{waits}: {:?}",
             run.world.done
         );
+
         // The next outage can be handled, on the same database too.
         run.start(&plan(RIVAL), flip(3)).unwrap();
     }
@@ -222,6 +229,7 @@ fn every_kind_of_wait_ends_with_the_outage() {
     for stage in ["one", "two"] {
         perform(&mut run, stage, Fate::Refused(RetryAdvice::Backoff));
     }
+
     assert_eq!(run.engine.len(), 2);
     let well = sight(&run, Health::Healthy, AS_BEFORE);
     look(&mut run, &well);
@@ -244,8 +252,10 @@ fn killed_at_any_point_it_still_ends_with_its_reason() {
             if written {
                 run.commit();
             }
+
             run.crash(0, |_| Fate::Honest);
         }
+
         ended(&run, "region-b has been serving again");
     }
 }
@@ -270,6 +280,7 @@ fn an_execution_stays_open_until_its_changes_are_undone() {
         !stays.contains("prescale"),
         "added capacity is harmless: {stays}"
     );
+
     // The application roles can log in again: the old writer must take writes for a while.
     fenced.databases = sight(&run, Health::Healthy, AS_BEFORE).databases;
     look(&mut run, &fenced);
@@ -314,6 +325,7 @@ stages:
             ..seen
         }
     };
+
     let own = format!("{}/dial", view(&run).id);
     let seen = dialled(&run, &own);
     look(&mut run, &seen);
@@ -331,6 +343,7 @@ fn the_question_of_a_manual_run_ends_when_the_old_writer_answers() {
     let before = sight(&run, Health::Healthy, AS_BEFORE);
     run.sleep(SECOND);
     perform(&mut run, "promote", Fate::Asks);
+
     // The old writer has answered all along, so a missing response cannot be the reason for the
     // question.
     run.sleep(60 * SECOND);
@@ -341,6 +354,7 @@ fn the_question_of_a_manual_run_ends_when_the_old_writer_answers() {
     run.sleep(SECOND);
     let back = sight(&run, Health::Healthy, AS_BEFORE);
     look(&mut run, &back);
+
     // While the execution waits to end, the promotion can no longer be approved.
     let of_promote = of(&run, "promote");
     let refusal = refused(&mut run, of_promote, OrderVerb::Approve);
@@ -383,17 +397,20 @@ fn an_abandoned_manual_run_yields_to_a_later_outage() {
                 [NodeRole::Standby, NodeRole::Silent],
             )
         };
+
         let refusal = run.start(&plan(EVENTFUL), flip(1)).unwrap_err();
         assert!(matches!(refusal, Refusal::Busy { .. }));
         look(&mut run, &lost);
         run
     };
+
     let mut run = left(false);
     ended(
         &run,
         "it gives way to `eventful`: region-b has been no_quorum since",
     );
     run.start(&plan(EVENTFUL), flip(1)).unwrap();
+
     // An operator who started the workflow during this outage is working on it: the execution does
     // not yield.
     assert_eq!(left(true).engine.len(), 1);
@@ -424,6 +441,7 @@ fn no_approval_is_needed_once_the_old_writer_of_a_lost_region_answers() {
         .find(|call| call.stage == "promote")
         .expect("it is tried anew");
     assert!(!call.approved, "nobody has approved anything");
+
     // A declined promotion is not retried automatically.
     let mut run = asking();
     let of_promote = of(&run, "promote");
@@ -444,10 +462,12 @@ fn the_only_writer_is_not_fenced_before_another_is_promoted() {
     settle(&mut run);
     assert!(run.calls.is_empty(), "{:?}", run.calls);
     assert_eq!(run.engine.obligations(run.now).next().unwrap().attempts, 0);
+
     // Nor after an operator has cancelled the execution.
     let of_whole = whole(&run);
     say(&mut run, of_whole, OrderVerb::Cancel);
     ended(&run, "ada: because");
+
     // Nor if an attempt may have got further: the databases must first show which node is the
     // writer.
     let mut run = asking();
@@ -471,6 +491,7 @@ fn the_only_writer_is_not_fenced_before_another_is_promoted() {
         look(&mut run, &silent);
         assert!(run.calls.is_empty() && run.engine.owes("region-b"));
     }
+
     let mut by_hand = sight(&run, Health::Healthy, [NodeRole::Writer, NodeRole::Writer]);
     look(&mut run, &by_hand);
     assert!(
@@ -481,6 +502,7 @@ fn the_only_writer_is_not_fenced_before_another_is_promoted() {
     run.sleep(70 * SECOND);
     look(&mut run, &by_hand);
     assert!(!run.engine.owes("region-b"), "nobody has");
+
     // Once there is another writer, the old one is to be demoted at once.
     let mut run = asking();
     let of_promote = of(&run, "promote");

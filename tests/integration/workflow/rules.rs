@@ -123,6 +123,7 @@ fn stages_without_needs_run_in_parallel() {
         keys[0].starts_with("eventful-0-") && keys[0].ends_with("/prescale"),
         "{keys:?}"
     );
+
     // The token consists of the epoch and the index of the intent.
     assert_eq!((run.calls[0].token.epoch, run.calls[0].token.index), (1, 1));
 }
@@ -132,6 +133,7 @@ fn a_flip_starts_one_execution_even_after_a_restart_or_much_later() {
     let mut run = Run::new(5);
     let plan = plan(EVENTFUL);
     run.start(&plan, flip(4)).unwrap();
+
     // The same flip is offered again before the first start is stored.
     assert!(matches!(
         run.start(&plan, flip(4)),
@@ -151,6 +153,7 @@ fn a_flip_starts_one_execution_even_after_a_restart_or_much_later() {
             }
         );
     }
+
     let refusal = run.start(&plan, flip(5)).unwrap_err();
     assert_eq!(refusal, busy(&run, Claimed::Workflow("eventful".into())));
     run.calm();
@@ -159,12 +162,14 @@ fn a_flip_starts_one_execution_even_after_a_restart_or_much_later() {
         run.start(&plan, flip(4)),
         Err(Refusal::AlreadyRan { generation: 4, .. })
     ));
+
     // The journal keeps only the mark that the workflow ran for this flip.
     let marks = run.journal.marks();
     let mut engine = Engine::restore(9, marks, [], run.now.mono).unwrap();
     let again = engine.start(plan.clone(), flip(4), &Gate::Open, &mut run.rng);
     assert!(matches!(again, Err(Refusal::AlreadyRan { .. })));
     assert!(run.start(&plan, flip(5)).is_ok());
+
     // An operator may start it at any time.
     run.calm();
     assert!(run.start(&plan, Cause::Person(by("drill"))).is_ok());
@@ -199,6 +204,7 @@ fn a_request_that_cannot_be_stored_is_dropped_and_may_be_repeated() {
         refusal,
         Refusal::Closed("the store is failing: no space left".into())
     );
+
     // The engine retries the store automatically, at growing intervals.
     let wake = run.engine.wake().unwrap();
     assert_eq!(wake.since(run.now.mono), Duration::from_millis(100));
@@ -264,6 +270,7 @@ fn a_closed_gate_starts_no_stage_and_suspends_timeouts() {
     );
     let refusal = run.start(&plan(APART), flip(1)).unwrap_err();
     assert_eq!(refusal.to_string(), "automation is off (ada: maintenance)");
+
     // Calls in flight end and are recorded, but nothing follows from them.
     perform(&mut run, "promote", Fate::Honest);
     perform(&mut run, "prescale", Fate::Refused(RetryAdvice::Backoff));
@@ -299,6 +306,7 @@ stages:
         run.sleep_till_woken();
         settle(&mut run);
     }
+
     assert_eq!((view(&run).state, stages(&run).len()), (State::Paused, 0));
     let why = view(&run).why.unwrap();
     assert_eq!(why, "timed out after 1m");
@@ -338,6 +346,7 @@ fn an_attempt_that_may_not_be_made_does_not_stay_running() {
         run.advance();
         run.stored();
         run.advance();
+
         // The intents are on their way to the store.
         let all = whole(&run);
         if is_paused {
@@ -345,6 +354,7 @@ fn an_attempt_that_may_not_be_made_does_not_stay_running() {
         } else {
             run.engine.disarm(Some("the state is behind".to_owned()));
         }
+
         run.stored();
         settle(&mut run);
         assert!(!stages(&run).contains(&"promote"));
@@ -355,6 +365,7 @@ fn an_attempt_that_may_not_be_made_does_not_stay_running() {
         } else {
             run.engine.disarm(None);
         }
+
         settle(&mut run);
         assert!(stages(&run).contains(&"promote"));
         run.calm();
@@ -374,6 +385,7 @@ fn cancel_waits_for_running_calls_and_unknown_outcomes() {
         &refused(&mut run, of, OrderVerb::Cancel),
         &["ada", "because"],
     );
+
     // The stage may have taken effect, which must be found out before the cancellation ends.
     perform(&mut run, "promote", Fate::DoneUnknown);
     assert_eq!(
@@ -405,6 +417,7 @@ fn an_intent_without_a_call_does_not_delay_a_cancel() {
     run.stored();
     run.advance();
     run.stored();
+
     // The intents are durable, but the gate closes before any agent is called.
     run.gate = automation_off();
     settle(&mut run);
@@ -448,12 +461,14 @@ fn on_failure_pauses_aborts_or_continues() {
             .map(|call| (call.stage.as_str(), call.attempt)),
         Some(("promote", 2))
     );
+
     // on_failure: continue
     for _ in 0..4 {
         perform(&mut run, "prescale", Fate::Refused(RetryAdvice::Backoff));
         run.sleep(30 * SECOND);
         settle(&mut run);
     }
+
     assert_eq!(state(&run, "prescale"), "failed");
     assert_eq!(view(&run).state, State::Running);
     run.calm();
@@ -463,6 +478,7 @@ fn on_failure_pauses_aborts_or_continues() {
         (State::SucceededWithExceptions, Some("`prescale` failed"))
     );
     assert_eq!(over.stages[0].why, "given up after 4 attempts: not now");
+
     // on_failure: abort
     let mut run = begun(APART);
     perform(&mut run, "one", Fate::Refused(RetryAdvice::Never));
@@ -503,12 +519,14 @@ stages:
         view(&run).stages[0].why,
         "no time left for another attempt: not now"
     );
+
     // A wait that the target asks for counts too.
     let mut run = begun(text);
     perform(&mut run, "it", Fate::Refused(AFTER));
     run.sleep(6 * SECOND);
     settle(&mut run);
     assert_eq!(state(&run, "it"), "backing_off", "7 s were asked for");
+
     // The timeout does not run while the execution is paused; afterwards it begins again.
     let of = whole(&run);
     say(&mut run, of.clone(), OrderVerb::Pause);
@@ -517,6 +535,7 @@ stages:
     assert_eq!(state(&run, "it"), "backing_off");
     say(&mut run, of, OrderVerb::Resume);
     assert_eq!(stages(&run), ["it"]);
+
     // The timeout can also pass between two attempts, while the process sleeps.
     perform(&mut run, "it", Fate::Refused(RetryAdvice::Backoff));
     run.sleep(60 * SECOND);
@@ -542,6 +561,7 @@ fn an_approval_is_for_the_stage_that_asked() {
             OrderVerb::Cancel
         ]
     );
+
     // Other stages continue meanwhile, except those that need this stage.
     perform(&mut run, "prescale", Fate::Honest);
     assert_eq!(stages(&run), ["demote"]);
@@ -571,6 +591,7 @@ fn an_approval_is_for_the_stage_that_asked() {
             .iter()
             .any(|call| call.stage != "promote" && call.approved)
     );
+
     // After a restart and in later attempts too.
     perform(&mut run, "promote", Fate::Refused(RetryAdvice::Backoff));
     run.crash(0, |_| Fate::Honest);
@@ -603,6 +624,7 @@ fn an_unknown_outcome_is_inspected_before_an_operator_is_asked() {
             settle(&mut run);
         }
     }
+
     assert_eq!(
         state(&run, "promote"),
         "unresolved",
@@ -617,6 +639,7 @@ fn an_unknown_outcome_is_inspected_before_an_operator_is_asked() {
     assert!(!run.engine.owes("region-b"));
     say(&mut run, looking, OrderVerb::Applied);
     assert_eq!(state(&run, "promote"), "vouched");
+
     // Nothing shows that the old writer was fenced, so its demotion remains an obligation.
     assert!(run.engine.owes("region-b"));
     let owed = run
@@ -627,6 +650,7 @@ fn an_unknown_outcome_is_inspected_before_an_operator_is_asked() {
     let Op::Database(fence) = &owed.op else {
         panic!()
     };
+
     assert_eq!(fence.region, "region-b");
 }
 
@@ -681,6 +705,7 @@ fn an_unresponsive_agent_is_given_up_but_its_late_answer_counts() {
         "given up, and looked after"
     );
     let outcome = run.world.take(&call, Fate::Owes);
+
     // For a call that was given up, only an answer with a definite outcome is still of use.
     let unknown = Outcome::Unknown {
         reason: "?".into(),
@@ -700,6 +725,7 @@ fn an_unresponsive_agent_is_given_up_but_its_late_answer_counts() {
     assert_eq!(state(&run, "promote"), "applied");
     assert!(run.engine.owes("region-b"));
     run.calm();
+
     // An obligation that was met stays met, however often the answer arrives.
     assert_eq!(run.engine.outcome(&call, outcome), OutcomeReceipt::Late);
     settle(&mut run);
@@ -717,6 +743,7 @@ fn a_late_answer_adds_its_obligation_although_the_stage_is_settled() {
     let call = run.calls.remove(at);
     run.sleep(call.aborted_after() + 3 * SECOND);
     settle(&mut run);
+
     // The observation finds the stage done, but cannot know what it left undone.
     let at = run
         .calls
@@ -761,12 +788,14 @@ fn a_demotion_of_an_unreachable_target_is_deferred_after_ten_seconds() {
         }
         assert!(run.now.mono.since(began) <= 11 * SECOND);
     }
+
     assert!(run.now.mono.since(began) >= 10 * SECOND);
     let owed: Vec<_> = run.engine.obligations(run.now).collect();
     assert_eq!(
         (owed.len(), owed[0].region.as_str(), owed[0].stage.as_str()),
         (1, "region-b", "demote")
     );
+
     // Once the target is reached, the stage gets its whole timeout.
     let mut run = begun(EVENTFUL);
     perform(&mut run, "demote", Fate::IdleUnknown);
@@ -795,6 +824,7 @@ fn an_obligation_is_retried_until_met_and_quarantines_its_region() {
         }
         settle(&mut run);
     }
+
     for _ in 0..400 {
         settle(&mut run);
         let next = run
@@ -807,11 +837,13 @@ fn an_obligation_is_retried_until_met_and_quarantines_its_region() {
             None => run.sleep_till_woken(),
         }
     }
+
     let refusal = run.start(&forth, flip(2)).unwrap_err();
     assert!(
         matches!(&refusal, Refusal::Owes { region, .. } if region == "region-a"),
         "{refusal}"
     );
+
     // The region is down for an hour, restarts included: the intervals between attempts grow up to
     // a minute.
     let mut tries = 0;
@@ -839,6 +871,7 @@ fn an_obligation_is_retried_until_met_and_quarantines_its_region() {
             None => run.sleep_till_woken(),
         }
     }
+
     assert!((60..400).contains(&tries), "{tries}");
     assert!(longest <= 60 * SECOND, "{longest:?}");
     let owed = run.engine.obligations(run.now).next().unwrap();
@@ -846,6 +879,7 @@ fn an_obligation_is_retried_until_met_and_quarantines_its_region() {
         (owed.attempts, owed.why.as_str()),
         (tries, "connection refused")
     );
+
     // The number of records that a restart replays does not grow with the number of attempts.
     let open = run
         .journal
@@ -859,6 +893,7 @@ fn an_obligation_is_retried_until_met_and_quarantines_its_region() {
         "{}",
         run.journal.replay().len()
     );
+
     // The region is back.
     settle(&mut run);
     run.engine.nudge("region-a");
@@ -880,6 +915,7 @@ fn an_operator_may_write_an_obligation_off() {
     perform(&mut run, "promote", Fate::Owes);
     let id = run.engine.obligations(run.now).next().unwrap().id;
     let of = Subject::Obligation(id);
+
     // It cannot be written off while an attempt runs.
     refused(&mut run, of.clone(), OrderVerb::Applied);
     let stage = format!("promote/owed-{id}");
@@ -918,10 +954,12 @@ fn an_invalid_decision_is_refused_with_the_valid_ones() {
         &refused(&mut run, running.clone(), OrderVerb::Retry),
         &["promote", "running"],
     );
+
     // An order for an execution is given to a stage, and the reverse.
     refused(&mut run, running, OrderVerb::Pause);
     let of_whole = whole(&run);
     refused(&mut run, of_whole, OrderVerb::Approve);
+
     // Two orders at the same time: the second is checked against the state after the first.
     let dial = of(&run, "dial");
     let first = run.order(dial.clone(), OrderVerb::Skip).unwrap();
@@ -943,6 +981,7 @@ fn executions_are_found_by_short_references() {
             "{name}"
         );
     }
+
     assert!(run.engine.execution("event", run.now).is_none());
     run.calm();
     assert_eq!(
@@ -970,11 +1009,13 @@ fn an_inconsistent_journal_is_refused_with_its_index() {
             })
             .collect()
     };
+
     assert!(Engine::restore(2, [], replay(usize::MAX), run.now.mono).is_ok());
     for (gone, named) in [(0, 1), (1, 3)] {
         let fault = Engine::restore(2, [], replay(gone), run.now.mono).unwrap_err();
         assert_eq!(fault.index, named, "{fault}");
     }
+
     // The epoch of a process must be above that of every record.
     let fault = Engine::restore(1, [], replay(usize::MAX), run.now.mono).unwrap_err();
     assert_eq!(fault.index, 0, "{fault}");
@@ -997,6 +1038,7 @@ fn thousands_of_executions_are_admitted_within_seconds() {
     for plan in &plans {
         run.start(plan, flip(1)).unwrap();
     }
+
     let mut index = 0;
     let mut calls = 0;
     let mut batches = 0;
@@ -1009,12 +1051,14 @@ fn thousands_of_executions_are_admitted_within_seconds() {
                 EngineAction::Refuse(..) => panic!("nothing is refused"),
             }
         }
+
         if let Some(len) = batch {
             run.engine.stored(index, run.now.mono).unwrap();
             index += len;
             batches += 1;
         }
     }
+
     let took = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap() - began;
     assert!(
         took < Duration::from_secs(10),

@@ -39,6 +39,7 @@ impl Journal {
         if let Some(mark) = entry.mark {
             self.marks.insert(mark.key(), mark.generation);
         }
+
         self.records.push((stamp, record.clone(), entry.threads));
         (stamp, record)
     }
@@ -69,6 +70,7 @@ impl Journal {
                 }
             }
         }
+
         let open: BTreeSet<u64> = live.keys().copied().collect();
         kept.extend(live.into_values().flatten());
         kept.into_iter()
@@ -236,10 +238,12 @@ impl Run {
         for call in std::mem::take(&mut self.calls).into_iter().take(landing) {
             self.world.land(&call, fate(&call));
         }
+
         self.batch = None;
         self.past = Vec::new();
         self.epoch += 1;
         self.now = self.now.after(Duration::from_secs(2));
+
         // The new process has a monotonic clock of its own.
         self.now.mono = Mono(Duration::from_millis(10));
         self.engine = self.restored(self.epoch);
@@ -260,6 +264,7 @@ impl Run {
         if !self.thorough {
             return;
         }
+
         let mut restored = self.restored(self.epoch + 1);
         restored.observe(self.seen.clone(), self.now.mono);
         let seen = |engine: &Engine| {
@@ -273,6 +278,7 @@ impl Run {
                     .iter_mut()
                     .for_each(|stage| stage.next = None);
             }
+
             let mut obligations: Vec<_> = engine.obligations(self.now).collect();
             obligations
                 .iter_mut()
@@ -283,11 +289,13 @@ impl Run {
                 engine.settled().cloned().collect::<Vec<_>>(),
             )
         };
+
         let live = seen(&self.engine);
         let read_back = seen(&restored);
         for (live, read_back) in live.0.iter().zip(&read_back.0) {
             assert_eq!(live, read_back);
         }
+
         assert_eq!(live.1, read_back.1);
         assert_eq!(live.2, read_back.2);
         let open: BTreeSet<u64> = self.engine.obligations(self.now).map(|o| o.id.0).collect();
@@ -331,6 +339,7 @@ impl Run {
                 decisions.push((of, decision));
             }
         }
+
         decisions
     }
 
@@ -347,6 +356,7 @@ impl Run {
                 OrderVerb::NotApplied
             };
         }
+
         [OrderVerb::Approve, OrderVerb::Resume, OrderVerb::Retry]
             .into_iter()
             .find(|word| has(*word))
@@ -377,6 +387,7 @@ impl Run {
                 self.sleep_till_woken();
             }
         }
+
         let views: Vec<_> = self.engine.executions(self.now).collect();
         panic!("L4: it never ends: {views:#?}");
     }
@@ -406,6 +417,7 @@ impl Run {
                 "L4: nothing is under way, nobody is asked, and nothing will happen: {views:#?}"
             );
         };
+
         assert!(
             wake > self.now.mono,
             "it wants to be woken at once, and did nothing just now"
@@ -446,6 +458,7 @@ impl Run {
                 State::Failed | State::Cancelled => assert!(view.why.is_some()),
                 state => panic!("{state:?} is no end"),
             }
+
             assert!(view.ended.is_some() && view.decisions.is_empty());
         }
     }

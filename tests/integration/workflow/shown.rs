@@ -101,6 +101,7 @@ fn an_active_fence_is_reported_whatever_later_attempts_return() {
          \"app\" LOGIN; ALTER ROLE \"odd \"\"one\" LOGIN"
     );
     assert_eq!(shown.headline, expected);
+
     // The observed roles of the nodes decide which region can write now.
     run.sleep(std::time::Duration::from_secs(60));
     let fenced = line(
@@ -152,6 +153,7 @@ fn an_active_fence_is_reported_whatever_later_attempts_return() {
             at(&run)
         )
     );
+
     // A restart restores the same message; a promotion replaces it.
     run.crash(0, |_| Fate::Honest);
     assert_eq!(view(&run).headline, expected);
@@ -173,6 +175,7 @@ fn an_active_fence_is_reported_whatever_later_attempts_return() {
         shown.headline,
         format!("region-a was made the writer of `petstore` at {}", at(&run))
     );
+
     // Observations from before the promotion do not change the message.
     let mut early = seen(
         &run,
@@ -200,6 +203,7 @@ fn an_active_fence_is_reported_whatever_later_attempts_return() {
         )),
         "{now}"
     );
+
     // The old writer could not be fenced, and has not answered since.
     let mut late = shown.clone();
     late.moves[0].unfenced = Some("region-b".into());
@@ -268,6 +272,7 @@ stages:
             ..Seen::default()
         }
     };
+
     assert_eq!(
         line(&shown, &seen("region-a", Health::NoQuorum)),
         "Clients of `petstore` are sent to region-a"
@@ -308,6 +313,7 @@ fn a_decision_needs_no_stage_name_if_it_is_unambiguous() {
         view(&run).decisions[0].commands[0],
         format!("pointsman workflow approve {id} --question {question} --reason \"…\"")
     );
+
     // Another answer is needed, and the refusal names the possible ones.
     let refusal = refused(&mut run, all.clone(), OrderVerb::Applied);
     assert!(
@@ -325,6 +331,7 @@ fn a_decision_needs_no_stage_name_if_it_is_unambiguous() {
     perform(&mut run, "promote", Fate::Refused(RetryAdvice::Never));
     say(&mut run, all.clone(), OrderVerb::Retry);
     perform(&mut run, "promote", Fate::Honest);
+
     // Two stages have unknown outcomes: the answer must name one of them.
     perform(&mut run, "flush", Fate::IdleUnknown);
     assert_eq!(
@@ -339,6 +346,7 @@ fn a_decision_needs_no_stage_name_if_it_is_unambiguous() {
             settle(&mut run);
         }
     }
+
     let refusal = refused(&mut run, all.clone(), OrderVerb::Applied);
     let commands = ["warm", "flush"].map(|stage| {
         format!("\n  pointsman workflow resolve {id} {stage} --as applied --reason \"…\"")

@@ -111,6 +111,7 @@ impl World {
                     }
                     _ => None,
                 };
+
                 self.owed.insert(call.idempotency_key(), owed.clone());
                 Outcome::Applied {
                     detail: detail(),
@@ -137,6 +138,7 @@ impl World {
         if *times == 1 {
             self.order.push(call.stage.clone());
         }
+
         let redo = matches!(recovery(&call.op), Recovery::Redo | Recovery::LookThenRedo);
         assert!(
             *times == 1 || redo,

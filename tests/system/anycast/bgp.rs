@@ -61,6 +61,7 @@ fn speak(speaker: Speaker, net: &Net, host: usize, site: &Daemon) -> Vec<Program
             .replace("198.51.100.1", &net.address(ROUTER));
         text.replace("/usr/local/sbin", recipes().to_str().unwrap())
     };
+
     let start = |command: &mut Command| {
         command.env(
             "PATH",
@@ -74,6 +75,7 @@ fn speak(speaker: Speaker, net: &Net, host: usize, site: &Daemon) -> Vec<Program
             .env("BIRD_SOCKET", directory.join("bird.ctl"));
         Program::start(command, "speaker", &directory.join("speaker.log"))
     };
+
     match speaker {
         Speaker::Bird => vec![
             bird(net, host, directory, &recipe("bird.conf")),
@@ -120,6 +122,7 @@ impl Client {
                 let length = socket
                     .send_to(&query, (ANYCAST, 53))
                     .and_then(|_| socket.recv(&mut reply));
+
                 // The answer ends with the address, whose last octet is the number of the site.
                 noted
                     .lock()
@@ -205,6 +208,7 @@ fn no_query_is_lost(speaker: Speaker) {
             },
         );
     };
+
     until_all_announce(&sites);
     until_paths(&[1, 1]);
     let client = Client::start(&net.host(ROUTER));

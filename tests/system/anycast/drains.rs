@@ -52,6 +52,7 @@ fn of_two_drains_at_once_one_is_refused() {
         );
         until_all_announce(&sites);
     }
+
     for site in &sites {
         until("every site to list the orders", PATIENCE, || {
             let history = site.cli(&["history"]).out;
@@ -144,6 +145,7 @@ fn sites_of_the_first_release_are_not_drained_or_relied_on() {
         "ams1 runs a release that does not report its state",
     );
     assert_says(&drain(&new, "fra1", &["--even-if-last"]), 0, "is drained");
+
     // The first release leads with the drain in the store, and opens the state directory of the
     // drained site.
     new.stop();

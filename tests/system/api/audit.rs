@@ -21,6 +21,7 @@ fn only_a_trusted_proxy_names_the_client() {
             status
         );
     }
+
     site.daemon.run(&["reload", "--owner", "bob"]);
     let logged = |event| {
         json!(Vec::from_iter(
@@ -30,6 +31,7 @@ fn only_a_trusted_proxy_names_the_client() {
                 .map(|it| json!([it["person"], it["client"]]))
         ))
     };
+
     assert_eq!(
         logged("audit.accepted"),
         json!([
@@ -75,6 +77,7 @@ fn no_text_of_a_user_begins_a_line() {
                 .out,
         );
     }
+
     site.daemon.until_execution(State::Paused);
     for view in [
         "status",
@@ -87,6 +90,7 @@ fn no_text_of_a_user_begins_a_line() {
         shown.push(site.daemon.run(&Vec::from_iter(view.split(' '))).out);
         assert!(shown.last().unwrap().contains("FORGED"), "{view}");
     }
+
     for line in site
         .daemon
         .log()
@@ -95,6 +99,7 @@ fn no_text_of_a_user_begins_a_line() {
     {
         shown.extend(line["message"].as_str().map(str::to_owned));
     }
+
     for text in shown {
         assert!(
             !text
@@ -134,12 +139,14 @@ fn a_dial_bypasses_an_approval_only_as_an_override() {
             "{refused:?}"
         );
     }
+
     assert_eq!(dial("alice", "shop", json!({"us": 1}), true).status, 403);
     assert_eq!(site.daemon.addresses(SHOP), ["192.0.2.1"]);
     assert_eq!(dial("alice", "blog", json!({"us": 1}), false).status, 200);
     assert_eq!(dial("chief", "shop", json!({"us": 1}), true).status, 200);
     assert_eq!(site.daemon.addresses(SHOP), ["192.0.2.2"]);
     assert_eq!(dial("alice", "shop", json!({"eu": 1}), false).status, 200);
+
     // Scripts of earlier releases do not know the flag.
     assert!(
         site.daemon

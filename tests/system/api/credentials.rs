@@ -29,6 +29,7 @@ fn the_credential_decides_the_owner() {
             code
         );
     }
+
     assert!(
         status().contains("alice (credential alice)"),
         "{}",
@@ -117,6 +118,7 @@ fn a_reload_revokes_on_open_connections_and_cannot_be_rolled_back() {
         );
         site.daemon.run(&["reload"]);
     };
+
     site.daemon.write("pointsman.yaml", &without);
     refuses_a_trial("the API credential phone");
     slow.send(body);
@@ -160,6 +162,7 @@ fn client_certificates_are_verified_for_each_request() {
             "{name}: {{person: {name}, certificate_name: {name}.test, roles: [alice]}}"
         ));
     }
+
     site.daemon.run(&["reload"]);
     let connect = |pem: &str| site.connect_to(&site.api, Some(pem));
     for (pem, why) in [
@@ -177,6 +180,7 @@ fn client_certificates_are_verified_for_each_request() {
             "{answer:?}"
         );
     }
+
     let carol = issue(&site.ca, &["carol.test"], 2090);
     let mut client = connect(&carol);
     assert_eq!(client.ask(WHOAMI, "", "").json()["name"], "carol");
@@ -207,6 +211,7 @@ fn client_certificates_are_verified_for_each_request() {
             "{headers}"
         );
     }
+
     site.daemon.write("carol.pem", &carol);
     let ca = site.path("ca.pem");
     let pem = site.path("carol.pem");
@@ -244,6 +249,7 @@ fn a_renewed_certificate_is_used_without_a_reload() {
             &["api", "whoami", "--server-name", "new.example.com"],
         )
     };
+
     assert_eq!(by_name().code, Some(3));
     site.daemon
         .write("api.pem", &issue(&site.ca, &["new.example.com"], 2091));
@@ -271,6 +277,7 @@ fn the_http_port_can_have_tls_and_require_a_login() {
     ] {
         assert_eq!(ask(request, ""), status, "{request}");
     }
+
     assert_eq!(ask("GET /metrics", &site.bearer("alice")), 200);
     assert_eq!(ask("GET /metrics", &site.bearer("bob")), 403);
     assert_eq!(ask("POST /v1/orders", &site.bearer("bob")), 404);

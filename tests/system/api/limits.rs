@@ -73,6 +73,7 @@ fn oversized_and_slow_requests_are_refused_and_delay_nobody() {
         ));
         client
     };
+
     // No body is sent, so these answers cannot wait for one.
     assert_eq!(
         post(&site.bearer("alice"), 1 << 30)
@@ -92,6 +93,7 @@ fn oversized_and_slow_requests_are_refused_and_delay_nobody() {
     let mut no_body = post(&site.bearer("alice"), 100);
     let mut half_a_header = site.connect();
     half_a_header.send("GET /healthz HTTP/1.1\r\n");
+
     // More handshakes than the listener keeps, each stopped after the header of its first record.
     let stall = |_| {
         let mut stream = TcpStream::connect(&site.api).unwrap();

@@ -97,6 +97,7 @@ impl Provider {
                 let Ok(stream) = tls.accept(stream).await else {
                     return;
                 };
+
                 let service = hyper::service::service_fn(|request: Request<_>| {
                     serve(Arc::clone(&state), request.map(Body::new))
                 });
@@ -106,6 +107,7 @@ impl Provider {
             }
         })
         .await;
+
         // Some providers' issuers end with a slash.
         let issuer = format!("https://127.0.0.1:{}/staff/", server.port());
         configure(site, &issuer, "1");
@@ -156,6 +158,7 @@ async fn serve(
     if state.lock().unwrap().hangs {
         std::future::pending::<()>().await;
     }
+
     let state = state.lock().unwrap();
     let url = |path: &str| format!("{}{path}", state.issuer);
     let public = PublicKeyComponents::<Vec<u8>>::from(state.key.public());
@@ -194,6 +197,7 @@ async fn serve(
         }
         _ => json!({"error": "invalid_grant"}),
     };
+
     Ok(Response::builder()
         .status(if answer["error"].is_string() {
             400

@@ -38,6 +38,7 @@ fn doctor_examines_the_configuration_of_the_remote_site() {
             .find(|it| it["area"] == area)
             .unwrap()["result"]
     };
+
     assert!(
         result("files") == "skipped" && result("workflows") == "ok" && report["unchecked"] == 0,
         "{output}"
@@ -170,6 +171,7 @@ fn a_drain_is_awaited_over_the_api() {
         };
         until("the report to be accepted", PATIENCE, is_accepted);
     };
+
     let drain = [
         "region",
         "drain",
@@ -188,6 +190,7 @@ fn a_drain_is_awaited_over_the_api() {
             &[&drain[..], &[timeout, "-o", "json"]].concat(),
         )
     };
+
     push(r#"{"load": 8}"#);
     assert_eq!(drain("1s").code, Some(4));
     push(r#"{"load": 0}"#);
@@ -210,6 +213,7 @@ fn an_order_without_an_answer_is_not_sent_again() {
     let tls = https_config(Certificate::open(files).unwrap(), None);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let servers = format!("{},{}", listener.local_addr().unwrap(), site.api);
+
     // This server ends each connection when a request arrives.
     std::thread::spawn(move || {
         for stream in listener.incoming().take(2) {
@@ -239,11 +243,13 @@ fn an_order_without_an_answer_is_not_sent_again() {
 fn the_listener_is_handed_over_by_an_upgrade() {
     /// The new process is no child of the test.
     struct Successor(Pid);
+
     impl Drop for Successor {
         fn drop(&mut self) {
             let _ = kill_process(self.0, Signal::KILL);
         }
     }
+
     let mut site = Site::start("api-upgrade", &[("alice", OPERATOR)], "");
     let output = site.remote(&site.api, "alice", &["upgrade"]);
     let control = std::os::unix::net::UnixStream::connect(site.daemon.control()).unwrap();
@@ -290,6 +296,7 @@ fn a_generated_client_gives_orders() {
             String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
         );
     };
+
     let options =
         "generate --path openapi.json --config generator.yaml --meta none --output-path generated";
     run(Command::new(generator)

@@ -70,6 +70,7 @@ fn a_revocation_needs_no_valid_files_and_survives_restarts_and_renaming() {
             site.daemon.run(&["upgrade"]);
         }
     }
+
     site.daemon
         .order(&["dial", "shop", "us=1", "--owner", "alice"]);
     assert_eq!(
@@ -213,6 +214,7 @@ async fn a_revocation_reaches_every_site_through_partitions_and_a_restored_store
     order(&sites[0], "reinstate");
     assert_eq!(sites.each_ref().map(is_admitted), [true, false]);
     links[1].set(LinkState::Open);
+
     // The reinstatement is later, but its operator did not know the isolated site's revocation.
     until_both(false);
     until(

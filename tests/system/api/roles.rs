@@ -83,6 +83,7 @@ fn site_with_all_roles(name: &str) -> (Site, Vec<(String, Vec<String>)>) {
                 .collect(),
         ));
     }
+
     let texts: Vec<_> = roles
         .iter()
         .map(|(_, allow)| format!("{{allow: [{}]}}", allow.join(", ")))
@@ -111,6 +112,7 @@ fn every_route_is_tried_with_every_role() {
             let route = format!("{method} {path}");
             let permission = expected_permission(&route);
             assert_eq!(operation["x-permission"], permission, "{route}");
+
             // The query is invalid for reloads and upgrades, so a permitted request changes
             // nothing.
             let target = format!(
@@ -148,6 +150,7 @@ fn every_route_is_tried_with_every_role() {
                     "{route}: {answer:?}"
                 );
             }
+
             // The HTTP port has only the routes that change nothing without a token of their own.
             let open =
                 http::request(&site.http, &method, &target, &site.bearer("all"), "").unwrap();
@@ -160,6 +163,7 @@ fn every_route_is_tried_with_every_role() {
             seen.insert(route);
         }
     }
+
     assert!(
         PERMISSIONS.iter().all(|(route, _)| seen.contains(*route)),
         "{seen:?}"
@@ -175,6 +179,7 @@ fn every_route_is_tried_with_every_role() {
 #[test]
 fn every_order_is_tried_with_every_role() {
     let (site, roles) = site_with_all_roles("api-orders");
+
     // The names do not exist, so a permitted order is refused with 409.
     let at = soon();
     let past = "2001-01-01T00:00:00Z";
@@ -295,6 +300,7 @@ fn every_order_is_tried_with_every_role() {
             );
         }
     }
+
     let logged = |events: &[&str]| -> BTreeSet<String> {
         let events = events.iter().flat_map(|event| site.daemon.events(event));
         events
@@ -310,6 +316,7 @@ fn every_order_is_tried_with_every_role() {
             })
             .collect()
     };
+
     let as_logged = |what: &Value| {
         json!(serde_json::from_value::<OrderKind>(what.clone()).unwrap()).to_string()
     };
@@ -345,6 +352,7 @@ fn every_order_is_tried_with_every_role() {
             "{kind}"
         );
     }
+
     for (role, status) in [
         ("only-reload", 403),
         ("only-override_guards", 403),
@@ -413,6 +421,7 @@ fn limits_apply_to_everything_that_an_order_reaches() {
         let answer = site.order(role, &what);
         assert_eq!(answer.status, status, "{what} as {role}: {answer:?}");
     }
+
     let started = site.order("west", &run("move", json!("us")));
     assert_eq!(started.status, 200, "{started:?}");
     until("the execution to start", PATIENCE, || {
@@ -429,6 +438,7 @@ fn limits_apply_to_everything_that_an_order_reaches() {
         let answer = site.order(role, &steer(word));
         assert_eq!(answer.status, status, "{word} as {role}: {answer:?}");
     }
+
     assert_eq!(site.order("west", &drain("eu")).status, 200);
     for (query, status) in [("?workflow=move", 200), ("?workflow=other", 403), ("", 403)] {
         let answer = site.connect().ask(
@@ -457,6 +467,7 @@ fn shortening_an_override_needs_release() {
             site.connect()
                 .ask("POST /v1/orders", &site.bearer(role), &body.to_string())
         };
+
         let key = || Some(kind.to_owned());
         assert_eq!(order("bob", 2, key()).json()["repeated"], Value::Null);
         assert_eq!(order("alice", 3, None).status, 200);

@@ -46,6 +46,7 @@ fn a_session_is_limited_in_time_and_to_its_own_page() {
             [403; 2]
         );
     }
+
     assert_eq!(dial(&site, &session), 200);
     assert_eq!(
         site.connect().ask("POST /v1/sign-in", &session, "").status,
@@ -99,6 +100,7 @@ async fn only_a_valid_id_token_with_a_known_group_signs_in() {
             "{claims}: {answer:?}"
         );
     }
+
     let session = provider.sign_in(&site, json!({})).cookie();
     site.daemon.edit(
         "\"groups\":",
@@ -153,6 +155,7 @@ async fn the_subject_identifies_a_person() {
             )
             .status
     };
+
     let user = |subject: &str, name: &str| {
         provider
             .sign_in(&site, json!({"sub": subject, "preferred_username": name}))
@@ -201,6 +204,7 @@ async fn the_subject_identifies_a_person() {
             "{kind} {name}"
         );
     }
+
     assert_eq!(sessions.each_ref().map(|it| site.access(it)), [401, 200]);
     site.daemon
         .order(&["api", "revoke", "--credential", "sso:idp|2"]);
@@ -261,10 +265,12 @@ async fn groups_from_userinfo_are_refreshed_and_any_refusal_of_the_user_ends_the
             failures() > before
         });
     }
+
     provider.state.lock().unwrap().claims = member_of("sales");
     until("the group to be gone", PATIENCE, || {
         dial(&site, &removed) == 403
     });
+
     // As Dex answers for a revoked token.
     provider.state.lock().unwrap().claims = json!({"error": "invalid_request"});
     until("the session to end", PATIENCE, || {

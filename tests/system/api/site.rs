@@ -59,6 +59,7 @@ pub fn new_ca() -> Ca {
     params
         .distinguished_name
         .push(rcgen::DnType::CommonName, "test CA");
+
     // Python 3.13 requires a CA's key usage, and the identifier of its key in the certificates that
     // it issues.
     params.key_usages = vec![rcgen::KeyUsagePurpose::KeyCertSign];
@@ -105,6 +106,7 @@ impl Site {
                 &WORKFLOW.replace("NAME", name).replace("SERVICE", service),
             );
         }
+
         let mut tokens = BTreeMap::new();
         let mut entries = String::new();
         let mut credentials = String::new();
@@ -119,6 +121,7 @@ impl Site {
             daemon.write(&format!("{name}.token"), &new.token);
             tokens.insert((*name).to_owned(), new.token);
         }
+
         let config = format!(
             "\
 listen: {{dns: [\"127.0.0.1:0\"], control: control.sock, api: \"{api}\", http: \"{http}\"}}
@@ -206,6 +209,7 @@ api:
                     .unwrap()
             }
         };
+
         let stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream.set_nodelay(true).unwrap();
@@ -305,6 +309,7 @@ impl Client {
                 Ok(_) => {}
             }
         }
+
         let length = head
             .lines()
             .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());

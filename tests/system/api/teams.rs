@@ -118,6 +118,7 @@ fn a_role_must_cover_what_the_callers_parameters_add() {
             }
         }
     }
+
     assert!(site.daemon.executions().is_empty());
 }
 
@@ -132,6 +133,7 @@ fn a_team_cannot_steer_a_move_of_another_teams_database() {
             &format!("{} user=pointsman'", server.place()),
         );
     }
+
     site.start();
     until("role changes to be armed", PATIENCE, || {
         site.daemon.get("/v1/status")["disarmed"].is_null()

@@ -53,6 +53,7 @@ fn install(cluster: &Kubernetes) {
             "metadata": {"name": spec["scaleTargetRef"]["name"]}, "spec": spec});
         cluster.ask("POST", SCALED, &object);
     }
+
     cluster.autoscaler("Deployment", "worker", 1, 2);
     let owner = json!({"apiVersion": "keda.sh/v1alpha1", "kind": "ScaledObject", "name": "worker",
         "uid": cluster.get(&format!("{SCALED}/worker"))["metadata"]["uid"]});
@@ -103,6 +104,7 @@ fn rollouts_and_scaled_objects_are_raised_and_restored() {
     else {
         panic!("{outcome:?}")
     };
+
     assert!(reason.contains("rollout/api: 1 of 3"), "{reason}");
     assert_eq!(specs().map(|it| it["minReplicaCount"].clone()), [3, 2]);
     assert!(specs()[1]["idleReplicaCount"].is_null());
@@ -185,6 +187,7 @@ fn a_missing_definition_or_permission_is_a_note() {
             left_out,
         );
     }
+
     assert_eq!(cluster.pods("deployments/web"), 2);
     assert!(ready(&op(&admin, 100, &[("rollout/typo", 2)])).contains("rollout/typo"));
 }

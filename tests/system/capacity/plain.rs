@@ -29,6 +29,7 @@ fn a_real_cluster_gets_its_pods_and_keeps_them() {
     for idle in ["gone", "off"] {
         kubernetes.autoscaler("Deployment", idle, 1, 2);
     }
+
     let admin = kubernetes.admin();
 
     // Nothing runs the pods yet: the outcome reports what is missing, and the next attempt
@@ -49,6 +50,7 @@ fn a_real_cluster_gets_its_pods_and_keeps_them() {
     else {
         panic!("{outcome:?}")
     };
+
     assert!(
         reason.contains("deployment/web: 0 of 6") && reason.contains("6 × pending"),
         "{reason}"
@@ -75,6 +77,7 @@ fn a_real_cluster_gets_its_pods_and_keeps_them() {
         &perform(op(&admin, 100, &[]), Act::Observe, 10),
         "(as before)",
     );
+
     // The autoscaler, which runs every second, has not reverted the change.
     std::thread::sleep(Duration::from_secs(5));
     assert_eq!(kubernetes.pods("deployments/web"), 6);
@@ -94,6 +97,7 @@ fn a_real_cluster_gets_its_pods_and_keeps_them() {
         ),
         (&json!(8), &json!(8))
     );
+
     // A late call does not scale anything down.
     is_applied(
         &perform(op(&admin, 10, &named), Act::Apply, 30),
@@ -160,6 +164,7 @@ fn a_real_cluster_gets_its_pods_and_keeps_them() {
     ] {
         assert!(found.contains(description), "{found}");
     }
+
     over.store(true, Ordering::Relaxed);
     node.join().unwrap();
 }
@@ -192,6 +197,7 @@ fn a_concurrent_change_is_not_reverted() {
                         *version = 1;
                         *pods = 5;
                     }
+
                     if change["metadata"]["resourceVersion"].as_str() != Some(&version.to_string())
                     {
                         return (
@@ -199,6 +205,7 @@ fn a_concurrent_change_is_not_reverted() {
                             json!({"message": "modified"}).to_string(),
                         );
                     }
+
                     let spec = &change["spec"];
                     if path.ends_with("/scale") {
                         *pods = spec["replicas"].as_u64().unwrap();
@@ -208,8 +215,10 @@ fn a_concurrent_change_is_not_reverted() {
                             .iter()
                             .for_each(|(key, value)| scaler[key] = value.clone());
                     }
+
                     *version += 1;
                 }
+
                 let metadata =
                     json!({"name": "web", "generation": 1, "resourceVersion": version.to_string()});
                 let object = match path.rsplit('/').next().unwrap() {
@@ -242,10 +251,12 @@ fn a_concurrent_change_is_not_reverted() {
                     _ => json!({"metadata": metadata, "spec": {"replicas": pods},
                         "status": {"observedGeneration": 1, "availableReplicas": pods}}),
                 };
+
                 (StatusCode::OK, object.to_string())
             }
         }
     };
+
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()

@@ -41,6 +41,7 @@ impl Cluster {
             let object = json!({"metadata": {"name": name}, "spec": {"replicas": replicas}});
             objects.insert(format!("deployments/{name}"), object);
         }
+
         for (kind, name) in autoscalers {
             let spec = json!({"scaleTargetRef": {"kind": kind, "name": name}, "minReplicas": 1, "maxReplicas": 4});
             objects.insert(
@@ -48,6 +49,7 @@ impl Cluster {
                 json!({"metadata": {"name": name}, "spec": spec}),
             );
         }
+
         objects
     }
 
@@ -73,6 +75,7 @@ impl Cluster {
         if path.contains("keda.sh") || path.contains("argoproj.io") {
             return None;
         }
+
         let key = path
             .split_once("/namespaces/default/")?
             .1
@@ -93,6 +96,7 @@ impl Cluster {
             );
             self.autoscale();
         }
+
         let mut object = self.objects.get(key)?.clone();
         object["status"] = json!({"availableReplicas": object["spec"]["replicas"]});
         Some(object)
@@ -206,6 +210,7 @@ impl Api {
             {
                 outcome = perform(stage.clone(), Act::Apply, 60);
             }
+
             outcome
         };
 
@@ -230,6 +235,7 @@ impl Api {
                 }
             }
         }
+
         assert!(
             failures.is_empty(),
             "expected {expected}, but:\n{}",

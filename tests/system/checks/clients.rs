@@ -224,6 +224,7 @@ async fn every_client_trusts_the_same_servers_as_openssl() {
                 }
                 acceptor.accept(stream).await.map(drop)
             };
+
             let (handshake, ()) = tokio::join!(server, Box::pin(connect(client, &address, &files)));
             assert_eq!(
                 handshake.is_ok(),

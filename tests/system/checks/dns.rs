@@ -37,6 +37,7 @@ fn start() -> Nsd {
     let binary = find("nsd", "nsd", &["/usr/sbin"]);
     let scratch = Scratch::new("nsd");
     let port = ports::free_for_both();
+
     // More TXT data than a datagram can carry.
     let long: String = (0..40)
         .map(|n| format!("long TXT \"{n} {}\"\n", "x".repeat(100)))
@@ -60,6 +61,7 @@ fn start() -> Nsd {
     let mut command = Command::new(binary);
     command.arg("-d").arg("-c").arg(&file);
     let program = Program::start(&mut command, "nsd", &scratch.path().join("output"));
+
     // nsd accepts connections before it answers queries.
     until("nsd to answer", Duration::from_secs(20), || {
         !client::addresses(([127, 0, 0, 1], port).into(), "www.example.com").is_empty()
@@ -132,6 +134,7 @@ async fn evaluates_the_answers_of_a_real_server() {
         },
         ..check
     };
+
     passes(
         see(gone(a("gone.example.com"))).await,
         "NXDOMAIN, no A record",
@@ -168,6 +171,7 @@ async fn evaluates_the_answers_of_a_real_server() {
         see(records(a("mail.example.com"), equals, &[])).await,
         "NOERROR, no A record",
     );
+
     // Names are compared without case.
     let mx = check(nsd.port, "MAIL.example.com", RecordType::MX);
     passes(
@@ -182,11 +186,13 @@ async fn evaluates_the_answers_of_a_real_server() {
         },
         ..a(name)
     };
+
     passes(see(authoritative("www.example.com", true)).await, "NOERROR");
     fails(
         see(authoritative("www.example.com", false)).await,
         "the answer is authoritative",
     );
+
     // An answer that does not fit a datagram is fetched over TCP.
     let long = see(check(nsd.port, "long.example.com", RecordType::TXT)).await;
     passes(long, "(over TCP)");
@@ -218,6 +224,7 @@ async fn invalid_replies_do_not_count_as_answers() {
     let see = async |address: SocketAddr| {
         see(check(address.port(), "www.example.com", RecordType::A)).await
     };
+
     // No socket is open at this port: the kernel reports the refusal.
     fails(
         see(([127, 0, 0, 1], ports::free_for_both()).into()).await,
@@ -225,6 +232,7 @@ async fn invalid_replies_do_not_count_as_answers() {
     );
     let (silent, _task) = lying(|_| Vec::new()).await;
     fails(see(silent).await, "no answer from 127.0.0.1");
+
     // Garbage, a wrong message id, another question, and the query itself: none of them is an
     // answer.
     let (rubbish, _task) = lying(|_| vec![b"SSH-2.0".to_vec(), Vec::new(), vec![0xff; 500]]).await;
@@ -239,6 +247,7 @@ async fn invalid_replies_do_not_count_as_answers() {
     })
     .await;
     fails(see(guess).await, "no answer from 127.0.0.1");
+
     // A valid answer among invalid ones counts; this one has no records.
     let (among, _task) = lying(|query| {
         let mut answer = query.to_vec();
@@ -247,6 +256,7 @@ async fn invalid_replies_do_not_count_as_answers() {
     })
     .await;
     fails(see(among).await, "NOERROR without any A record");
+
     // The answer is truncated, and nothing listens over TCP.
     let (cut, _task) = lying(|query| {
         let mut answer = query.to_vec();
@@ -255,6 +265,7 @@ async fn invalid_replies_do_not_count_as_answers() {
     })
     .await;
     fails(see(cut).await, "connection refused by 127.0.0.1");
+
     // Garbage, sent as fast as the kernel accepts it.
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = socket.local_addr().unwrap();
@@ -267,6 +278,7 @@ async fn invalid_replies_do_not_count_as_answers() {
     });
     fails(see(address).await, "no answer from 127.0.0.1");
     flood.join().unwrap();
+
     // A query whose datagram was lost is repeated.
     let asked = std::sync::atomic::AtomicUsize::new(0);
     let (late, _task) = lying(move |query| {

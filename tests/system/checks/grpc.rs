@@ -168,12 +168,14 @@ async fn every_health_status_of_a_real_server_is_recognised() {
         ..check(&format!("https://localhost:{}", server.secure), "shop.Cart")
     };
     passes(see(secure).await, "`shop.Cart` is SERVING");
+
     // The port that requires a client certificate.
     let url = format!("https://localhost:{}", server.mutual);
     let stranger = GrpcCheck {
         ca: ca.clone(),
         ..check(&url, "shop.Cart")
     };
+
     // Without a client certificate gRPC closes the connection and gives no reason.
     fails(
         see(stranger.clone()).await,
@@ -184,6 +186,7 @@ async fn every_health_status_of_a_real_server_is_recognised() {
         ..stranger
     };
     passes(see(known).await, "`shop.Cart` is SERVING");
+
     // With `connect` the check uses another address; the server name stays, and is verified.
     let connect = Some(at("127.0.0.1", server.secure));
     let pinned = GrpcCheck {
@@ -198,6 +201,7 @@ async fn every_health_status_of_a_real_server_is_recognised() {
         ..check("https://shop.example.com", "")
     };
     fails(see(other).await, "certificate of 127.0.0.1");
+
     // A server that does not speak HTTP/2 cannot speak gRPC.
     fails(
         see(check(&format!("http://127.0.0.1:{}", ports::free()), "")).await,
@@ -208,12 +212,14 @@ async fn every_health_status_of_a_real_server_is_recognised() {
 #[tokio::test]
 async fn proxies_and_other_protocols_are_distinguished_from_the_service() {
     let nginx = Nginx::start();
+
     // A proxy that does not know the path says nothing about the service.
     let url = format!("http://127.0.0.1:{}", nginx.h2c);
     unknown(
         see(check(&url, "")).await,
         "does not offer grpc.health.v1 (status 404)",
     );
+
     // A server that speaks only HTTP/1.1.
     fails(
         see(check(&format!("http://127.0.0.1:{}", nginx.plain), "")).await,

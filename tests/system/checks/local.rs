@@ -51,6 +51,7 @@ impl Pair {
 #[tokio::test]
 async fn one_address_that_replies_to_a_ping_is_enough() {
     let net = Net::new();
+
     // The kernel refuses to send to the first address.
     net.resolver().remember(
         "both.example",
@@ -66,6 +67,7 @@ async fn one_address_that_replies_to_a_ping_is_enough() {
 fn pings_with_either_kind_of_socket() {
     let net = common::net::Net::start(2);
     let pair = Pair(net);
+
     // First no group may send unprivileged pings, so that the test's own privileges are used; then
     // every group may.
     for groups in ["1 0", "0 2147483647"] {
@@ -75,6 +77,7 @@ fn pings_with_either_kind_of_socket() {
             let finding = pair.0.within(0, run(ping(host, of, 0))).join().unwrap();
             passes(finding, &format!("{of} of {of} echoes"));
         }
+
         // Simultaneous pings do not take each other's replies.
         let many = async {
             let mut pings = tokio::task::JoinSet::new();
@@ -83,6 +86,7 @@ fn pings_with_either_kind_of_socket() {
             }
             pings.join_all().await
         };
+
         for finding in pair.0.within(0, many).join().unwrap() {
             passes(finding, "5 of 5 echoes");
         }
@@ -112,10 +116,12 @@ fn pings_with_either_kind_of_socket() {
         "only 2 of 3 echoes from 10.77.0.2, wanted 3",
     );
     pair.0.heal(1);
+
     // With the cable cut there is no reply, and the check ends within its timeout.
     pair.0.cut(1, 0);
     fails(pair.ping(3, 1), "no echo from 10.77.0.2 to 3 requests in 7");
     pair.0.heal(1);
+
     // The host itself reports that there is no route.
     pair.on(
         1,
@@ -150,6 +156,7 @@ fn a_dead_address_does_not_hide_one_that_replies() {
                 regions: {eu: {layers: {reach: [{icmp: {host: both.example, timeout: 2s}}]}}}\n";
     std::fs::write(&file, text).unwrap();
     std::fs::write(&hosts, "2001:db8::9 both.example\n10.77.0.2 both.example\n").unwrap();
+
     // `ip netns exec` gives a program its own mounts, so that no other process sees these names.
     let mut command = pair.0.on(0, "sh");
     command
@@ -198,6 +205,7 @@ fn a_ping_without_permission_suggests_a_working_fix() {
             .output()
             .unwrap()
     };
+
     let output = probe();
     let out = String::from_utf8_lossy(&output.stdout);
     assert!(
@@ -209,6 +217,7 @@ fn a_ping_without_permission_suggests_a_working_fix() {
         "{out}"
     );
     assert_eq!(output.status.code(), Some(3));
+
     // The fix that the message suggests works.
     pair.allow("0 2147483647");
     let output = probe();
@@ -306,6 +315,7 @@ async fn programs_are_bounded_and_leave_nothing_behind() {
         .trim()
         .parse()
         .unwrap();
+
     // Dead means gone, or a zombie that its adoptive parent has not reaped yet.
     until("the child to be killed", Duration::from_secs(5), || {
         std::fs::read_to_string(format!("/proc/{child}/stat")).map_or(true, |stat| {
@@ -314,6 +324,7 @@ async fn programs_are_bounded_and_leave_nothing_behind() {
                 .is_some_and(|rest| rest.starts_with('Z'))
         })
     });
+
     // The program ignores every signal that can be ignored.
     fails(
         see(exec(
@@ -323,6 +334,7 @@ async fn programs_are_bounded_and_leave_nothing_behind() {
         .await,
         "was killed",
     );
+
     // The program prints more than the check reads.
     passes(
         see(exec(
@@ -333,6 +345,7 @@ async fn programs_are_bounded_and_leave_nothing_behind() {
         "exited with 0",
     );
     fails(see(exec("yes", ExitCodes::Plain)).await, "was killed: y");
+
     // No zombie of this test is left; a child of another test may be dead and not yet reaped.
     let me = std::process::id().to_string();
     let is_ours = |stat: &str| {
@@ -370,6 +383,7 @@ async fn the_environment_is_clean() {
     passes(see(check.clone()).await, "exited with 0");
     std::fs::remove_file(&token).unwrap();
     unknown(see(check).await, "cannot read the secret");
+
     // Arguments are not interpreted by a shell.
     let argv = ["/bin/echo", "$HOME; exit 1"].map(str::to_owned).to_vec();
     passes(
@@ -386,6 +400,7 @@ async fn the_environment_is_clean() {
 async fn the_number_of_concurrent_programs_is_limited() {
     let net = Net::new();
     let scratch = Scratch::new("exec-turns");
+
     // Each program counts how many run at the same time.
     let script = format!(
         "cd {}; : > $$; sleep 0.1; ls | wc -l; sleep 0.1; rm $$",
@@ -404,6 +419,7 @@ async fn the_number_of_concurrent_programs_is_limited() {
                 .finding
         });
     }
+
     let most = running.join_all().await.into_iter().map(|finding| {
         let Finding::Pass(words) = &finding else {
             panic!("{finding:?}")
@@ -412,6 +428,7 @@ async fn the_number_of_concurrent_programs_is_limited() {
     });
     let most = most.max().unwrap();
     assert!((2..=32).contains(&most), "{most} at once");
+
     // A check that gets no free slot within its timeout has measured nothing.
     let _held: Vec<_> = all_turns(&net).await;
     let turned_away = probe::check(&net, CheckId(7), &check, TIMEOUT)

@@ -40,6 +40,7 @@ async fn run(kind: CheckKind) -> Finding {
         .await
         .unwrap();
     assert_eq!(sample.check, CheckId(7));
+
     // Whatever the target does, a probe ends at its timeout.
     assert!(
         now() - started < TIMEOUT + Duration::from_millis(500),
@@ -175,6 +176,7 @@ async fn tcp_without_a_response_fails_within_the_timeout() {
         let connect = tokio::time::timeout(Duration::from_millis(100), TcpStream::connect(address));
         held.push(connect.await);
     }
+
     assert!(held.iter().any(Result::is_err), "the backlog must be full");
     fails(
         run(tcp("127.0.0.1", address.port())).await,
@@ -191,8 +193,10 @@ async fn tcp_checks_leave_no_time_wait_behind() {
     for _ in 0..50 {
         passes(run(tcp("127.0.0.1", server.port())).await, "connected");
     }
+
     let port = format!(":{:04X} ", server.port());
     let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
+
     // State 06 is TIME_WAIT.
     let waiting = sockets
         .lines()
@@ -230,6 +234,7 @@ async fn probes_use_the_configured_source_address() {
             tls: None,
         })
     };
+
     // Every address of 127/8 is local.
     passes(
         run(from("127.9.8.7"), &hears("127.9.8.7")).await,
@@ -239,6 +244,7 @@ async fn probes_use_the_configured_source_address() {
         run(Net::new(), &hears("127.0.0.1")).await,
         "heard `127.0.0.1`",
     );
+
     // A source address that this machine no longer has is a fault on the daemon's side, and says
     // nothing about the target.
     let away = "cannot connect from 203.0.113.9: it is not an address of this machine";
@@ -317,9 +323,11 @@ async fn tls_judges_the_certificate() {
         "certificate expires in 10d, wanted 30d",
     );
     fails(run(tls(port, "example.com", ca, 0)).await, "not valid for");
+
     // The system's CAs do not include the CA of this test.
     let untrusted = run(tls(port, "localhost", None, 0)).await;
     assert!(!matches!(untrusted, Finding::Pass(_)), "{untrusted:?}");
+
     // A missing CA file is a fault on the daemon's side.
     unknown(
         run(tls(
@@ -433,6 +441,7 @@ async fn http_judges_the_status() {
         run(CheckKind::Http(check("/none").into())).await,
         "status 404, expected 200",
     );
+
     // Redirects are not followed, because they lead to another target.
     fails(
         run(CheckKind::Http(check("/moved").into())).await,
@@ -586,6 +595,7 @@ async fn every_check_sees_the_current_certificate() {
             .unwrap();
         passes(sample.finding, "status 200");
     }
+
     // A resumed session would not show the certificate.
     assert_eq!(
         *kinds.lock().unwrap(),
@@ -607,6 +617,7 @@ async fn http_with_hostile_servers() {
     fails(run(check(&broken)).await, "broke off in the middle");
     let big = says_forever(b"HTTP/1.1 200 OK\r\nx: ", &[b'a'; 4096], Duration::ZERO).await;
     fails(run(check(&big)).await, "header of more than 16384 bytes");
+
     // A header that ends but is too long: only a limited part of an answer is kept.
     let long = format!("HTTP/1.1 200 OK\r\nx: {}\r\n\r\n", "a".repeat(100_000));
     let long = says(Box::leak(long.into_bytes().into_boxed_slice())).await;
@@ -634,6 +645,7 @@ async fn http_with_hostile_servers() {
         run(check(&patient)).await,
         "no complete answer within 700ms",
     );
+
     // An endless body is not read, because the check asks only for the status.
     let body = says_forever(b"HTTP/1.1 200 OK\r\n\r\n", &[b'a'; 16384], Duration::ZERO).await;
     passes(run(check(&body)).await, "status 200");
@@ -668,6 +680,7 @@ async fn no_proxy_is_taken_from_the_environment() {
         ] {
             again.env(name, "http://127.0.0.1:1");
         }
+
         crate::common::assert_one_test_passed(&again.kill_on_drop(true).output().await.unwrap());
         return;
     };

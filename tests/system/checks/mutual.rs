@@ -59,6 +59,7 @@ fn start(scratch: &Scratch, certificates: &Certificates, version: &str) -> Deman
 async fn a_server_that_demands_a_certificate_gets_it() {
     let [scratch, strange] = ["mutual", "mutual-strange"].map(Scratch::new);
     let own = certificates(scratch.path());
+
     // A certificate by an unknown CA with the same name, as after a CA was renewed.
     let stranger = certificates(strange.path()).client;
     for version in ["-tls1_2", "-tls1_3"] {
@@ -75,6 +76,7 @@ async fn a_server_that_demands_a_certificate_gets_it() {
                 .into(),
             )
         };
+
         let session = |identity: Pair| {
             CheckKind::Tls(TlsCheck {
                 address: at("127.0.0.1", port),
@@ -85,6 +87,7 @@ async fn a_server_that_demands_a_certificate_gets_it() {
                 min_version: TlsVersion::V1_2,
             })
         };
+
         let talk = |identity: Pair, name: &str, expect: Option<&str>| {
             let tls = TcpTls {
                 server_name: name.to_owned(),
@@ -98,6 +101,7 @@ async fn a_server_that_demands_a_certificate_gets_it() {
                 tls: Some(Box::new(tls)),
             })
         };
+
         let ours = || Some(own.client.clone());
         passes(run(web(ours())).await, "status 200");
         passes(run(session(ours())).await, "certificate valid for");
@@ -119,12 +123,14 @@ async fn a_server_that_demands_a_certificate_gets_it() {
         );
         for other in [None, Some(stranger.clone())] {
             let refused = "does not accept our certificate";
+
             // Without a certificate TLS 1.2 answers with an alert that can have many causes (RFC
             // 5246 §7.4.6).
             if other.is_none() && version == "-tls1_2" {
                 fails(run(web(other.clone())).await, "aborts the handshake");
                 continue;
             }
+
             unknown(run(web(other.clone())).await, refused);
             unknown(
                 run(talk(other.clone(), "localhost", Some("200 ok"))).await,
@@ -135,6 +141,7 @@ async fn a_server_that_demands_a_certificate_gets_it() {
                 unknown(run(talk(other, "localhost", None)).await, refused);
             }
         }
+
         // A missing key file is a fault on the daemon's side.
         let lost = Some((own.client.0.clone(), scratch.path().join("no.key")));
         unknown(run(web(lost.clone())).await, "cannot prepare TLS");
@@ -172,6 +179,7 @@ async fn a_rejection_is_unknown_while_our_certificate_is_expired() {
             .into(),
         ))
     };
+
     // nginx answers this path with 400, as it answers a certificate that it cannot verify.
     unknown(
         get("/%00", &expired).await,
@@ -197,6 +205,7 @@ async fn a_server_without_tls_fails_the_check() {
             tls: Some(Box::new(tls.clone())),
         })
     };
+
     passes(run(talk(nginx.tls)).await, "heard `green`");
     fails(run(talk(nginx.plain)).await, "does not speak TLS");
 }
@@ -219,6 +228,7 @@ async fn the_client_certificate_is_sent_only_to_the_configured_origin() {
             .into(),
         )
     };
+
     let ours = || Some(nginx.certificates.client.clone());
     passes(
         run(who(nginx.asking, "/who", ours(), "SUCCESS")).await,
@@ -232,6 +242,7 @@ async fn the_client_certificate_is_sent_only_to_the_configured_origin() {
         run(who(nginx.asking, "/ask", ours(), "SUCCESS")).await,
         "status 200",
     );
+
     // The certificate is not shown to another origin.
     passes(
         run(who(nginx.tls, "/ask", ours(), "NONE")).await,

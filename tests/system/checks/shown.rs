@@ -108,6 +108,7 @@ fn shows_the_result_of_each_phase() {
             printed.out
         );
     }
+
     // Control characters in a target's output are escaped, so that it cannot change the terminal.
     let printed = run(&["eu-west/service/exec-2"]);
     assert!(printed.out.contains("all\\x1b[2Jfine"), "{}", printed.out);
@@ -140,6 +141,7 @@ fn shows_the_result_of_each_phase() {
             "{voter}"
         );
     }
+
     assert_ne!(printed.code, Some(0));
     assert_ne!(groups[0]["standing"], "quorum");
 
@@ -167,6 +169,7 @@ fn shows_the_result_of_each_phase() {
     ] {
         command.env(name, "http://127.0.0.1:1");
     }
+
     let check = "eu-west/service/http";
     let output = command
         .arg("--config")

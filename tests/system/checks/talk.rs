@@ -66,6 +66,7 @@ async fn waits_for_the_whole_expected_text_until_the_timeout() {
         run(talk(port, "PING\r\n", "PONG")).await,
         "no answer within 700ms (connected after ",
     );
+
     // A check without `expect` passes, because connecting is all that it does.
     passes(
         run(crate::checks::tcp("127.0.0.1", port)).await,
@@ -78,6 +79,7 @@ async fn waits_for_the_whole_expected_text_until_the_timeout() {
         run(talk(loris.port(), "PING\r\n", "PONG")).await,
         "no `PONG` within 7",
     );
+
     // Data as fast as possible, without end.
     let endless = says_forever(b"", &[b'x'; 4096], Duration::ZERO).await;
     fails(
@@ -99,6 +101,7 @@ async fn reports_the_unexpected_text_that_it_received() {
         run(talk(mute.port(), "PING\r\n", "+PONG")).await,
         "closed the connection without sending anything",
     );
+
     // Half-closed: the server has closed its side and still reads.
     let half = Server::start(|mut stream: TcpStream| async move {
         let _ = stream.shutdown().await;
@@ -110,6 +113,7 @@ async fn reports_the_unexpected_text_that_it_received() {
         run(talk(half.port(), "PING\r\n", "+PONG")).await,
         "closed the connection without sending anything",
     );
+
     // A reset instead of an answer.
     let reset = Server::start(|mut stream: TcpStream| async move {
         let _ = stream.read(&mut [0; 16]).await;
@@ -120,6 +124,7 @@ async fn reports_the_unexpected_text_that_it_received() {
         run(talk(reset.port(), "PING\r\n", "+PONG")).await,
         "closed the connection without an answer",
     );
+
     // The expected text, followed by a reset at once: the check passes.
     let output = Server::start(|mut stream: TcpStream| async move {
         let _ = stream.read(&mut [0; 16]).await;

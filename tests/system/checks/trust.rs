@@ -88,6 +88,7 @@ async fn checks_trust_the_same_servers_as_curl() {
             }
         }
     }
+
     assert_eq!(trusted, 12, "six kinds, by two versions");
 }
 

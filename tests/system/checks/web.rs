@@ -86,8 +86,10 @@ async fn uses_the_configured_http_version() {
             "{url} {version:?}: {finding:?}, not {spoken}"
         );
     }
+
     fails(see(secure(nginx.old, V2)).await, "(ALPN)");
     fails(see(clear(nginx.plain, V2)).await, "does not speak HTTP/2");
+
     // A server that speaks only HTTP/2 sends its settings and GOAWAY. From version 1.25.1, nginx is
     // no such server.
     let only_http2 = says(b"\0\0\0\x04\0\0\0\0\0\0\0\x08\x07\0\0\0\0\0\0\0\0\0\0\0\0\x01").await;
@@ -95,10 +97,12 @@ async fn uses_the_configured_http_version() {
         see(clear(only_http2.address.port(), V1_1)).await,
         "does not speak HTTP",
     );
+
     // The result shows the duration of each phase.
     let Finding::Pass(description) = see(secure(nginx.tls, V2)).await else {
         panic!()
     };
+
     for phase in ["connect ", "TLS ", "first byte "] {
         assert!(description.contains(phase), "{description}");
     }
@@ -148,11 +152,13 @@ async fn sends_the_configured_request() {
                 "status 200",
             );
         }
+
         let encoding = HttpCheck {
             url: format!("http://127.0.0.1:{port}/encoding").parse().unwrap(),
             ..check.clone()
         };
         passes(see(expecting(encoding, "identity")).await, "status 200");
+
         // With `connect` the check uses another address; the host name stays.
         let pinned = HttpCheck {
             url: reqwest::Url::parse("http://shop.example.com/host").unwrap(),
@@ -175,6 +181,7 @@ async fn evaluates_the_response() {
         see(expecting(check("/healthz"), "\"green\"")).await,
         "status 200 in ",
     );
+
     // A maintenance page with status 200 passes a check that tests only the status.
     passes(see(check("/maintenance")).await, "status 200");
     fails(
@@ -191,6 +198,7 @@ async fn evaluates_the_response() {
             ..check("/healthz")
         }
     };
+
     passes(
         see(matches("\"status\":\"(green|yellow)\"")).await,
         "status 200",
@@ -221,6 +229,7 @@ async fn evaluates_the_response() {
         see(json(check("/maintenance"), "/status", "green".into())).await,
         "its body is not JSON",
     );
+
     // The server compresses although the check did not ask for it; the body is not decompressed.
     let packed = HttpCheck {
         headers: [(
@@ -260,6 +269,7 @@ async fn follows_redirects_only_if_configured_and_up_to_a_limit() {
         &format!("(redirected from {base}/twice to {base}/away)"),
     );
     fails(see(check("/circle", 5)).await, "redirect loop");
+
     // The durations shown are those of the last hop.
     let target = format!("{base}/healthz");
     let slow = Server::start(move |mut stream: TcpStream| {
@@ -281,6 +291,7 @@ async fn follows_redirects_only_if_configured_and_up_to_a_limit() {
     else {
         panic!()
     };
+
     assert!(
         description.contains("(connect ") && !description.contains("resolve "),
         "{description}"
@@ -290,6 +301,7 @@ async fn follows_redirects_only_if_configured_and_up_to_a_limit() {
         "connection refused by 127.0.0.1:1 (redirected there by ",
     );
     fails(see(check("/odd", 5)).await, "neither http:// nor https://");
+
     // An expected redirect status is the answer, and is not followed.
     let wanted = vec![pointsman_config::StatusRange {
         first: 302,
@@ -365,7 +377,9 @@ async fn credentials_are_not_sent_to_another_host() {
         .into(),
         ..http(&format!("http://127.0.0.1:{}{path}", nginx.plain))
     };
+
     passes(see(expecting(check("/host"), "s3cret")).await, "status 200");
+
     // Another host gets no credentials, even at the same address.
     let body = Some(Match::Equals("localhost".to_owned()));
     let away = HttpCheck {
@@ -391,6 +405,7 @@ async fn old_tls_versions_are_refused() {
             min_version,
         })
     };
+
     passes(
         run(check(nginx.tls, TlsVersion::V1_3)).await,
         "certificate valid",
@@ -440,6 +455,7 @@ async fn old_tls_versions_are_refused() {
 #[tokio::test]
 async fn bodies_are_bounded_in_time_and_memory() {
     let expect = |server: &Server| expecting(http(&server.url("/")), "wanted");
+
     // An endless, fast body: it is cut at the limit, and only the part before that is searched.
     let endless = says_forever(
         b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n",
@@ -457,6 +473,7 @@ async fn bodies_are_bounded_in_time_and_memory() {
     passes(see(expect(&early)).await, "status 200");
     let document = json(http(&endless.url("/")), "/a", 1.into());
     fails(see(document).await, "its body is longer than 65536 bytes");
+
     // An endless, slow body.
     let loris = says_forever(
         b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n",
@@ -465,13 +482,16 @@ async fn bodies_are_bounded_in_time_and_memory() {
     )
     .await;
     fails(see(expect(&loris)).await, "no complete answer within 700ms");
+
     // The body is shorter than its content-length.
     let short = says(b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\nwant").await;
     fails(see(expect(&short)).await, "broke off in the middle");
+
     // The header says gzip, but the body is not compressed.
     let rubbish =
         says(b"HTTP/1.1 200 OK\r\ncontent-encoding: gzip\r\ncontent-length: 6\r\n\r\nwanted").await;
     fails(see(expect(&rubbish)).await, "its body is compressed (gzip)");
+
     // Extremely deeply nested JSON.
     let deep = format!(
         "HTTP/1.1 200 OK\r\ncontent-length: 50000\r\n\r\n{}",
@@ -491,6 +511,7 @@ async fn http2_with_hostile_servers() {
         ..http(&server.url("/"))
     };
     let settings = b"\x00\x00\x00\x04\x00\x00\x00\x00\x00";
+
     // An HTTP/2 server that sends its settings and then nothing.
     let mute = Server::start(move |mut stream: TcpStream| async move {
         let _ = stream.write_all(settings).await;
@@ -498,17 +519,21 @@ async fn http2_with_hostile_servers() {
     })
     .await;
     fails(see(check(&mute)).await, "no complete answer within 700ms");
+
     // Settings frames without end.
     let flood = says_forever(b"", settings, Duration::ZERO).await;
     assert!(matches!(see(check(&flood)).await, Finding::Fail(_)));
+
     // A frame longer than the protocol allows.
     let long = says(b"\xff\xff\xff\x00\x00\x00\x00\x00\x01").await;
     fails(see(check(&long)).await, "does not speak HTTP/2");
+
     // The server ends the connection (GOAWAY, ENHANCE_YOUR_CALM).
     let away = says(b"\x00\x00\x00\x04\x00\x00\x00\x00\x00\x00\x00\x08\x07\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x0b").await;
     assert!(matches!(see(check(&away)).await, Finding::Fail(_)));
     let closed = says(b"").await;
     assert!(matches!(see(check(&closed)).await, Finding::Fail(_)));
+
     // A server that answers HTTP/2 with HTTP/1.1 errors, over and over.
     let rubbish = says_forever(
         b"",

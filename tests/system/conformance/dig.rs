@@ -205,6 +205,7 @@ fn output_matches_dig() {
             ));
         }
     }
+
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
@@ -266,6 +267,7 @@ fn json_output_describes_the_reply() {
         ])
     );
     assert_eq!(json["question"]["type"], "NS");
+
     // Like dig, the command repeats a query over TCP if the reply does not fit a datagram.
     let arguments = [
         "query",
@@ -308,6 +310,7 @@ fn a_file_without_an_origin_gets_a_hint_to_name_the_apex() {
         assert!(!output.succeeded(), "{name}: {output}");
         output.err.contains("--origin")
     };
+
     let soa =
         "@ 300 SOA ns1.example.org. h.example.org. 1 1h 10m 2w 30\n@ 300 NS ns1.example.org.\n";
     let broken = "www 300 AAA 192.0.2.1\n";

@@ -58,6 +58,7 @@ impl Expected {
                 }
             }
         }
+
         reply
     }
 }
@@ -141,6 +142,7 @@ fn agrees_with_four_servers_where_they_agree() {
         if accepted().any(|accepted| accepted == got) {
             continue;
         }
+
         if explained.contains_key(&case.id) && case.expected.len() > 1 {
             needed.insert(case.id);
             let turns = accepted().filter(|reply| reply.sections[ANSWER].len() > 2);
@@ -148,6 +150,7 @@ fn agrees_with_four_servers_where_they_agree() {
                 continue;
             }
         }
+
         let theirs = case.expected.iter().map(|expected| {
             format!(
                 "{}: {:?}\n",
@@ -167,6 +170,7 @@ fn agrees_with_four_servers_where_they_agree() {
             "case {id}: {qname} {qtype}\n{zone}\n{theirs}we: {got:?}\n"
         ));
     }
+
     assert!(
         wrong.is_empty(),
         "{} cases are wrong:\n{}",

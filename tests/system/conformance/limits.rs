@@ -41,6 +41,7 @@ fn names_of_255_octets_and_of_127_labels() {
             false,
         );
         assert_eq!(whole.sections[ANSWER].len(), 1, "{whole:?}");
+
         // The name is also found through a wildcard and through a DNAME.
         let above = text.split_once('.').unwrap().1;
         let (whole, _) = reply(
@@ -50,6 +51,7 @@ fn names_of_255_octets_and_of_127_labels() {
             false,
         );
         assert_eq!(whole.sections[ANSWER].len(), 1, "{whole:?}");
+
         // With one more byte the name is invalid.
         assert!(
             wrong(&format!("x{text} A 192.0.2.1\n")).contains("longer than"),
@@ -96,6 +98,7 @@ fn labels_hold_any_octet() {
         assert_eq!(message.questions[0].0[1], octet, "as it was asked");
         assert_eq!(message.sections[ANSWER][0].owner[1], octet);
     }
+
     // Bit-string labels are obsolete (RFC 6891 §5).
     let mut query = ask(1, &name("x.a"), RecordType::A, None);
     query[HEADER_OCTETS] = 0x41;
@@ -140,6 +143,7 @@ fn the_biggest_set_goes_over_tcp_and_one_more_record_is_refused() {
             .map(|nth| format!("{owner} TXT \"{nth:04}{text}\"\n"))
             .collect::<String>()
     };
+
     // 260 bytes per record: 12 before the data, a length byte, 4 digits and 243 letters.
     let most = 64_000 / 260;
     let (whole, octets) = reply(&zone(most), &qname, RecordType::TXT, true);
@@ -151,6 +155,7 @@ fn the_biggest_set_goes_over_tcp_and_one_more_record_is_refused() {
         "{cut:?}"
     );
     assert!(wrong(&zone(most + 1)).contains("64000"));
+
     // Reached through a CNAME the same set still fits; the compression pointers to its owner come
     // from far behind.
     let alias = format!("{}c CNAME {owner}\n", zone(most));

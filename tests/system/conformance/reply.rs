@@ -68,6 +68,7 @@ impl From<Message> for Reply {
 /// A record as a line of a master file, its names lower-cased (RFC 4343).
 fn line(record: &MessageRecord) -> String {
     let mut record = record.clone();
+
     // Length bytes are below 64, so that lower-casing does not change them.
     record.owner.make_ascii_lowercase();
     if let Some(parts) = split_rdata(record.rtype, &record.rdata) {
@@ -80,6 +81,7 @@ fn line(record: &MessageRecord) -> String {
         };
         record.rdata = parts.iter().flat_map(folded).collect();
     }
+
     record.to_string()
 }
 

@@ -36,6 +36,7 @@ fn files(daemon: &Daemon, kind: &str, [eu, us]: [Vec<String>; 2], options: &str)
     for password in ["points", "apples", "copy", "patroni"] {
         daemon.write(password, password);
     }
+
     let top = format!(
         "clusters: {{db: {{{kind}: {{across: {{eu: {eu:?}, us: {us:?}}}, password: {{file: \
          points}}, {options}}}}}}}"
@@ -101,6 +102,7 @@ impl System for Postgresql {
             new.copy_from(old);
             new.start();
         }
+
         old.wait_for(new);
         let applications = self.applications.insert(
             self.servers
@@ -158,6 +160,7 @@ impl System for Mariadb {
         let options = "user: pointsman, proof: {user: shop, password: {file: apples}}, \
                        replication: {user: replica, password: {file: copy}}";
         let mut files = files(daemon, "mysql", places, options);
+
         // The promotion alone has to make the old writer follow.
         files.stages.truncate(1);
         (

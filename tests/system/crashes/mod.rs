@@ -109,6 +109,7 @@ impl<S: System> Site<S> {
             daemon.write("bus.yaml", &text);
             agents += &format!("  Kafka: {text}\n");
         }
+
         let mut workflows = String::new();
         for way in ways {
             let runs_on = if *way == Way::Local {
@@ -127,6 +128,7 @@ impl<S: System> Site<S> {
             );
             workflows += &format!("  - {{file: {way:?}.yaml}}\n");
         }
+
         let regions = block_on(Server::start(async |_| ()));
         let region = format!(
             "{{{region} layers: {{reach: [{{tcp: {{address: \"{}\"}}}}]}}}}",
@@ -174,6 +176,7 @@ impl<S: System> Site<S> {
             ]),
             Way::Kafka => command.args(["--bus", "bus.yaml"]),
         };
+
         self.agents[way as usize] = Some(Program::start(
             &mut command,
             "agent",
@@ -191,6 +194,7 @@ impl<S: System> Site<S> {
         until("the daemon to be ready", PATIENCE, || {
             self.daemon.health(REGIONS[to]) == "healthy" && self.daemon.status().disarmed.is_none()
         });
+
         // A test of readiness follows each start and each execution. If its requests counted as
         // points, the daemon could be killed before it has stored the next execution. The command
         // waits for that test, but only for 30 s.
@@ -228,9 +232,11 @@ impl<S: System> Site<S> {
                     Victim::Agent => self.start_agent(way),
                 }
             }
+
             let Some(view) = self.newest() else {
                 return false;
             };
+
             if !view.decisions.is_empty() {
                 assert!(
                     S::ASKS && !std::mem::replace(&mut approved, true),
@@ -239,6 +245,7 @@ impl<S: System> Site<S> {
                 self.daemon
                     .cli(&["workflow", "approve", "--reason", "test"]);
             }
+
             assert!(
                 !view.state.is_over() || view.state == State::Succeeded,
                 "{view:#?}"

@@ -121,10 +121,12 @@ impl Proxy {
                     break;
                 }
             }
+
             if self.has_killed() {
                 // Servers may drop a request whose sender they know to be gone.
                 std::thread::sleep(std::time::Duration::from_millis(100));
             }
+
             let _ = server.shutdown(Shutdown::Write);
         });
     }
@@ -140,6 +142,7 @@ impl Proxy {
                 return false;
             }
         }
+
         state.passed.push(request.to_owned());
         true
     }

@@ -87,6 +87,7 @@ impl System for Hooks {
             std::mem::take(&mut *self.done.lock().unwrap()),
             ["exec", "http"]
         );
+
         // Hooks and channels may get a request again, under the same key.
         assert_eq!(self.shop.times_room_was_made(), self.moves);
         let mut told = self.shop.told();

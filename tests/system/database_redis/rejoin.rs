@@ -42,6 +42,7 @@ async fn diverged(program: &Path, more: &str) -> [Server; 2] {
         RetryAdvice::Backoff,
         "east accepts writes: fence it first",
     );
+
     // By hand, because a stage would save the data.
     servers[0].run("REPLICAOF 127.0.0.1 0");
     servers

@@ -33,6 +33,7 @@ impl Regions {
             server.run(&grant(REGIONS[at / 2]));
             server.run("CONFIG REWRITE");
         }
+
         let regions = Self {
             servers,
             sentinels: [(); 2].map(|()| [(); 3].map(|()| Sentinel::new(program))),
@@ -45,6 +46,7 @@ impl Regions {
             ));
             sentinel.run("SENTINEL SET carts auth-user sentinel-east auth-pass points");
         }
+
         regions.until_monitored(0);
         regions
     }
@@ -78,6 +80,7 @@ impl Regions {
                 },
             )
         };
+
         let groups = REGIONS
             .into_iter()
             .zip(&self.sentinels)
@@ -148,6 +151,7 @@ impl Regions {
                 replica.info("master_link_status") == "down"
             });
         }
+
         let question = asks_about(
             apply(PROMOTE, self.writer(1)).await,
             unfenced(self.servers[0].port),
@@ -210,6 +214,7 @@ async fn monitoring_moves_with_the_writer(program: &Path) {
             .iter()
             .for_each(|server| has_all(&server.notes(), &all));
     }
+
     // Both groups keep their state over a crash.
     for sentinel in regions.sentinels.iter_mut().flatten() {
         sentinel.kill();
@@ -220,6 +225,7 @@ async fn monitoring_moves_with_the_writer(program: &Path) {
             sentinel.log()
         );
     }
+
     regions.is_master(0);
     let master = regions.sentinels[0][0].master();
     let settings = [
@@ -244,6 +250,7 @@ async fn sentinels_fail_over_within_their_region(program: &Path) {
     let mut regions = Regions::start(program, Duration::from_secs(3));
     applied(apply(PROMOTE, regions.writer(1)).await, "nothing is lost");
     regions.until_monitored(2);
+
     // Sentinels would prefer these, if they could log in there.
     regions.servers[..2]
         .iter()
@@ -285,6 +292,7 @@ async fn a_lost_region_returns(program: &Path) {
     regions.servers[0].wait_for(&regions.servers[1]);
     regions.servers[..2].iter_mut().for_each(Server::kill);
     regions.servers[2..].iter().for_each(Server::resume);
+
     // With this login, east's Sentinels would make west a replica when they return.
     regions.servers[2].run(&grant("east"));
     not_applied(
@@ -375,6 +383,7 @@ async fn sentinels_that_return_with_their_region_do_not_undo_the_failover() {
 async fn the_sentinels_of_a_dead_primary_stop_before_the_promotion() {
     let program = redis();
     let mut regions = Regions::start(&program, NEVER);
+
     // East has no server left whose fence or repointing would stop them.
     regions.servers[..2].iter_mut().for_each(Server::kill);
     regions.sentinels[1][2].kill();
@@ -383,6 +392,7 @@ async fn the_sentinels_of_a_dead_primary_stop_before_the_promotion() {
             replica.info("master_link_status") == "down"
         });
     }
+
     let question = asks_about(
         apply(PROMOTE, regions.writer(1)).await,
         unfenced(regions.servers[0].port),
@@ -413,6 +423,7 @@ async fn a_move_that_would_fight_with_sentinels_is_refused() {
         regions.is_refused("cannot be stopped or started").await;
         regions.sentinels[region][1].start();
     }
+
     let [east, second, west, _] = &regions.servers;
     let sentinel = &regions.sentinels[1][0];
     sentinel.run("ACL SETUSER pointsman -sentinel|monitor");
@@ -515,6 +526,7 @@ async fn unattended_cycles(program: &Path) {
                 .collect::<Vec<_>>()
         )
     };
+
     let group = |at: usize| {
         let region = REGIONS[at];
         let addresses = list(&regions.sentinels[at].each_ref().map(|it| it.port));
@@ -523,6 +535,7 @@ async fn unattended_cycles(program: &Path) {
              {password}}}"
         )
     };
+
     let ports = regions.servers.each_ref().map(|server| server.port);
     let cluster = format!(
         "across: {{east: {}, west: {}}}, sentinels: {{master: carts, user: pointsman, password: \
@@ -549,6 +562,7 @@ async fn unattended_cycles(program: &Path) {
                 .iter()
                 .all(|view| matches!(view.state, State::Succeeded))
     };
+
     let mut all = Vec::new();
     for turn in 0..times(2) as usize {
         let from = turn % 2;
@@ -558,6 +572,7 @@ async fn unattended_cycles(program: &Path) {
         });
         let old = regions.servers[from * 2].writer();
         old.until_acknowledged(WRITES);
+
         // Otherwise the second replica may have more of the log, and be promoted instead.
         regions.servers[to * 2 + 1].stall();
         regions.sentinels[from].iter_mut().for_each(Sentinel::kill);
@@ -567,6 +582,7 @@ async fn unattended_cycles(program: &Path) {
         regions.servers[to * 2 + 1].resume();
         let written = old.stop();
         let new = regions.servers[to * 2].writer();
+
         // The checks choose the most advanced replica only once they have seen the writer fail.
         until("the region to be lost", PATIENCE, || {
             !matches!(&*daemon.health(REGIONS[from]), "healthy" | "degraded")

@@ -50,6 +50,7 @@ services:
         );
         addresses(&message)
     };
+
     let everything = |address: &str| {
         for name in [
             "gtm.example.com",
@@ -62,6 +63,7 @@ services:
             secure(name, RecordType::TXT);
         }
     };
+
     everything("192.0.2.1");
     cloud.change("shop A 192.0.2.3\nspare A 192.0.2.2\n");
     let changed = || {

@@ -52,6 +52,7 @@ services:
                 .all(|region| daemon.health(region) == "healthy")
         },
     );
+
     // A key is announced to the parent only when caches know it, so use the DNSKEY set that the
     // daemon serves.
     let keys = resolve(daemon.dns(), "gtm.example.com", RecordType::DNSKEY);
@@ -70,6 +71,7 @@ services:
         );
         addresses(&message)
     };
+
     let everything = |region: &str| {
         assert_eq!(
             secure("storefront.gtm.example.com", RecordType::A),
@@ -85,6 +87,7 @@ services:
             secure(text, rtype);
         }
     };
+
     let expire = || std::thread::sleep(Duration::from_millis(2300));
     everything(EU);
     let drained = daemon.cli(&[
@@ -115,6 +118,7 @@ services:
     });
     expire();
     everything(EU);
+
     // Longer than a signature is valid.
     let made = || daemon.log().matches("dnssec.signed").count();
     until(
@@ -127,6 +131,7 @@ services:
         },
     );
     assert!(daemon.metric("pointsman_dnssec_signatures").unwrap() > 10.0);
+
     // A reload signs the zone before it is applied.
     let before = made();
     daemon.hang_up();
@@ -152,6 +157,7 @@ zones: [{{name: gtm.example.com, file: gtm.example.com.zone{dnssec}}}]
 "
         ))
     };
+
     daemon.write("pointsman.yaml", &config(", dnssec: {}"));
     let output = daemon.cli(&["check"]);
     assert!(

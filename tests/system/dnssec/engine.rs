@@ -102,11 +102,13 @@ fn every_signed_answer_validates() {
                         assert_eq!(message.rcode(), Rcode::SERVFAIL, "{what}");
                         continue;
                     }
+
                     let qname = crate::dnssec::signed::name(&name);
                     let proof = validator
                         .check(&message, qname.as_wire(), rtype)
                         .unwrap_or_else(|why| panic!("{why}\n{what}"));
                     *proofs.entry(proof).or_insert(0) += 1;
+
                     // Signed and unsigned replies have the same data.
                     let plain = zoo.plain(&name, rtype);
                     let fixed = !["spread", "q.safe"]
@@ -116,6 +118,7 @@ fn every_signed_answer_validates() {
                     if fixed && ![RecordType::NSEC, RecordType::DS].contains(&rtype) {
                         assert_eq!(data(&message), data(&plain), "{what}");
                     }
+
                     let expected = if proof == Proof::Nxdomain {
                         Rcode::NXDOMAIN
                     } else {
@@ -126,6 +129,7 @@ fn every_signed_answer_validates() {
                     }
                 }
             }
+
             for proof in [
                 Proof::Positive,
                 Proof::Nodata,
@@ -167,9 +171,11 @@ fn queries_without_the_do_bit_get_no_signatures() {
                         "{name} {rtype}:\n{message}"
                     );
                 }
+
                 assert_eq!(message.opt.unwrap().flags, 0);
             }
         }
+
         // RRSIG records are returned if they are queried by type.
         let message = zoo.plain("host.example.com", RecordType::RRSIG);
         assert_eq!(message.sections[0].len(), 1, "{message}");
@@ -200,6 +206,7 @@ fn nxdomain_is_returned_to_clients_that_support_compact_denial() {
                 Ok(Proof::Nxdomain)
             );
         }
+
         // NXNAME cannot be queried (RFC 9824 §3.5).
         assert_eq!(
             zoo.signed("host.example.com", RecordType::NXNAME).rcode(),
@@ -227,16 +234,19 @@ fn online_signatures_are_cached() {
                 "{text} {rtype}"
             );
         };
+
         asked("nothing.example.com", a, 1, 0);
         asked("nothing.example.com", mx, 1, 1);
         asked("nowhere.example.com", a, 2, 1);
         asked("nothing.example.com", a, 2, 2);
+
         // Answers from a wildcard are signed once per record set, and denials once per name.
         asked("q.wild.example.com", a, 3, 2);
         asked("q.wild.example.com", mx, 4, 2);
         asked("q.wild.example.com", RecordType::TXT, 5, 2);
         asked("q.wild.example.com", RecordType::AAAA, 5, 3);
         asked("q.wild.example.com", a, 5, 4);
+
         // Names that exist are signed ahead.
         asked("host.example.com", mx, 5, 4);
         asked("*.wild.example.com", a, 5, 4);
@@ -271,8 +281,10 @@ fn flood_of_names(keys: &Arc<ZoneKeys>, known: u64) {
                 assert_eq!(zoo.send(&query, Transport::Tcp).rcode(), Rcode::SERVFAIL);
             }
         }
+
         assert_eq!(truncated, 30 - known);
         assert_eq!(zoo.worker.counts[Counter::SealRefused], 2 * truncated);
+
         // Answers that are signed ahead or were signed before are still given.
         for known in ["host.example.com", "n3.example.com"] {
             let message = zoo.signed(known, RecordType::AAAA);
@@ -280,6 +292,7 @@ fn flood_of_names(keys: &Arc<ZoneKeys>, known: u64) {
                 .check(&message, name(known).as_wire(), RecordType::AAAA)
                 .unwrap();
         }
+
         zoo.worker.now += 1;
         let message = zoo.signed("n29.example.com", RecordType::A);
         validator(keys)
@@ -315,7 +328,9 @@ fn rate_limited_answers_are_not_signed() {
                 }
             }
         }
+
         let counts = &zoo.worker.counts;
+
         // Ten answers of each kind are sent. Each of the rest is counted once, and about half of
         // them are sent truncated (slip).
         assert_eq!(sent[0], 20, "{counts:?}");
@@ -374,6 +389,7 @@ fn oversized_key_sets_are_truncated_as_rfc_8906_requires() {
             for_parent: signs_keys,
         }
     };
+
     let ksk = Flags::SecureEntryPoint;
     let zsk = Flags::Zone;
     let uses = [
@@ -408,6 +424,7 @@ fn oversized_key_sets_are_truncated_as_rfc_8906_requires() {
             );
             assert_eq!(message.flags & 0x200 != 0, cut, "{message}");
             assert_eq!(message.sections[0].is_empty(), cut, "{message}");
+
             // The same for queries for the keys without their signatures.
             let plain = ask(1, &wire, RecordType::DNSKEY, Some(512));
             let message = zoo.send(&plain, Transport::Udp);
@@ -446,6 +463,7 @@ fn denials_list_every_type_and_respect_the_negative_ttl() {
                 record.rtype == RecordType::NSEC && record.owner == wire.as_wire()
             };
             let nsec = nsec.sections.iter().flatten().find(own);
+
             // No list below a delegation, nor where a wildcard gives a CNAME, which answers every
             // type.
             let has: Option<Vec<_>> = nsec.map(|nsec| {
@@ -466,6 +484,7 @@ fn denials_list_every_type_and_respect_the_negative_ttl() {
                     if record.rtype == RecordType::NSEC || signs_one {
                         denials += 1;
                         assert!(record.ttl <= minimum, "{text} {rtype}:\n{message}");
+
                         // A cache may not take a longer TTL from the signature either (RFC 4035
                         // §5.3.3).
                         let original = record.rdata[4..8]
@@ -479,6 +498,7 @@ fn denials_list_every_type_and_respect_the_negative_ttl() {
                 }
             }
         }
+
         assert!(
             denials > 200 && shown > 25,
             "{denials} denials, {shown} shown"
@@ -532,6 +552,7 @@ fn wildcard_service_answers_are_signed_again_when_they_change() {
     let keys = one_key("example.com", Algorithm::Ed25519);
     let signed = sign(&image, &config.services, &[Arc::clone(&keys)], NOW);
     let asked = name("q.any.example.com");
+
     // Use one worker, so that its cache holds the signatures from before the flip.
     let mut kept = None;
     for (picked, rtype, expected) in [
@@ -547,6 +568,7 @@ fn wildcard_service_answers_are_signed_again_when_they_change() {
         if let Some(worker) = kept.take() {
             asking.worker = worker;
         }
+
         let message = asking.signed("q.any.example.com", rtype);
         let proof = validator(&keys).check(&message, asked.as_wire(), rtype);
         assert_eq!(
@@ -595,6 +617,7 @@ fn combined_sets_are_signed_again_with_the_whole_zone() {
     let four = name("four.example.com");
     for now in [NOW, NOW + 30 * 86_400] {
         let signed = sign(&image, &config.services, &[Arc::clone(&keys)], now);
+
         // Signatures last 14 days, less up to a twentieth, and are renewed five days before the
         // first one ends.
         let renewed = now + 14 * 86_400 / 20 * 19 - 5 * 86_400;
@@ -615,6 +638,7 @@ fn combined_sets_are_signed_again_with_the_whole_zone() {
                 .find(|record| record.rtype == RecordType::RRSIG);
             signature.unwrap().rdata.clone()
         };
+
         // ECDSA signatures differ each time that they are made.
         assert_eq!(answer(), answer(), "it is made once");
     }
@@ -672,6 +696,7 @@ fn cached_online_signatures_are_renewed_with_the_zone() {
             let checked = validator.check(&message, name(&text).as_wire(), rtype);
             checked.unwrap_or_else(|why| panic!("{why}\n{message}"));
         }
+
         worker = Some(asking.worker);
     }
 }
@@ -739,6 +764,7 @@ fn a_dname_at_a_wildcard_is_signed_under_its_literal_name() {
         let checked = validator(&keys).check(&message, name(asked).as_wire(), RecordType::A);
         checked.unwrap_or_else(|why| panic!("{why}\n{message}"));
     }
+
     // The wildcard DNAME was used as a redirection above; here it is the answer for a name that the
     // wildcard matches.
     let asked = "q.twice.example.com";

@@ -61,6 +61,7 @@ fn stored_signatures_are_reused() {
 
     // Three new signatures: the SOA record, and the address and the denial for the new name.
     assert_eq!(at(&image(2, "new A 192.0.2.2\n"), &keys, NOW + DAY), 3);
+
     // Everything is signed again with another key, if the kept signatures are damaged or expire
     // soon, and if the clock was ahead when they were made.
     assert_eq!(

@@ -146,8 +146,10 @@ fn services() -> Named<ServiceId, Service> {
                 service.answers.insert(RegionId(region), cname);
             }
         }
+
         services.push(name, service).unwrap();
     }
+
     services
 }
 
@@ -172,6 +174,7 @@ proptest! {
         let Ok((image, _)) = Image::with_services(&[parsed.unwrap()], &services) else {
             return Err(TestCaseError::reject("a service has no place"));
         };
+
         let keys = if second {
             many_keys(APEX)
         } else {

@@ -126,6 +126,7 @@ pub fn resolve(resolver: SocketAddr, text: &str, rtype: RecordType) -> Message {
             return Message::read(&out[..len]).unwrap();
         }
     }
+
     panic!("no answer for {text} {rtype}");
 }
 
@@ -163,6 +164,7 @@ fn states() -> Vec<(&'static str, State)> {
             _ => Pick::One(vec![(region, 1)]),
         }) as State
     };
+
     let all_down = |pick: Pick| Box::new(move |_: &str| pick.clone()) as State;
     vec![
         ("both up", only(EU, Pick::All(vec![EU, US]))),
@@ -243,6 +245,7 @@ fn an_unbound_validates_every_state() {
                     assert_eq!(message.rcode(), Rcode::SERVFAIL, "{what}");
                     continue;
                 }
+
                 assert!(is_secure(&message), "{what}");
                 if is_service && state.ends_with("nodata") {
                     assert_eq!(addresses(&message).len(), 0, "{what}");
@@ -273,6 +276,7 @@ fn an_unbound_follows_flips_and_failbacks() {
     running.flip(one(US), 1);
     expire();
     assert_eq!(secure("storefront.example.com", a), ["198.51.100.10"]);
+
     // The region has no such address: the denial must not outlive the return to the other region.
     assert_eq!(secure("spread.example.com", aaaa), [""; 0]);
     running.flip(|_| Pick::Nodata, 1);
@@ -301,6 +305,7 @@ fn unbound_keeps_validating_when_signatures_are_renewed() {
             let message = resolve(unbound.address, text, RecordType(rtype));
             assert!(is_secure(&message), "{message}");
         }
+
         running.sign_anew(&keys, one, 1);
         std::thread::sleep(Duration::from_millis(1100));
     }
@@ -370,6 +375,7 @@ fn delv_validates_every_state() {
                 assert!(!printed.contains("validated"), "{what}");
                 continue;
             }
+
             assert!(printed.contains("fully validated"), "{what}");
             assert!(!printed.contains("; unsigned answer"), "{what}");
         }

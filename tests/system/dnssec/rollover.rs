@@ -119,6 +119,7 @@ impl ValidatedZone {
         for role in layout.roles() {
             zone.generate(*role);
         }
+
         zone
     }
 
@@ -218,6 +219,7 @@ impl ValidatedZone {
                 self.asks(self.is_entered);
             }
         }
+
         // Answers cached before there was a DS were insecure, which did no harm.
         self.is_entered = !self.ds.is_empty();
         self.asks(self.is_entered);
@@ -227,6 +229,7 @@ impl ValidatedZone {
     /// The parent publishes what the zone asks for, and the key ring learns of it once caches know.
     fn parent_follows(&mut self) {
         let cds = resolve(self.unbound.address, "x.corp", RecordType::CDS);
+
         // The first DS is accepted without validation (RFC 8078 §3.3).
         assert!(self.ds.is_empty() || is_secure(&cds), "{cds}");
         let wanted: Vec<_> = cds.sections[0]
@@ -273,6 +276,7 @@ fn an_unbound_follows_a_combined_key() {
     zone.becomes(&[Retired, Active]);
     zone.ages();
     zone.becomes(&[Removed, Active]);
+
     // With the old DS nothing would validate by now, which shows that the checks above can fail.
     zone.ds = vec![zone.keys[&old].ds_rdata(&name("x.corp"))];
     zone.serve();
@@ -293,6 +297,7 @@ fn an_unbound_follows_a_pair_of_keys() {
     zone.parent_follows();
     zone.becomes(&[Active, Active]);
     zone.ages();
+
     // The zone-signing key is published before it signs, and removed after its signatures have
     // expired.
     zone.generate(Role::Zsk);
@@ -300,6 +305,7 @@ fn an_unbound_follows_a_pair_of_keys() {
     zone.ages();
     zone.becomes(&[Active, Retired, Active]);
     zone.ages();
+
     // The key-signing key signs the DNSKEY set together with its predecessor.
     zone.generate(Role::Ksk);
     zone.becomes(&[Active, Removed, Active, Published]);

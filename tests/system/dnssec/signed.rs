@@ -49,6 +49,7 @@ pub fn many_keys(zone: &str) -> Arc<ZoneKeys> {
         signs_zone,
         for_parent: signs_keys,
     };
+
     let ksk = new_key(Algorithm::EcdsaP256Sha256, Flags::SecureEntryPoint);
     let zsk = new_key(Algorithm::EcdsaP256Sha256, Flags::Zone);
     let other = new_key(Algorithm::Ed25519, Flags::SecureEntryPoint);

@@ -72,12 +72,14 @@ impl Validator {
                 self.must_be_signed(owner, *rtype, set, &signatures)?;
             }
         }
+
         for ((owner, rtype), set) in &sets(additionals) {
             let glue = cut.is_some() && self.cuts.iter().any(|cut| owner.ends_with(cut));
             if !glue {
                 self.must_be_signed(owner, *rtype, set, &signatures)?;
             }
         }
+
         // Every signature must cover records in the reply.
         for record in &signatures {
             let covered = RecordType(u16::from_be_bytes([record.rdata[0], record.rdata[1]]));
@@ -94,6 +96,7 @@ impl Validator {
                 ));
             }
         }
+
         self.conclude(message, qname, qtype, &answer, &authority, cut)
     }
 
@@ -113,6 +116,7 @@ impl Validator {
                 // A circle, or a chain longer than the engine follows: every link was signed.
                 return Ok(Proof::Positive);
             }
+
             passed.push(name.clone());
             if qtype == RecordType::ANY && answer.keys().any(|(owner, _)| *owner == name) {
                 return Ok(Proof::Positive);
@@ -125,16 +129,19 @@ impl Validator {
                 None => break,
             }
         }
+
         if !name.ends_with(&self.apex) {
             return Ok(Proof::Elsewhere);
         }
         if message.rcode() == Rcode::YXDOMAIN {
             return Ok(Proof::Positive);
         }
+
         if let Some(cut) = cut {
             if authority.contains_key(&(cut.clone(), RecordType::DS)) {
                 return Ok(Proof::SecureReferral);
             }
+
             let nsec = authority
                 .get(&(cut.clone(), RecordType::NSEC))
                 .ok_or("a referral without DS or proof")?;
@@ -149,9 +156,11 @@ impl Validator {
                 Err(format!("no proof: {types:?}"))
             };
         }
+
         if !authority.contains_key(&(self.apex.clone(), RecordType::SOA)) {
             return Err("a negative answer without SOA".into());
         }
+
         let nsec = authority
             .get(&(name.clone(), RecordType::NSEC))
             .ok_or_else(|| format!("nothing says that {} has no {qtype}", ShowName(&name)))?;
@@ -159,6 +168,7 @@ impl Validator {
         if types.contains(&qtype) || types.contains(&RecordType::CNAME) {
             return Err(format!("{types:?} denies no {qtype}"));
         }
+
         // At a cut the parent side can deny only DS (RFC 4035 §5.2).
         if qtype == RecordType::DS && types.contains(&RecordType::SOA) && name != self.apex {
             return Err("the wrong side of a cut".into());
@@ -166,6 +176,7 @@ impl Validator {
         if types.contains(&RecordType::NXNAME) {
             return Ok(Proof::Nxdomain);
         }
+
         Ok(Proof::Nodata)
     }
 
@@ -200,10 +211,12 @@ impl Validator {
             if set.iter().any(|record| record.ttl != signature.ttl) {
                 return Err(format!("{shown}: its TTL is not that of its signature"));
             }
+
             self.verify(owner, rtype, set, &signature.rdata)
                 .map_err(|why| format!("{shown}: {why}"))?;
             found = true;
         }
+
         Ok(found)
     }
 
@@ -229,18 +242,22 @@ impl Validator {
                 self.now
             ));
         }
+
         if set.iter().any(|record| record.ttl > ttl) {
             return Err(format!("the TTL is above the original one, {ttl}"));
         }
+
         let signer_end = 18 + self.apex.len();
         if rrsig.get(18..signer_end) != Some(&self.apex) {
             return Err("signed by another zone".into());
         }
+
         // A signature for a wildcard would also need a proof that no closer name exists.
         let own = count_labels(owner) - usize::from(owner.starts_with(b"\x01*"));
         if labels != own {
             return Err(format!("signed for {labels} labels, not {own}"));
         }
+
         let (head, signature) = rrsig.split_at(signer_end);
         let mut rdatas: Vec<_> = set.iter().map(|record| &record.rdata[..]).collect();
         rdatas.sort();
@@ -249,6 +266,7 @@ impl Validator {
         if rdatas.len() < before {
             return Err("a record twice".into());
         }
+
         let mut signed = head.to_vec();
         for rdata in rdatas {
             signed.extend_from_slice(owner);
@@ -258,6 +276,7 @@ impl Validator {
             signed.extend((rdata.len() as u16).to_be_bytes());
             signed.extend_from_slice(rdata);
         }
+
         let tag = u16::from_be_bytes([rrsig[16], rrsig[17]]);
         let fits = |key: &&Vec<u8>| key_tag(key) == tag && key[3] == rrsig[2];
         let holds = self.keys.iter().filter(fits).any(|key| match key[3] {
@@ -289,6 +308,7 @@ fn sets(section: &[MessageRecord]) -> Sets<'_> {
             .or_default()
             .push(record);
     }
+
     sets
 }
 

@@ -35,6 +35,7 @@ fn create_administrator(server: &Postgres) -> String {
     if has_admin_options(server) {
         server.sql("GRANT app TO administrator WITH ADMIN OPTION");
     }
+
     format!(
         "{} user=administrator password=a dbname=postgres",
         server.place()
@@ -77,6 +78,7 @@ fn the_statements_of_the_guide_need_no_superuser() {
             query(&login, statement).unwrap_or_else(|why| panic!("{statement}: {why}"));
         }
     }
+
     assert_is_prepared(&fra, &ams);
 }
 

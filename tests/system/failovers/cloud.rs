@@ -43,6 +43,7 @@ fn start(promote: u8, triggers: &[&str]) -> (Replicated, Provider, [Postgres; 2]
         "REVOKE EXECUTE ON FUNCTION pg_promote(boolean, integer) FROM pointsman;
          CREATE ROLE cloud_agent LOGIN PASSWORD 'cloud'; CREATE TABLE beats (at timestamptz)",
     );
+
     // A provider replicates over addresses that its customers do not know.
     set(
         &ams,
@@ -122,6 +123,7 @@ fn a_planned_move_outlasts_its_attempts_and_returns_through_a_new_replica() {
         });
         earlier
     };
+
     let steps = world.settled_after(&run("rejoin")).to_string();
     assert!(
         steps.contains("Create a read replica") && orders(&fra) == 7,
@@ -243,6 +245,7 @@ fn the_old_writer_gets_its_role_back_if_nothing_is_promoted() {
 fn a_promotion_by_hand_does_not_cancel_a_failover_that_asks() {
     let (world, provider, [mut fra, mut ams]) = start(0, &["fra"]);
     disconnect(&ams);
+
     // These orders exceed `maximum_lag_on_failover`.
     insert(&fra, 100).unwrap();
     std::thread::sleep(Duration::from_secs(3));
@@ -255,6 +258,7 @@ fn a_promotion_by_hand_does_not_cancel_a_failover_that_asks() {
     if !has_succeeded(&world.settled()) {
         world.order(&["workflow", "approve"]);
     }
+
     until_succeeded(&world);
     fra.start();
     until("the fence", PATIENCE, || is_fenced(&fra));
@@ -289,6 +293,7 @@ fn readiness_names_what_is_forbidden() {
         );
         fra.sql(&format!("GRANT EXECUTE ON FUNCTION {function} TO PUBLIC"));
     }
+
     fra.wait_for(&ams);
     provider.exits_with(3, 0);
     assert!(world.ready(1).contains("exited with 3"));

@@ -62,6 +62,7 @@ impl Example {
         for (name, text) in [("described", described), ("reply", reply), ("requests", "")] {
             std::fs::write(self.file(name), text).unwrap();
         }
+
         let output = Command::new(format!(
             "{}/config/managed/promote-{}.sh",
             env!("CARGO_MANIFEST_DIR"),
@@ -181,6 +182,7 @@ async fn admin_api(example: &Example) -> Server {
             while !request.ends_with(b"\r\n\r\n") {
                 request.push(stream.read_u8().await.unwrap());
             }
+
             let request = String::from_utf8(request).unwrap();
 
             let mut status = String::new();

@@ -174,6 +174,7 @@ fn assert_fenced_and_counted(site: &Replicated, old: &Region) {
     let lost = || site.execution()["losses"][0]["transactions"].as_u64();
     until("the loss to be reported", SLOW, || lost() > Some(0));
     eprintln!("{:#?}", site.messages());
+
     // The operator sets passwords whenever its pod starts as a primary.
     assert!((50..=55).contains(&lost().unwrap()), "{:?}", lost());
 }
@@ -271,6 +272,7 @@ fn a_writer_whose_archive_fails_is_not_stopped_for_a_planned_move() {
     let topology = Topology::start();
     let fra = &topology.regions[0];
     let site = topology.daemon(&[]);
+
     // The secret does not exist, so no request is sent.
     let key = json!({"name": "missing", "key": "key"});
     let store = json!({

@@ -41,6 +41,7 @@ fn postgres_pair() -> [Postgres; 2] {
         server.shut_down();
         server.start();
     }
+
     servers[0].sql(&statements(include_str!(
         "../../../docs/how-to/fail-over-postgresql.md"
     )));

@@ -27,6 +27,7 @@ fn a_prepared_transaction_counts_as_a_commit_and_only_a_spare_copy_expires() {
         host.stop_agent();
         host.start_agent();
     }
+
     let [fra, ams] = &mut servers;
     world.move_to_ams();
     fra.sql("BEGIN; INSERT INTO orders (note) VALUES ('paid'); PREPARE TRANSACTION 'payment-1'");
@@ -76,6 +77,7 @@ fn a_prepared_transaction_counts_as_a_commit_and_only_a_spare_copy_expires() {
             .status
             .success()
     };
+
     assert!(!discard(), "a server runs on it");
     assert!(hosts[0].control(unique, &["stop"]));
     assert!(
@@ -91,6 +93,7 @@ fn a_prepared_transaction_counts_as_a_commit_and_only_a_spare_copy_expires() {
 fn a_planned_move_needs_no_rewind_and_keeps_unlogged_rows_and_unarchived_log() {
     let mut servers = postgres::<2>(&["archive_mode = on", "archive_command = 'false'"]);
     let [fra, _] = &mut servers;
+
     // Neither could be rewound.
     let elsewhere = fra.data().with_extension("wal");
     fra.shut_down();
@@ -153,6 +156,7 @@ fn the_unarchived_log_of_a_standby_that_an_operator_has_made_is_kept() {
             .join(segment)
             .is_file()
     );
+
     // The rewind has removed all slots. A repoint would have kept them.
     assert_eq!(output(&execution, "method"), "rewind");
     fra.sql("SELECT pg_create_physical_replication_slot('forgotten', true)");
@@ -241,6 +245,7 @@ fn the_copies_of_release_3c1bba51_are_listed_and_can_be_discarded() {
     if std::env::var_os("POINTSMAN_BLESS").is_some() && !sample.exists() {
         record_copies(&sample);
     }
+
     let servers = postgres::<2>(&[]);
     let (world, mut hosts) = start(&servers, &rejoin_stage(""));
     let work = hosts[0].file().with_file_name("work");
@@ -249,6 +254,7 @@ fn the_copies_of_release_3c1bba51_are_listed_and_can_be_discarded() {
         copy_directory(&entry.path(), &work);
         give_away(&work.join(entry.file_name()));
     }
+
     hosts[0].start_agent();
 
     // The spare copy has an expiry time, or is already removed: that depends on the date and on the

@@ -20,6 +20,7 @@ fn stays_in_its_region(lose_leader: fn(&mut Region)) {
             .each_ref()
             .map(|host| format!("host={host} user=pointsman"))
     });
+
     // The fixture's own cluster has a short `time_to_truth`, and this test is about the default.
     let cluster = format!(
         "clusters: {{db: {{postgres: {{across: {{fra: {:?}, ams: {:?}}}, password: {{file: \

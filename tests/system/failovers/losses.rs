@@ -121,6 +121,7 @@ fn a_replica_that_is_ahead_of_its_restarted_writer_keeps_its_commits() {
     fra.resume();
     fra.sql(&"INSERT INTO shop.orders (note) VALUES (UUID());".repeat(30));
     fra.wait_for(&ams);
+
     // The daemon must not see the writer while it is down: that would be an ordinary failure.
     world.daemon.pause();
     fra.kill();
@@ -137,9 +138,11 @@ fn a_replica_that_is_ahead_of_its_restarted_writer_keeps_its_commits() {
         assert!(question(&execution).is_some(), "{shown}");
         world.order(&["workflow", "approve"]);
     }
+
     world.succeeds("ams");
     assert!(ams.accepts_writes() && !fra.accepts_writes());
     assert_eq!(ams.notes().len(), 30);
+
     // As a replica it would skip the 30 transactions, because they carry its own server_id.
     assert!(
         world
@@ -162,6 +165,7 @@ fn the_counted_loss_reaches_the_report_and_the_channel() {
     for _ in 0..25 {
         insert(&fra, 1).unwrap();
     }
+
     fra.kill();
     world.asks();
     world.order(&["workflow", "approve"]);
@@ -199,11 +203,13 @@ fn counts_after_an_interrupted_promotion(failing_commands: &str, restarts_daemon
     };
     let mut world = Replicated::postgres(&[&fra, &ams], setup);
     disconnect(&ams);
+
     // The fence of `fra` needs the same commands. This is the first of the 25 commits.
     fra.sql("DROP EVENT TRIGGER fail");
     for _ in 1..25 {
         insert(&fra, 1).unwrap();
     }
+
     fra.kill();
     world.asks();
     world.order(&["workflow", "approve"]);
@@ -212,12 +218,14 @@ fn counts_after_an_interrupted_promotion(failing_commands: &str, restarts_daemon
     for _ in 0..30 {
         insert(&ams, 1).unwrap();
     }
+
     ams.sql("DROP EVENT TRIGGER fail");
     ams.shut_down();
     ams.start();
     if restarts_daemon {
         world.restart_as(tested());
     }
+
     // The first attempt after a promotion starts by itself. If a probe has seen the new writer
     // before, it asks again.
     if question(&world.settled()).is_none() {
@@ -226,6 +234,7 @@ fn counts_after_an_interrupted_promotion(failing_commands: &str, restarts_daemon
     if question(&world.settled()).is_some() {
         world.order(&["workflow", "approve"]);
     }
+
     world.succeeds("ams");
 
     fra.start();
@@ -241,6 +250,7 @@ fn counts_after_an_interrupted_promotion(failing_commands: &str, restarts_daemon
             .into_iter()
             .flat_map(|view| view.losses)
     };
+
     until("the count to be stored", PATIENCE, || {
         counts().next().is_some()
     });

@@ -63,6 +63,7 @@ fn ten_silent_writers_are_replaced_and_fenced_when_they_return() {
                 &format!("version: 1\nstages: {{promote: {promote}, dial: {dial}}}\n"),
             );
         }
+
         site.start();
         site
     });

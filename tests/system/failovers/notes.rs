@@ -25,6 +25,7 @@ fn slots_and_unlogged_tables_are_named() {
     for name in ["change_capture", "wal_archiver", "carts"] {
         assert!(names(&ready, name), "{name}: {ready}");
     }
+
     world.move_to_ams();
     assert_eq!(
         ams.sql("SELECT slot_name FROM pg_replication_slots; TABLE carts"),

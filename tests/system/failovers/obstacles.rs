@@ -189,11 +189,13 @@ fn a_statement_that_cannot_be_rolled_back_is_awaited_and_an_idle_lock_is_not() {
             "-papples",
         ]);
         client.arg(format!("--ssl-ca={}", fra.ca().display()));
+
         // The session lasts until its input is closed.
         let session = client.stdin(Stdio::piped()).spawn().unwrap();
         writeln!(session.stdin.as_ref().unwrap(), "{sql};").unwrap();
         session
     };
+
     fra.sql("GRANT UPDATE, SELECT, LOCK TABLES ON shop.* TO shop");
     let mut idle = login("LOCK TABLES shop.orders WRITE");
     until("the lock", PATIENCE, || {

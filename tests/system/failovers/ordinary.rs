@@ -99,6 +99,7 @@ fn far_away(port: u16) -> u16 {
                 let Ok(server) = TcpStream::connect(("127.0.0.1", port)).await else {
                     return;
                 };
+
                 [&client, &server]
                     .iter()
                     .for_each(|it| it.set_nodelay(true).unwrap());

@@ -24,6 +24,7 @@ async fn refuse(port: u16) -> impl Fn() -> usize {
             let Ok(length) = stream.read_u32().await else {
                 continue;
             };
+
             let mut message = vec![0; length as usize - 4];
             let _ = stream.read_exact(&mut message).await;
             let message = String::from_utf8_lossy(&message);
@@ -46,6 +47,7 @@ fn a_triggered_promotion_tries_the_dead_writer_once() {
         triggers: &["fra"],
         ..Setup::default()
     };
+
     // Without TLS the first message of a connection is the login.
     let members =
         [&fra, &ams].map(|server| format!("{} user=pointsman sslmode=disable", server.place()));

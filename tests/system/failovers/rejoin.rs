@@ -195,6 +195,7 @@ fn planned_cycles_under_load_need_no_operator_and_lose_nothing() {
         assert_follows(&servers[old], &servers[new]);
         assert!(orders(&servers[old]) > acknowledged + turn);
     }
+
     assert_eq!(output(&rejoin(&world, "ams", "fra"), "method"), "none");
 }
 
@@ -208,6 +209,7 @@ fn after_crashes_under_load_every_acknowledged_commit_is_on_both_servers_or_save
     for turn in 0..times(1) as usize {
         let old = turn % 2;
         let new = 1 - turn % 2;
+
         // Each load numbers its notes from 1.
         servers[old].sql("UPDATE orders SET note = NULL");
         servers[old].wait_for(&servers[new]);
@@ -218,6 +220,7 @@ fn after_crashes_under_load_every_acknowledged_commit_is_on_both_servers_or_save
             disconnect(&servers[new]);
             runtime().block_on(load.until_acknowledged(load.acknowledged() + 5));
         }
+
         assert!(hosts[old].control(servers[old].data(), &["stop", "-m", "immediate"]));
         let acknowledged = runtime().block_on(load.stop());
         world.order(&[
@@ -296,6 +299,7 @@ fn the_data_stays_if_space_is_short_or_the_writer_is_in_doubt_at_the_last_moment
     order("retry");
     hosts[0].until_held("sha256");
     assert_eq!(fra.sql(holder), "pointsman rejoin");
+
     // The writer still serves a rewind, but no longer answers Pointsman.
     let shut_out = "ALTER ROLE pointsman NOLOGIN; SELECT pg_terminate_backend(pid) FROM \
                     pg_stat_activity WHERE usename = 'pointsman'";
@@ -318,6 +322,7 @@ fn a_server_keeps_its_data_if_its_login_is_wrong_or_the_writer_dies_during_the_r
     let [fra, ams] = &mut servers;
     insert(fra, 30).unwrap();
     world.move_to_ams();
+
     // The writer has no TLS. A wrong password would be replaced with the agent's.
     set(
         fra,
@@ -433,12 +438,14 @@ fn an_agent_that_is_killed_after_any_command_leaves_no_writer_and_loses_no_commi
             PATIENCE * 2,
             || host.agent_has_ended(),
         );
+
         // The host reboots, and starts the server.
         host.control(fra.data(), &["start"]);
         assert!(insert(fra, 1).is_err(), "after `{command}`");
         assert!(fra.try_sql("SELECT 1").is_ok(), "after `{command}`");
         host.start_agent();
     }
+
     until("the rejoin to end", PATIENCE, || {
         world.execution()["ended"].is_string()
     });
@@ -567,6 +574,7 @@ fn a_schedule_fails_back_only_while_the_writer_is_away() {
     until("fra to rejoin", PATIENCE, || {
         world.execution()["workflow"] == "rejoin" && has_succeeded(&world.execution())
     });
+
     // Only the first schedule is for the region that has the writer.
     let entries = format!(
         "{{file: back.yaml, schedule: {{from: ams, to: fra, {every_minute}}}}}, \
@@ -589,6 +597,7 @@ fn a_schedule_fails_back_only_while_the_writer_is_away() {
             .map(|it| it.workflow)
             .collect::<Vec<_>>()
     };
+
     until(
         "the failback and its rejoin",
         Duration::from_secs(60) + PATIENCE,
@@ -619,6 +628,7 @@ fn a_server_whose_log_the_writer_has_recycled_gets_a_copy_and_keeps_its_old_data
         fra.sql("SELECT pg_switch_wal()");
         fra.sql("CHECKPOINT");
     }
+
     assert_eq!(output(&rejoin(&world, "ams", "fra"), "method"), "copy");
     assert_follows(ams, fra);
     assert_eq!(saved_orders(&hosts[1]), "5|t");
@@ -635,6 +645,7 @@ fn a_third_standby_is_repointed_with_its_slot_and_name() {
         "when: {region: lon, returns: db, for: 3s}",
         &rejoin_stage(""),
     );
+
     // It stops before the fork, whatever the old writer logs later.
     set(
         lon,
@@ -668,6 +679,7 @@ fn a_stopped_standby_that_has_passed_the_fork_of_a_known_timeline_is_started_and
     lon.shut_down();
     fra.kill();
     ams.sql("SELECT pg_promote()");
+
     // A standby fetches this file as soon as it connects.
     let history = |server: &Postgres| server.data().join("pg_wal/00000002.history");
     fs::write(history(lon), fs::read(history(ams)).unwrap()).unwrap();
@@ -682,6 +694,7 @@ fn a_timeline_with_the_same_number_and_history_file_is_not_taken_for_the_writers
     let mut servers = postgres::<3>(&["autovacuum = off"]);
     let (world, hosts) = start(&servers, &rejoin_stage(""));
     let [fra, ams, lon] = &mut servers;
+
     // Both standbys get the whole log, and are promoted at its end.
     fra.shut_down();
     world.start_move();
@@ -693,6 +706,7 @@ fn a_timeline_with_the_same_number_and_history_file_is_not_taken_for_the_writers
     assert_eq!(history(lon), history(ams));
     insert(lon, 7).unwrap();
     insert(ams, 1000).unwrap();
+
     // An operator makes it a standby again. By numbers and positions, it is merely behind.
     lon.shut_down();
     fs::write(lon.data().join("standby.signal"), "").unwrap();
@@ -710,6 +724,7 @@ fn a_standby_whose_log_a_restored_writer_has_overwritten_is_not_restarted() {
         &servers,
         &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 2"),
     );
+
     // The checks miss the restore, so only the agent can notice it.
     world.daemon.stop();
     let [fra, ams] = &mut servers;
@@ -730,6 +745,7 @@ fn a_standby_whose_log_a_restored_writer_has_overwritten_is_not_restarted() {
     fra.shut_down();
     fs::remove_dir_all(fra.data()).unwrap();
     fs::rename(backup, fra.data()).unwrap();
+
     // Between two connections, the standby waits with the log that it cannot replay.
     set(ams, "wal_retrieve_retry_interval", "5s");
     fra.start();
@@ -770,6 +786,7 @@ fn the_writer_and_a_server_that_is_not_the_agents_are_never_touched() {
             world.execution()["ended"].is_string()
         });
     };
+
     refused(rejoin(&world, "fra", "ams"));
 
     // The file on the writer's host names the standby's address.

@@ -196,6 +196,7 @@ fn unattended_cycles(kind: Kind) {
     for turn in 0..times(1) as usize {
         let old = turn % 2;
         let new = 1 - turn % 2;
+
         // Each load numbers its notes from 1.
         servers[old].sql("UPDATE shop.orders SET note = 'old'");
         servers[old].wait_for(&servers[new]);
@@ -210,6 +211,7 @@ fn unattended_cycles(kind: Kind) {
             let rows = servers[old].notes().len();
             runtime().block_on(before.until_acknowledged(rows + 5));
         }
+
         hosts[old].run("crash");
         let mut acknowledged = runtime().block_on(before.stop());
         pair.fail_over(old);
@@ -223,6 +225,7 @@ fn unattended_cycles(kind: Kind) {
         });
         acknowledged.extend(runtime().block_on(after.stop()));
         assert_follows(&servers[old], &servers[new]);
+
         // A server without commits of its own is repointed when it is fenced, and needs no rejoin.
         let execution = world.execution();
         let saved = match output(&execution, "saved") {
@@ -265,6 +268,7 @@ fn approval(kind: Kind) {
         "CREATE EVENT shop.nightly ON SCHEDULE EVERY 1 DAY STARTS NOW() + INTERVAL 1 DAY DO SELECT \
          1",
     );
+
     // The server is stopped, as under a guard, and the stage starts it.
     let execution = rejoin(world, "fra", "ams");
     assert!(
@@ -296,6 +300,7 @@ fn approval(kind: Kind) {
         hosts[0].kept()[0].to_str().unwrap()
     );
     assert_eq!(pair.saved_losses(), "4");
+
     // The copy runs no events.
     match fra.kind {
         Kind::Mariadb => assert_eq!(
@@ -379,6 +384,7 @@ fn lost_writer(kind: Kind) {
         hosts,
         servers: [fra, ams],
     } = &pair;
+
     // The replica is the only candidate for a promotion.
     purge_unreplicated_log(fra, ams);
     hosts[1].hold_copies(ams, true);
@@ -436,16 +442,19 @@ fn killed_agent(kind: Kind) {
         until("the agent to be killed", PATIENCE * 2, || {
             host.agent_has_ended()
         });
+
         // The host reboots, and starts the server.
         if host.is_stopped() {
             host.write("kills", "");
             host.run("start");
             host.write("kills", "start\n");
         }
+
         fra.until_up();
         assert!(!fra.accepts_writes() && fra.sql("SHOW REPLICA STATUS").is_empty());
         assert_eq!(fra.notes().contains("lost"), has_old_data);
     }
+
     host.start_agent();
     until("the rejoin to end", PATIENCE, || {
         world.execution()["ended"].is_string()
@@ -548,6 +557,7 @@ fn restored_writer(kind: Kind) {
     start();
     until_protection(world, "reason", "diverged");
     (0..6).for_each(|_| insert(fra, "new"));
+
     // The replica continues, and skips three of them.
     ams.sql("STOP REPLICA; SET GLOBAL slave_exec_mode = IDEMPOTENT; START REPLICA");
     fra.wait_for(ams);
@@ -592,6 +602,7 @@ fn semi_synchronous_replication_moves_with_the_writer_and_its_absence_is_an_aler
     };
 
     let moved = world.move_to_ams();
+
     // Both moves can fit between two probes. The checks would then still show fra as it was before
     // them.
     until_seen_as_writer(&ams);
@@ -616,6 +627,7 @@ fn semi_synchronous_replication_moves_with_the_writer_and_its_absence_is_an_aler
             assignment.join(" ").trim_end_matches('.')
         ));
     }
+
     assert_eq!(ams.sql(STATE), durability, "{alert}");
 }
 

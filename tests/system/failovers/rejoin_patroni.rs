@@ -222,8 +222,10 @@ impl Load {
                     acknowledged.push(note);
                     own.fetch_add(1, Ordering::Relaxed);
                 }
+
                 std::thread::sleep(Duration::from_millis(50));
             }
+
             acknowledged
         });
         Self { count, thread }
@@ -257,6 +259,7 @@ fn a_diverged_standby_leader_that_cannot_start_again_is_saved_and_copied() {
             .all(|member| sql(member, state).as_deref() == Ok("t|3"))
     });
     sql(&member, "CHECKPOINT").unwrap();
+
     // A standby fetches this file as soon as it connects to a server on the new timeline.
     let history = |data: String| Path::new(&data).join("pg_wal/00000002.history");
     let own = history(sql(&member, "SHOW data_directory").unwrap());
@@ -334,6 +337,7 @@ fn cycles_under_load_end_with_identical_data_and_every_acknowledged_commit_live_
         } else {
             regions.run("failover", old, &[]);
         }
+
         let execution = regions.settled("rejoin");
         load.until_more();
         let acknowledged = load.stop();
@@ -376,6 +380,7 @@ fn cycles_under_load_end_with_identical_data_and_every_acknowledged_commit_live_
                 "{execution:#}"
             );
         }
+
         assert!(host.kept().is_empty(), "{:?}", host.kept());
     }
 }
@@ -468,6 +473,7 @@ fn a_region_that_patroni_cannot_rewind_gets_a_copy() {
     let execution = regions.settled("rejoin");
     assert_eq!(output(&execution, "method"), "copy");
     regions.assert_identical(1);
+
     // One copy was made for the rewind, and the other is the replaced directory.
     let notes = saved(&execution)
         .into_iter()

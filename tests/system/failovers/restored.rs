@@ -50,6 +50,7 @@ fn restore(world: &Replicated, [fra, ams]: &mut [Postgres; 2]) -> String {
     std::fs::remove_dir_all(fra.data()).unwrap();
     std::fs::rename(snapshot, fra.data()).unwrap();
     fra.start();
+
     // From here on, the positions show nothing.
     fra.sql("SELECT pg_logical_emit_message(true, 'filler', repeat('x', 200000))");
     world.until_alert(DIVERGED)
@@ -93,6 +94,7 @@ fn a_failover_asks_after_a_restart_and_never_reports_that_nothing_is_lost() {
     let mut servers = postgres::<2>(&["autovacuum = off"]);
     let mut world = unattended(&servers);
     restore(&world, &mut servers);
+
     // The logs now agree in every way that a check can see.
     let [fra, ams] = &mut servers;
     ams.kill();
@@ -159,5 +161,6 @@ fn ordinary_crashes_and_restarts_of_the_writer_are_no_rewinds() {
         fra.wait_for(ams);
         until_protection(&world, "protected", true);
     }
+
     world.move_to_ams();
 }

@@ -125,6 +125,7 @@ fn cancelling_an_early_failback_lets_the_rejoin_start() {
         "workflow", "run", "failover", "--from", "ams", "--to", "fra",
     ]);
     let failback = world.settled_after(&moved);
+
     // The trigger is added only now, so that the failback is certain to come first.
     add_rejoin(&world);
     until("the advice", PATIENCE, || {

@@ -19,6 +19,7 @@ fn use_slots(servers: &[Postgres; 2]) {
         set(server, "wal_receiver_status_interval", "1s");
         set(server, "primary_slot_name", slot);
     }
+
     until("the feedback", PATIENCE, || {
         servers[0].sql("SELECT xmin IS NULL FROM pg_replication_slots") == "f"
     });
@@ -123,6 +124,7 @@ fn a_standby_that_has_missed_two_promotions_within_one_log_file_gets_a_copy() {
         fra.start();
         fra.sql("SELECT pg_promote()");
     }
+
     world.until_seen_as_writer(fra);
     assert_eq!(output(&rejoin(&world, "ams", "fra"), "method"), "copy");
     assert_follows(ams, fra);

@@ -41,12 +41,14 @@ fn restart_on_a_full_disk(server: &mut Postgres) -> Server {
             .current_dir(server.data());
         command
     };
+
     if !unshare("mount -t tmpfs tmpfs base")
         .output()
         .is_ok_and(|output| output.status.success())
     {
         lacks("root, to mount file systems");
     }
+
     let mut command = unshare(&format!(
         "mkdir ../disk; mount -t tmpfs -o size=32m tmpfs ../disk; cp -a base/. ../disk; mount --bind ../disk base
          cat /dev/zero >base/filler || exec {}",

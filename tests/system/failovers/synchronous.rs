@@ -38,6 +38,7 @@ fn with_two_regions_durability_is_lowered_only_in_an_approved_failover_and_then_
     let mut servers = postgres::<2>(&["autovacuum = off"]);
     servers[0].sql(MAY_LOWER);
     wait_for_standbys(&servers, BOTH);
+
     // The hold-down would outlast the test.
     let when = ON_RETURN.replacen("for: 1s", "for: 10m", 1);
     let (world, hosts) = start_when(&servers, &when, &rejoin_stage("lost_commits: save"));
@@ -144,6 +145,7 @@ fn with_three_regions_the_first_standby_to_rejoin_lets_commits_continue() {
     let (world, hosts) = start_when(&servers, when, &rejoin_stage(""));
     let [fra, ams, lon] = &servers;
     world.ready(0);
+
     // The rejoin of lon starts first, and hangs.
     hosts[2].hold_after(Some("IDENTIFY_SYSTEM"));
     hosts[0].hold_after(Some("IDENTIFY_SYSTEM"));

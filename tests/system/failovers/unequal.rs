@@ -96,6 +96,7 @@ fn every_server_of_a_region_is_rejoined_and_one_that_is_left_behind_is_reported(
         "",
         setup,
     );
+
     // Both servers in fra get a commit that ams lacks.
     disconnect(&ams);
     insert(&fra, 1).unwrap();

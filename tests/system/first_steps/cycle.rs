@@ -62,6 +62,7 @@ impl Setup {
             self.path(),
             "pointsman -c pointsman.yaml test scenarios.yaml",
         );
+
         // Tests share their ports, and have no web servers.
         let agents = [8055, 8056]
             .map(|port| format!("s/:{port}\"/:{}\"/;", ports::free()))
@@ -132,6 +133,7 @@ impl Setup {
             });
             until_accepted("pointsman -c pointsman.yaml status | tee -a log | grep '^db  *yes'");
         }
+
         until_accepted("pointsman -c pointsman.yaml workflow ready");
     }
 }
@@ -144,6 +146,7 @@ fn patroni() {
     eu.sql("CREATE ROLE app LOGIN; CREATE TABLE writers (region int)");
     let regions = [eu, us];
     let mut setup = Setup::new();
+
     // Only Patroni knows the leaders.
     let [eu, us] = regions.each_ref().map(|it| &it.addresses[1]);
     let servers = format!("--database eu={eu}:5432 --database us={us}:5432");
@@ -171,6 +174,7 @@ fn patroni() {
         );
         setup.install_agent(&install, &region.directory(0).join("data"), &enter);
     }
+
     setup.fail_over_and_back(|writer, standby| {
         let seen =
             format!("SELECT DISTINCT pg_is_in_recovery() FROM writers WHERE region = {writer}");
@@ -199,6 +203,7 @@ fn sentinel() {
             !sentinel.master()["runid"].is_empty()
         });
     }
+
     let both = |option, [eu, us]: [u16; 2]| {
         format!(" --{option} eu=127.0.0.1:{eu} --{option} us=127.0.0.1:{us}")
     };
@@ -221,6 +226,7 @@ fn sentinel() {
         );
         assert!(replies.out.lines().all(|it| it == "OK"), "{replies}");
     }
+
     setup.fail_over_and_back(|writer, standby| {
         sentinels[writer].monitors() == Some(servers[writer].port)
             && sentinels[standby].monitors().is_none()
@@ -245,6 +251,7 @@ fn mariadb() {
     ));
     eu.sql("DROP USER pointsman@'%'");
     eu.sql(&fs::read_to_string(setup.path().join("create-user.sql")).unwrap());
+
     // The servers have no option file, unit or SSH. A planned move needs none of them.
     succeed(
         setup.path(),
@@ -258,6 +265,7 @@ fn mariadb() {
             "env PATH=$PWD/bin:$PATH",
         );
     }
+
     setup.fail_over_and_back(|writer, standby| {
         servers[writer].accepts_writes() && {
             servers[writer].sql(&format!(

@@ -60,6 +60,7 @@ fn postgres_must_be_one_writer_with_its_standby() {
         );
         assert_eq!(succeed(scratch.path(), "ls").out, "");
     };
+
     refuses([writer.port, other.port], "", "several writers");
     refuses([standby.port, other.port], "", "not a copy");
     refuses(
@@ -133,6 +134,7 @@ fn redis() {
     for server in [&primary, &replica] {
         server.run("ACL DELUSER pointsman");
     }
+
     succeed(
         scratch.path(),
         &format!(

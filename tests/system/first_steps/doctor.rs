@@ -39,6 +39,7 @@ fn what_cannot_be_checked_does_not_pass_and_nothing_is_written() {
         );
         assert_eq!(output.code, Some(code), "{output}");
     }
+
     assert_eq!(run(at, "pointsman -c pointsman.yaml doctor").code, Some(1));
     assert_eq!(succeed(at, "ls -lR --full-time").out, before);
     assert_eq!(run(at, "pointsman -c absent.yaml doctor").code, Some(3));
@@ -108,6 +109,7 @@ fn the_drill_of_a_website_works_and_random_answers_are_no_finding() {
             &format!("pointsman -c pointsman.yaml {}", doctor_of("consistency")),
         );
     }
+
     succeed(
         at,
         "pointsman -c pointsman.yaml dial www --release --reason test",

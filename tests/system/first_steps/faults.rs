@@ -107,10 +107,12 @@ fn doctor_names_each_fault_of_dns() {
         world.publish(repaired.as_ref().unwrap_or(&records));
         fault.is_gone(&world);
     }
+
     for (kind, protocol) in [("no_udp", "udp"), ("no_tcp", "tcp")] {
         let block = format!("iptables -A INPUT -p {protocol} --dport 53 -j DROP");
         Fault("servers", kind, "nyc1").lasts_between(&world, "nyc1", &block, "iptables -F");
     }
+
     let typo = Fault(
         "servers,addresses",
         "address_unreachable",
@@ -144,6 +146,7 @@ fn doctor_names_each_fault_of_dns() {
     );
     keys.is_gone(&world);
     Fault("dnssec", "ds_missing", ZONE).is_named(&world);
+
     // Another implementation computes the DS record.
     let ds = world
         .succeed(
@@ -209,6 +212,7 @@ fn doctor_names_each_fault_of_the_sites() {
         .sql("REVOKE EXECUTE ON FUNCTION pg_promote FROM pointsman");
     world.writer.sql(&privilege.is_named(&world));
     privilege.is_gone(&world);
+
     // Only the files of a site that survives the loss count.
     Fault("survival", "not_survived", "if eu is lost").follows_edit(
         &world,

@@ -71,6 +71,7 @@ fn the_shipped_example_is_what_init_writes() {
     if std::env::var_os("POINTSMAN_BLESS").is_some_and(|bless| bless == "1") {
         succeed(scratch.path(), &format!("cp -r . {shipped}"));
     }
+
     succeed(
         scratch.path(),
         &format!("diff -r . {shipped} # POINTSMAN_BLESS=1 updates the example"),
@@ -313,6 +314,7 @@ fn answers_outlast_a_server_that_cannot_be_reached() {
 #[test]
 fn etcd_forms_a_cluster_from_the_printed_settings() {
     let scratch = Scratch::new("init");
+
     // The process ID gives this test loopback addresses of its own.
     let [.., high, low] = std::process::id().to_be_bytes();
     let urls = [201, 202, 203]

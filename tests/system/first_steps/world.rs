@@ -58,6 +58,7 @@ impl World {
         ] {
             find(program, package, &["/usr/sbin"]);
         }
+
         let net = Net::start(HOSTS.len());
         let scratch = Scratch::new("first-steps");
         let writer = Postgres::primary_on("eu", &net.host(0));
@@ -112,6 +113,7 @@ impl World {
     /// the last step.
     pub fn install(&mut self, first: &str, sites: &str) -> String {
         fs::create_dir(self.directory(first)).unwrap();
+
         // The writer's region is named last, so that only detection can put it first.
         let init = format!(
             "pointsman init database --no-rejoin -o json --name shop.{ZONE} --region us={US} \
@@ -189,6 +191,7 @@ impl World {
                 }))
             }
         }
+
         self.until_output(
             "parent",
             "dig +short +time=1 @10.77.0.4 example.com SOA",

@@ -24,6 +24,7 @@ fn the_health_follows_the_conditions_of_the_present_spec() {
         });
         format!("{{conditions={{{}}}}}", conditions.join(","))
     };
+
     for (status, health) in [
         ("nil".to_owned(), "Progressing"),
         (status(1, "Accepted", "Ready"), "Progressing"),

@@ -126,6 +126,7 @@ fn a_site_without_state_answers_only_after_it_has_listed_all_clusters() {
     until("the other cluster", PATIENCE, || {
         daemon.log().contains("kubernetes.applied")
     });
+
     // Longer than the first round of checks.
     sleep(Duration::from_secs(2));
     assert!(daemon.event("daemon.serving").is_null());
@@ -155,6 +156,7 @@ fn an_upgrade_does_not_wait_for_clusters_without_objects() {
             .objects
             .retain(|(resource, _)| *resource != "globalservices");
     }
+
     let (mut daemon, _up) = prepare(
         "objects-upgrade",
         [&eu.kubeconfig(), &us.kubeconfig()],
@@ -180,6 +182,7 @@ fn an_upgrade_does_not_wait_for_clusters_without_objects() {
 #[test]
 fn sites_share_dials_and_only_the_leader_writes_statuses() {
     let etcd = Etcd::start(1);
+
     // Each site has its own mocks, so that their requests can be told apart.
     let mut sites = ["ams1", "fra1"].map(|name| {
         let [eu, us] = [EU, US].map(Mock::start);
@@ -211,6 +214,7 @@ fn sites_share_dials_and_only_the_leader_writes_statuses() {
         cluster.put("globalservices", object("a"));
         cluster.put("globalservices", object("b"));
     }
+
     until_answer(&leader, "b", EU);
     until("the dial", PATIENCE, || {
         leader
@@ -228,6 +232,7 @@ fn sites_share_dials_and_only_the_leader_writes_statuses() {
     for cluster in &follower_clusters {
         cluster.put("globalservices", object("b"));
     }
+
     // The leader may have taken the dial before it saw the object in the second cluster.
     [&leader, &follower]
         .into_iter()

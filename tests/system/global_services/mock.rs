@@ -183,6 +183,7 @@ fn serve(mut stream: TcpStream, state: &Mutex<State>) {
             )
         }
     };
+
     let _ = write!(
         stream,
         "HTTP/1.1 {status} X\r\nretry-after: {RETRY_AFTER}\r\ncontent-length: {}\r\n\r\n{body}",

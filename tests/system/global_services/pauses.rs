@@ -59,6 +59,7 @@ fn stop_reader(file: &Path) -> File {
 #[test]
 fn a_change_of_objects_waits_for_a_renewal_of_signatures() {
     let [eu, us] = [EU, US].map(Mock::start);
+
     // The objects' zone is not signed, so only a renewal reads the saved signatures.
     let second_zone = "}, {name: signed.example.com, file: signed.zone, \
          dnssec: {signature: {validity: 12s, refresh: 8s}, dnskey_ttl: 2s, max_ttl: 300s}";
@@ -87,6 +88,7 @@ fn a_change_of_objects_waits_for_a_renewal_of_signatures() {
 #[test]
 fn a_successor_keeps_objects_that_arrived_while_it_started() {
     let [eu, us] = [EU, US].map(Mock::start);
+
     // With port 0, the successor would listen on another port.
     let listen = format!(
         "listen: {{dns: ['127.0.0.1:{}'], control: control.sock}}\n",
@@ -113,6 +115,7 @@ fn a_successor_keeps_objects_that_arrived_while_it_started() {
     let mut start = stop_reader(&file);
     eu.put("globalservices", object("late"));
     until_saved(&daemon, "late.apps");
+
     // The successor cannot learn of the object from a cluster.
     eu.state().refusal = Some(503);
     us.state().refusal = Some(503);

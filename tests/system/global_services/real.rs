@@ -227,6 +227,7 @@ fn objects_in_two_clusters_are_answered_and_survive_an_outage() {
     });
     let version = || rejected()["metadata"]["resourceVersion"].clone();
     let written = version();
+
     // Longer than a watch lasts.
     std::thread::sleep(Duration::from_secs(45));
     assert!(
@@ -249,6 +250,7 @@ fn objects_in_two_clusters_are_answered_and_survive_an_outage() {
         until_status_says(&daemon, "has failed for");
         assert_eq!(answer(&daemon, "web"), US);
     }
+
     eprintln!("{}", daemon.cli(&["status"]).out);
 }
 
@@ -259,6 +261,7 @@ fn a_new_object_is_answered_among_5000() {
     for cluster in [&eu, &us] {
         cluster.create_all(OBJECTS, (0..5000).map(|nth| object(&format!("n{nth}"))));
     }
+
     let (mut daemon, _up) = start("objects-many", [&of_eu, &of_us], "");
     until("all objects", PATIENCE * 3, || {
         daemon.metric("pointsman_kubernetes_objects{state=\"served\"}") == Some(5000.0)
@@ -316,6 +319,7 @@ fn routes_follow_the_real_gateway_api() {
         eu.ask("POST", &format!("{API}/{plural}"), &object);
         eu.expose(&format!("{API}/{plural}/web"), &status);
     };
+
     let accepted = json!([{"type": "Accepted", "status": "True", "reason": "Accepted", "message": "",
         "observedGeneration": 1, "lastTransitionTime": "2026-01-01T00:00:00Z"}]);
     let listeners = json!([{"name": "it", "port": 80, "protocol": "TCP"}]);
@@ -349,6 +353,7 @@ fn routes_follow_the_real_gateway_api() {
         declared["spec"]["targetRef"]["kind"] = json!(kind);
         eu.ask("POST", OBJECTS, &declared);
     }
+
     routes
         .iter()
         .for_each(|(name, ..)| until_answer(&daemon, name, "192.0.2.80"));

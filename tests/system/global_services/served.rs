@@ -144,6 +144,7 @@ fn objects_are_counted_transferred_and_forgotten() {
             .output();
         String::from_utf8(output.unwrap().stdout).unwrap()
     };
+
     let mut patient = object("a");
     patient["spec"]["failbackAfter"] = json!("1h");
     let apply = || [&eu, &us].map(|cluster| cluster.put("globalservices", patient.clone()));

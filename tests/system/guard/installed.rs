@@ -54,6 +54,7 @@ impl<'a> Trial<'a> {
                 .iter()
                 .fold(text, |text, (name, value)| text.replace(name, value))
         };
+
         let guard = fill("guard.service");
         let drop_in = fill("server.conf");
 
@@ -210,6 +211,7 @@ fn a_guard_vouches_only_for_a_mariadb_that_it_would_stop() {
     else {
         panic!("two")
     };
+
     let mut daemon = Daemon::prepare("installed-guard-mysql");
     configure(
         &daemon,
@@ -230,6 +232,7 @@ fn a_guard_vouches_only_for_a_mariadb_that_it_would_stop() {
     assert!(eu.accepts_writes());
 
     eu.shut_down();
+
     // As after a reboot: the server must not start before it could be made the writer.
     trial.ctl(&["restart", GUARD]);
     assert!(trial.has_key("lease"));

@@ -183,6 +183,7 @@ async fn after_the_bar_its_commits_count_as_lost() {
             }
         )
     };
+
     asks_about(attempt.await.unwrap(), is_large);
     asks_about(outage.attempt(outage.automatic()).await.unwrap(), is_large);
     assert!(outage.has("east/barred") && in_recovery(&outage.pair.west));

@@ -53,6 +53,7 @@ fn tutorial() {
     find("dig", "bind9-dnsutils", &[]);
     find("python3", "python3", &[]);
     let home = Scratch::new("tutorial");
+
     // With its separator, a port of the page cannot be part of a port that has already replaced
     // another.
     let [dns, http, eu, us] = std::array::from_fn(|_| ports::free_for_both());
@@ -175,12 +176,14 @@ fn predict_a_failure() {
     for directory in ["config", "zones"] {
         copy_directory(&repository().join(directory), &home.path().join(directory));
     }
+
     let mut reader = Reader::open(
         "how-to/test-a-failover.md",
         &home.path().join("config"),
         &[],
     );
     reader.run_through("--lose store");
+
     // The example's targets do not exist here. The area `what_if` tests `--live`.
     reader.skip("pointsman what-if --lose us-east --live");
     reader.run_through("scenarios.yaml");
@@ -195,6 +198,7 @@ fn sign_a_zone() {
         "$TTL 1\n@ SOA ns1 host 1 1h 15m 14d 1\n@ NS ns1\nns1 A 192.0.2.53\n",
     );
     site.start();
+
     // The guide's wait of a day takes seconds with these times.
     let parent = "parent: {servers: [], ds_ttl: 1s, propagation: 0s}";
     let times = "dnskey_ttl: 1s, max_ttl: 1s, propagation: 0s, safety: 0s";
@@ -281,6 +285,7 @@ fn fail_over_postgresql_and_fail_back() {
         server.shut_down();
         server.start();
     }
+
     insert(&eu, 10).unwrap();
     eu.wait_for(&us);
     let [config, workflow] = reader.blocks("yaml");

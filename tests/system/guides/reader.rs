@@ -59,6 +59,7 @@ fn steps(page: &str) -> VecDeque<Step> {
             }
         }
     }
+
     steps
 }
 
@@ -84,6 +85,7 @@ impl Reader {
             assert!(page.contains(from), "the page no longer has `{from}`");
             page = page.replace(from, to);
         }
+
         let scratch = Scratch::new("reader");
         let (commands, input) = std::io::pipe().unwrap();
         let path = format!(
@@ -158,6 +160,7 @@ impl Reader {
             PATIENCE,
             || {
                 let (code, output) = self.execute(&command);
+
                 // `status` exits with 1 if it lists a problem.
                 let has_worked = code == 0 || code == 1 && command.ends_with("pointsman status");
                 let is_as_shown = has_worked && has_lines(&output, &shown);
@@ -178,6 +181,7 @@ impl Reader {
         std::fs::write(&code, "").unwrap();
         let to = output.display();
         let status = code.display();
+
         // Background jobs keep the previous file open, so each command gets a new one.
         let line = format!(
             "rm -f {to}; {{ {command}\n}} </dev/null >{to} 2>&1; echo $? >{status}; cat {to}"

@@ -17,6 +17,7 @@ fn watching(system: &str, members: &[String], keys: &str) -> Daemon {
         "{HOURLY}clusters:\n  store: {{{system}: {{inside: {{eu: {members:?}}}, {keys}}}}}\n\
          regions:\n  eu: {{layers: {{quorum: [store]}}}}\n"
     ));
+
     // A database without a standby is degraded.
     until_health(
         &daemon,
@@ -78,6 +79,7 @@ fn elections_flip_nothing() {
         etcd.wait_for_leader();
         until_health(&daemon, "eu", "healthy");
     }
+
     assert_eq!(flips(&daemon, "eu", "no_quorum"), 0.0);
 }
 
@@ -153,6 +155,7 @@ async fn close_rounds_do_not_wait_for_frozen_members_and_still_see_them_return()
         };
         tokio::time::timeout(PATIENCE, found).await.unwrap()
     };
+
     let is_short =
         |round: &Round| round.took.as_secs() == 0 && matches!(round.views[1], NodeView::Silent(_));
     assert!(

@@ -83,12 +83,14 @@ async fn passes(reports: &mut mpsc::Receiver<ProbeReport>, mut passes: usize) ->
             _ => hints += 1,
         }
     }
+
     hints
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_worker_of_a_server_is_left_to_its_clients() {
     let target = Patient::start(OK, 2, Duration::MAX).await;
+
     // Three sites compete for two workers.
     let mut sites = Vec::new();
     for _ in 0..3 {
@@ -96,6 +98,7 @@ async fn the_last_worker_of_a_server_is_left_to_its_clients() {
         passes(&mut site.1, 1).await;
         sites.push(site);
     }
+
     until_async("a free worker", PATIENCE, async || {
         target.server.connections() == 6 && target.open() <= 1
     })
@@ -154,6 +157,7 @@ async fn no_connection_stays_open_without_a_complete_answer_and_consent() {
         checks.push(target.check(keys));
         targets.push(target);
     }
+
     let (_probes, mut reports) = probes("", &checks);
     assert_eq!(passes(&mut reports, cases.len()).await, 0);
     for (target, case) in targets.iter().zip(cases) {
@@ -162,6 +166,7 @@ async fn no_connection_stays_open_without_a_complete_answer_and_consent() {
         })
         .await;
     }
+
     assert!(
         reports.try_recv().is_err(),
         "closing a connection ourselves is no hint"
@@ -174,6 +179,7 @@ async fn held_connections_are_limited_and_end_with_the_probes() {
     for _ in 0..5 {
         targets.push(Patient::start(OK, 9, Duration::MAX).await);
     }
+
     let checks: Vec<String> = targets.iter().map(|target| target.check("")).collect();
     let (probes, mut reports) = probes(", probes_max: 16", &checks);
     passes(&mut reports, checks.len()).await;
@@ -185,6 +191,7 @@ async fn held_connections_are_limited_and_end_with_the_probes() {
             .sum::<usize>()
             == 7
     };
+
     until_async("two held connections", PATIENCE, async || {
         tested() && open() == 2
     })

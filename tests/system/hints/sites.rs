@@ -20,6 +20,7 @@ async fn other_sites_probe_at_once_and_decide_by_their_own_results() {
             server.address
         ))
     };
+
     let sites = [
         site("ams1", &dies, "2s"),
         site("fra1", &dies, "1h"),
@@ -31,6 +32,7 @@ async fn other_sites_probe_at_once_and_decide_by_their_own_results() {
             site.status().sites.iter().all(|it| it.connected)
         });
     }
+
     assert_eq!(stays.connections(), 1);
     drop(dies);
     until_health(&sites[1], "eu", "unreachable");

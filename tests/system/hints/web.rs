@@ -48,12 +48,15 @@ fn a_killed_server_is_noticed_over_every_protocol() {
             &format!("url: \"{scheme}://127.0.0.1:{port}{path}\"{keys}"),
         );
     }
+
     let daemon = daemon(&text);
+
     // The first probe, and the test of whether the server has room.
     until("two requests per port", PATIENCE, || {
         server.requests("pointsman") == 2 * cases.len()
     });
     until_held(&daemon, cases.len() as u32);
+
     // A restart is noticed too, and so is the next death.
     for _ in 0..2 {
         // A connection that closes right after the probe is no hint.
@@ -81,6 +84,7 @@ fn one_connection_serves_all_checks_of_a_server() {
             &format!("url: \"http://127.0.0.1:{port}/{n}\""),
         )
     });
+
     // These checks have chosen to wait for their turn.
     text += &region(
         "off",
@@ -121,6 +125,7 @@ fn graceful_reloads_flip_nothing_and_cause_a_bounded_number_of_probes() {
         std::thread::sleep(Duration::from_millis(250));
         server.reload();
     }
+
     until_held(&daemon, 0);
     assert!(
         hints(&daemon) >= 1.0 && server.requests("pointsman") <= 5,
@@ -145,6 +150,7 @@ fn a_rolling_restart_flips_nothing() {
     for (_, port) in &servers {
         let _ = write!(checks, "{{http: {{url: \"http://127.0.0.1:{port}/\"}}}}, ");
     }
+
     let daemon = daemon(&format!(
         "{HOURLY}regions:\n  eu: {{layers: {{service: {{any: [{checks}]}}}}}}\n"
     ));
@@ -159,6 +165,7 @@ fn a_rolling_restart_flips_nothing() {
             .map(|(n, _)| n)
             .collect::<Vec<_>>()
     };
+
     // Each server stops as soon as the other one is back, and before a probe has seen that.
     for (n, (server, _)) in servers.iter_mut().enumerate() {
         server.stop();
@@ -167,6 +174,7 @@ fn a_rolling_restart_flips_nothing() {
         });
         server.start_again();
     }
+
     assert_eq!(
         (
             daemon.health("eu").as_str(),

@@ -61,6 +61,7 @@ fn agrees_with_real_queries_across_flips_a_dial_a_reload_and_restarts() {
         std::thread::sleep(Duration::from_millis(500));
         moment()
     };
+
     let at_first = serves(1);
     site.target("eu").set_healthy(false);
     let flipped = serves(2);
@@ -73,6 +74,7 @@ fn agrees_with_real_queries_across_flips_a_dial_a_reload_and_restarts() {
     site.daemon.edit("  blog:", "  #");
     run(&site.daemon, "reload");
     let reloaded = serves(22);
+
     // A new region changes the positions of the others.
     site.daemon.edit("regions:\n", "regions:\n  aa: {}\n");
     run(&site.daemon, "reload");
@@ -103,6 +105,7 @@ fn agrees_with_real_queries_across_flips_a_dial_a_reload_and_restarts() {
             let Answer::Address(address, ttl) = row[0].answer else {
                 continue;
             };
+
             let at = began_at + (row[0].answered - began);
             let view = fetch(daemon, &format!("name={name}&at={at}"));
             let answer = view.answer.as_ref().unwrap_or_else(|| panic!("{view:?}"));
@@ -114,8 +117,10 @@ fn agrees_with_real_queries_across_flips_a_dial_a_reload_and_restarts() {
             compared.insert((address.octets()[3], ttl));
         }
     }
+
     let addresses: BTreeSet<u8> = compared.iter().map(|(last, _)| *last).collect();
     assert_eq!(addresses, [1, 2, 3, 21, 22].into());
+
     // While `eu` waits for failback, only the TTL changes.
     assert!(
         compared.iter().filter(|(last, _)| *last == 2).count() >= 3,
@@ -138,6 +143,7 @@ fn agrees_with_real_queries_across_flips_a_dial_a_reload_and_restarts() {
         let view = explain(daemon, name, reloaded);
         assert_eq!((view.answer, view.gap), (None, None));
     }
+
     let code = |at: &str| daemon.cli(&["explain", "www", "--at", at]).code;
     assert_eq!(
         [code("0s"), code("1d"), code("9000-01-01T00:00Z")],
@@ -205,6 +211,7 @@ services:
     for (client, record) in clients.iter().zip(&answered) {
         assert_eq!(records(&past(*client)), [record], "{client}");
     }
+
     let below = explain(&daemon, "a.b.www.gtm.example.com", then)
         .answer
         .unwrap();
@@ -235,6 +242,7 @@ fn what_is_recorded_is_proportional_to_the_change() {
             each.collect::<String>()
         ))
     };
+
     daemon.write("pointsman.yaml", &config(0..500));
     daemon.start();
     run(&daemon, "region drain eu --expires 1h --reason test");
@@ -247,6 +255,7 @@ fn what_is_recorded_is_proportional_to_the_change() {
             ["A 192.0.2.2", "A 192.0.2.3"]
         );
     }
+
     daemon.stop();
 
     let store = Reader::open(&daemon.directory().join("state")).unwrap();

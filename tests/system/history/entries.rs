@@ -13,6 +13,7 @@ fn lists_what_happened_and_filters_by_facts() {
     let mut site = start("history");
     site.fail("eu");
     site.recover("eu");
+
     // The reasons name other regions and services, which must not count.
     run(
         &site.daemon,

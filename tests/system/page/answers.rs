@@ -32,6 +32,7 @@ fn measured_shares_stand_next_to_the_intended_ones() {
             browser.shoot(&format!("answers-{name}-{screen}"));
         }
     }
+
     browser.open(&daemon, "#/services/uncounted");
     browser.wait_for("h1", "uncounted");
     assert!(browser.texts(".footnote").is_empty());

@@ -56,6 +56,7 @@ fn nginx_configuration(home: &str, port: u16) -> String {
     let [http, server, rtt] = blocks[..] else {
         panic!("{blocks:?}")
     };
+
     format!(
         "daemon off; master_process off; pid {home}/pid; error_log {home}/error.log; events {{}}
 http {{
@@ -97,6 +98,7 @@ fn a_browser_s_measurements_move_its_network() {
             &format!("<main><h1>Shop</h1></main><script {script} {settings}></script>"),
         );
     }
+
     daemon.write("nginx.conf", &nginx_configuration(home, port));
     let mut command = Command::new(nginx);
     command.args(["-c", &format!("{home}/nginx.conf"), "-p", home]);
@@ -112,6 +114,7 @@ fn a_browser_s_measurements_move_its_network() {
             fs::read_to_string(&log).unwrap().lines().count() == visit * 2
         });
     }
+
     // A turn would be noted in the storage before the page has finished loading.
     let last_turn = browser.evaluate("localStorage.getItem('pointsman-beacon')");
     for page in ["resting", "unsampled"] {
@@ -123,6 +126,7 @@ fn a_browser_s_measurements_move_its_network() {
             "{page}"
         );
     }
+
     assert_eq!(eu_requests.load(Ordering::Relaxed), VISITS * FETCHES);
 
     let output = daemon.cli(&[

@@ -32,6 +32,7 @@ impl Browser {
         let profile = Scratch::new(&format!("{name}-browser"));
         let (ours, theirs) = UnixStream::pair().unwrap();
         ours.set_read_timeout(Some(PATIENCE)).unwrap();
+
         // Chromium expects the pipe as its descriptors 3 and 4.
         let mut command = Command::new("sh");
         command
@@ -58,6 +59,7 @@ impl Browser {
             .stdin(std::os::fd::OwnedFd::from(theirs));
         let program =
             Program::start_with_input(&mut command, "Chromium", &profile.path().join("log"));
+
         // The command has the other end of the pipe, which must close when Chromium exits.
         drop(command);
         let mut browser = Self {
@@ -83,6 +85,7 @@ impl Browser {
         for domain in ["Runtime", "Log", "Page"] {
             self.call(&format!("{domain}.enable"), json!({}));
         }
+
         self.resize(DESKTOP);
     }
 
@@ -93,6 +96,7 @@ impl Browser {
         if let Some(session) = &self.session {
             request["sessionId"] = session.clone();
         }
+
         self.pipe
             .get_mut()
             .write_all(format!("{request}\0").as_bytes())
@@ -241,6 +245,7 @@ impl Browser {
                 json!({"type": kind, "x": at[0], "y": at[1], "button": "left", "clickCount": 1});
             self.call("Input.dispatchMouseEvent", event);
         }
+
         self.evaluate("window.missed") != true
     }
 
@@ -258,6 +263,7 @@ impl Browser {
         let Some(directory) = std::env::var_os("POINTSMAN_TEST_SCREENSHOTS") else {
             return;
         };
+
         let image = self.call("Page.captureScreenshot", json!({}));
         let image = pointsman_base::from_base64(image["data"].as_str().unwrap()).unwrap();
         std::fs::write(
@@ -275,6 +281,7 @@ impl Browser {
         if std::env::var_os("POINTSMAN_TEST_SCREENSHOTS").is_none() {
             return;
         }
+
         for (device, size) in [("desktop", DESKTOP), ("phone", PHONE)] {
             self.resize(size);
             for scheme in ["dark", "light"] {

@@ -62,6 +62,7 @@ fn hostile_text_in_every_field_stays_text() {
         let output = daemon.cli(&[order, &["--owner", MARKUP, "--reason", MARKUP]].concat());
         assert!(output.succeeded(), "{output}");
     }
+
     report(&daemon, "eu-west", "fail", MARKUP);
     let id = daemon.executions()[0].id.to_string();
     browser.open(&daemon, "");
@@ -81,6 +82,7 @@ fn hostile_text_in_every_field_stays_text() {
     ] {
         assert_harmless(page);
     }
+
     for page in [
         "#/regions/",
         "#/search?q=",

@@ -61,6 +61,7 @@ fn a_question_is_shown_with_its_commands_and_ends_with_its_execution() {
     );
     report(&daemon, "eu-west", "fail", "status 500");
     browser.open(&daemon, "");
+
     // The blocked trigger, or later its stall.
     browser.wait_for(".problems li:has(.critical)", "automation is off");
     paste(&daemon, "pointsman automation on --reason test");
@@ -136,6 +137,7 @@ fn the_page_is_stale_while_the_daemon_does_not_answer() {
     let mut daemon = start("page-stale", &TWO, "", &[]);
     browser.open(&daemon, "");
     assert!(browser.texts("#stale").is_empty());
+
     // A frozen daemon refuses no connection.
     daemon.pause();
     browser.wait_for("#stale", "Its last answer was at");

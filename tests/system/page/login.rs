@@ -40,6 +40,7 @@ fn a_link_survives_the_sign_in_and_never_acts() {
         browser.evaluate("[location.hash, localStorage.length, document.cookie]"),
         json!([link, 0, ""])
     );
+
     // With a session, the link opens at once.
     browser.open_api(&site, &link);
     assert_eq!(
@@ -97,6 +98,7 @@ fn only_what_the_roles_allow_is_offered() {
         let buttons = pages.map(|page| {
             browser.evaluate(&format!("location.hash = '#/{page}'"));
             browser.wait_for("h1", &format!("{} ", page.split_once('/').unwrap().1));
+
             // The question is also shown with its regions and its service.
             browser
                 .texts(if page == execution {
@@ -108,6 +110,7 @@ fn only_what_the_roles_allow_is_offered() {
         });
         buttons.concat()
     };
+
     browser.open_api(&site, "");
     for (credential, expected) in [
         (
@@ -121,6 +124,7 @@ fn only_what_the_roles_allow_is_offered() {
         browser.sign_in(&site, credential);
         assert_eq!(offered(&mut browser), expected, "{credential}");
     }
+
     browser.open_url(&format!("http://{}/", site.http));
     assert_eq!(offered(&mut browser), "");
     browser.wait_for("body > footer", "read-only");
@@ -170,6 +174,7 @@ fn a_client_certificate_signs_in_without_a_form() {
         }
         std::thread::sleep(Duration::from_millis(5));
     }
+
     visit.join().unwrap();
 }
 
@@ -184,6 +189,7 @@ fn pass_on(mut stream: &TcpStream, mut client: Client) -> Option<()> {
                 .ok()
                 .filter(|length| *length > 0)?;
         }
+
         // The client reads only text.
         client
             .0

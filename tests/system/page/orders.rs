@@ -212,6 +212,7 @@ fn a_phone_drains_releases_and_dials_after_a_preview() {
     browser.wait_for("dialog .chip", "25 %");
     browser.assert_fits();
     browser.shoot("phone-dial");
+
     // What the operator has seen is no longer what would happen.
     run(&site, "dial shop us=1");
     browser.confirm("Dial", "canary");
@@ -258,6 +259,7 @@ fn overriding_a_guard_is_a_step_and_a_permission_of_its_own() {
         assert!(!browser.can_confirm());
         assert_eq!(browser.texts(".override").len(), boxes);
     }
+
     browser.tap(".override", "--even-if-empty");
     browser.wait_for("dialog .callout", "You are overriding");
     browser.shoot("guard-overridden");
@@ -290,6 +292,7 @@ fn hostile_text_in_dialogs_stays_text() {
         assert_eq!(browser.evaluate(DAMAGE), json!([]), "{selector}");
         browser.assert_fits();
     };
+
     // Poisoned names do not exist, so the requests get the real ones back.
     let heal = "const send = fetch, tail = JSON.stringify(HOSTILE).slice(1, -1);
         window.fetch = (url, options) => send(url, {...options, body: options.body?.replaceAll(tail, '')});";
@@ -314,6 +317,7 @@ fn hostile_text_in_dialogs_stays_text() {
         );
         assert_harmless(&mut browser, shown);
     }
+
     browser.open_api(&site, &format!("#/reports/{id}"));
     assert_harmless(&mut browser, ".facts");
     browser.tap("#signout", "Sign out");

@@ -100,6 +100,7 @@ async fn two_persons_take_a_stuck_failover_from_the_notification_to_its_end() {
             .split_whitespace()
             .find_map(|word| word.strip_prefix(&console).map(str::to_owned))
     };
+
     until("the notification", PATIENCE, || link().is_some());
     let link = link().unwrap();
 
@@ -180,6 +181,7 @@ async fn two_persons_take_a_stuck_failover_from_the_notification_to_its_end() {
                 it["severity"].as_str().unwrap_or("good")
             )
         };
+
         let newest = [0, 1].map(|lane| {
             strip["lanes"][lane]["periods"]
                 .as_array()
@@ -194,6 +196,7 @@ async fn two_persons_take_a_stuck_failover_from_the_notification_to_its_end() {
         alice.wait_for(".strip", "unreachable");
         alice.shoot_all(&format!("incident-{kind}"));
     }
+
     let log = site
         .daemon
         .events("audit.accepted")
@@ -265,6 +268,7 @@ fn equal_problems_are_one_item_everywhere() {
         site.daemon
             .order(&["region", "force", region, "--expires", "1h"]);
     }
+
     browser.wait_for(".problems", "3 regions are forced");
     assert_eq!(browser.texts(".problems .warning").len(), 1);
     assert_eq!(browser.texts(".answer .state")[1], "1 warning");

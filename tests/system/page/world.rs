@@ -34,11 +34,13 @@ pub fn start(name: &str, regions: &[Region], rest: &str, files: &[(&str, &str)])
         )
         .unwrap();
     }
+
     daemon.write("token", TOKEN);
     daemon.write("pointsman.yaml", &complete(&config));
     files
         .iter()
         .for_each(|(name, text)| daemon.write(name, text));
+
     // `start` would wait for the first round of checks, which needs the reports.
     daemon.launch(binary());
     regions

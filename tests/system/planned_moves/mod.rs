@@ -43,6 +43,7 @@ fn haproxy_has_one_target_even_if_two_servers_accept_writes() {
             sql,
         )
     };
+
     until("a commit", PATIENCE, || run(&proxy, INSERT).is_ok());
     std::thread::scope(|scope| {
         let open = scope.spawn(|| run(&proxy, "SELECT pg_sleep(60)"));
@@ -59,5 +60,6 @@ fn haproxy_has_one_target_even_if_two_servers_accept_writes() {
     for _ in 0..10 {
         assert!(run(&proxy, INSERT).is_ok() && run(&restarted, INSERT).is_err());
     }
+
     assert_eq!([orders(fra), orders(ams)], [1, 12]);
 }

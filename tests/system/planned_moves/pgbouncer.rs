@@ -80,6 +80,7 @@ fn a_failed_move_resumes_at_the_old_writer() {
         ..Setup::default()
     };
     let (bouncer, Followed { site, fra, .. }) = &start(setup, "1m");
+
     // The fence cannot create its tables, which no earlier inspection shows.
     fra.sql(
         "CREATE FUNCTION refuse() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE division_by_zero; END';

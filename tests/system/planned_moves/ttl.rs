@@ -50,6 +50,7 @@ fn a_planned_move_fences_only_after_longer_ttls_have_expired() {
     site.start_move();
     until_waiting(site, "promote.ttl");
     assert_eq!(ttl(site.daemon.dns()), 1);
+
     // A reload must not forget what is cached.
     site.reload(|text| format!("{text}\nconsole_url: 'http://127.0.0.1:9/'\n"));
     until("the fence", PATIENCE, || insert(fra, 1).is_err());
@@ -115,6 +116,7 @@ fn nothing_waits_for_caches_once_the_source_has_failed() {
     site.start_move();
     until_waiting(site, "promote.ttl");
     site.fail("fra");
+
     // Orders are journaled after what the flip has started.
     site.order(&["workflow", "pause", "failover"]);
     assert_ne!(stage(site, "promote.ttl")["state"], "waiting");

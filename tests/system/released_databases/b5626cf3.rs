@@ -70,6 +70,7 @@ impl Site {
                 .daemon
                 .edit("etcd: {", "etcd: {secret: {file: etcd.secret}, ");
         }
+
         let [cloud, books] = [11_001, 11_003].map(|port| pair(&sample.address, port));
         Self {
             cloud,
@@ -118,6 +119,7 @@ impl Site {
         fra.start();
         insert(fra, 100).unwrap();
         fra.wait_for(ams);
+
         // The daemon records the writer's position once a second.
         std::thread::sleep(Duration::from_secs(5));
 
@@ -157,6 +159,7 @@ impl Site {
             let (is_done, output) = systemd.ctl(command);
             assert!(is_done, "{output}");
         }
+
         until("its lease to end", PATIENCE, || {
             self.reports_guard_without_lease()
         });
@@ -177,6 +180,7 @@ impl Site {
         if store == Store::Etcd {
             site.register_guard();
         }
+
         site.rewind_books();
 
         // The command fails when only a question is left.
@@ -303,6 +307,7 @@ fn opens_whole(store: Store) {
     if is_recording() {
         Site::record(store);
     }
+
     let mut site = Site::restore(store);
     site.start(5);
     site.is_whole();
@@ -328,6 +333,7 @@ fn the_etcd_store_loads_completely() {
 fn transcript() {
     let mut site = Site::restore(Store::Etcd);
     site.start(5);
+
     // Some fields, metrics and events exist only after these.
     until("the site to settle", PATIENCE, || {
         insert(&site.books[0], 1).unwrap();

@@ -143,6 +143,7 @@ impl Site {
                 ""
             );
         }
+
         site.lose_fra_with_a_commit();
         until("a question", PATIENCE, || {
             question(&execution(&site.sample.daemon, "failover")).is_some()
@@ -166,6 +167,7 @@ impl Site {
             .order(&["workflow", "run", "rejoin", "--from", "ams", "--to", "fra"]);
         site.agent.until_held(REWIND);
         site.sample.daemon.write("keep", &site.keep().to_string());
+
         // A clean stop would wait for the call, and record its end.
         site.sample.daemon.kill();
 
@@ -232,6 +234,7 @@ impl Site {
         ] {
             assert_eq!(self.sample.daemon.addresses(name), addresses, "{name}");
         }
+
         let earlier = self.sample.daemon.get(&format!(
             "/v1/history/answer?name=blog.gtm.test&at={}",
             self.sample.read("before-trial")
@@ -247,10 +250,12 @@ fn opens_whole(store: Store) {
     if is_recording() {
         Site::record(store);
     }
+
     let mut site = Site::restore(store);
     let silent_agent = site.silence_agent();
     site.start(5);
     site.is_whole();
+
     // The same from the store that this version has written.
     site.sample.daemon.kill();
     site.start(120);
@@ -293,6 +298,7 @@ fn transcript() {
     let _silent_agent = site.silence_agent();
     site.start(5);
     site.push_loads();
+
     // Some fields, metrics and events exist only after these.
     until("the site to settle", PATIENCE, || {
         let status = site.sample.daemon.get("/v1/status");

@@ -86,6 +86,7 @@ impl Site {
                 ""
             );
         }
+
         site.ledger[0].kill();
         until("a question", PATIENCE, || {
             question(&site.execution("ledger")).is_some()
@@ -114,6 +115,7 @@ impl Site {
             advance_log(primary, standby);
             primary.kill();
         }
+
         assert_eq!(site.ledger[1].sql("SELECT pg_promote()"), "t");
         site.ledger[1].sql(&site.sample.read("dub.sql"));
         site
@@ -168,9 +170,11 @@ fn opens_whole(store: Store) {
     if is_recording() {
         Site::record(store);
     }
+
     let mut site = Site::restore(store);
     site.start(5);
     site.is_whole();
+
     // The next update moves the zone's sets to keys of their own.
     let mut updater = crate::update_cases::client(&site.sample.daemon);
     updater.skew = site.sample.time().as_second() - pointsman_io::Clock.now().wall.as_second();
@@ -178,6 +182,7 @@ fn opens_whole(store: Store) {
         updater.send(&Update::of("gtm.test").with("next 60 A 192.0.2.103")),
         pointsman_wire::Rcode::NOERROR
     );
+
     // The same from the store that this version has written.
     site.sample.daemon.stop();
     site.start(60);

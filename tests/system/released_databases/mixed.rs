@@ -36,6 +36,7 @@ fn unattended() -> Setup<'static> {
 fn fail_with_a_loss(world: &Replicated, fra: &mut Postgres, ams: &Postgres) -> String {
     disconnect(ams);
     insert(fra, 5000).unwrap();
+
     // The daemon records the writer's position once a second.
     std::thread::sleep(Duration::from_secs(3));
     fra.kill();
@@ -121,6 +122,7 @@ fn a_pending_approval_survives_a_downgrade() {
     until("the standby's region to be checked", PATIENCE, || {
         world.daemon.health("ams") != "unknown"
     });
+
     // The released version does not find its phrase for the loss in the stored question, so it asks
     // once more.
     world.order(&["workflow", "approve"]);
@@ -210,6 +212,7 @@ fn the_history_survives_a_downgrade() {
         );
         moment()
     };
+
     let before = start(&mut daemon, &tested(), "ada");
     daemon.write(
         "pointsman.yaml",
@@ -225,6 +228,7 @@ fn the_history_survives_a_downgrade() {
             "{output}"
         );
     }
+
     daemon.stop();
     start(&mut daemon, &tested(), "cid");
     assert_eq!(

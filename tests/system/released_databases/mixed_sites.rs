@@ -102,6 +102,7 @@ workflows: [{{file: failover.yaml, when: {{region: fra, turns: [no_quorum, unrea
                 .all(|region| site.health(region) == "healthy")
                 && site.get("/v1/status")["disarmed"].is_null()
         });
+
         // A trigger fires only for a region that the sites have agreed to be healthy.
         until("the workflow to be ready", PATIENCE, || {
             world.sites[0].cli(&["workflow", "ready"]).succeeded()
@@ -150,6 +151,7 @@ workflows: [{{file: failover.yaml, when: {{region: fra, turns: [no_quorum, unrea
         for site in &self.sites {
             assert_eq!(site.get("/v1/executions").as_array().unwrap().len(), 1);
         }
+
         revive(&mut self.fra);
         self.until_all("see the obligation as met", |site| {
             obligations(site).is_empty()
@@ -209,6 +211,7 @@ fn a_pending_approval_survives_a_rolling_upgrade() {
                 .all(|region| site.health(region) != "unknown")
         });
     }
+
     world.completes_the_failover(Postgres::start);
 }
 
@@ -236,8 +239,10 @@ fn a_frozen_writer_fails_over_once_most_sites_are_upgraded() {
             assert_eq!(site.addresses(SHOP), [FRA]);
             assert_eq!(flags(site, "connected"), [true; 3]);
         }
+
         std::thread::sleep(Duration::from_millis(250));
     }
+
     world.upgrade(1);
     world.until_the_first_site_asks();
     world.completes_the_failover(|server| server.resume());

@@ -37,6 +37,7 @@ fn execution(daemon: &Daemon, workflow: &str) -> Value {
             .parse::<u64>()
             .unwrap()
     };
+
     executions.max_by_key(number).cloned().unwrap_or_default()
 }
 
@@ -84,9 +85,11 @@ fn pair(address: &str, port: u16) -> [Postgres; 2] {
         server.port = port;
         server.start();
     };
+
     let mut primary = Postgres::primary("primary");
     primary.shut_down();
     primary.set_system_identifier(port.into());
+
     // A stored plan would contain the absolute path of a password file.
     let access = "host all app samenet scram-sha-256\nhost all,replication all samenet trust\n";
     std::fs::write(primary.data().join("pg_hba.conf"), access).unwrap();

@@ -36,6 +36,7 @@ fn the_files_of_init_are_still_accepted_and_pass_their_scenarios() {
     let mut directories = Vec::from_iter(entries.map(|entry| entry.unwrap().path()));
     directories.sort();
     assert_eq!(directories.len(), 17);
+
     // Scenarios take most of the time.
     let plays_scenarios = every(5, "released init");
     for (number, directory) in directories.iter().enumerate() {
@@ -69,6 +70,7 @@ impl Site {
                 .daemon
                 .edit("etcd: {", "etcd: {secret: {file: etcd.secret}, ");
         }
+
         let [fra, ams] = pair(&sample.address, 11_001);
         let pool = [1, 2]
             .map(|digit| TcpListener::bind((pool_address(&sample, digit), POOL_PORT)).unwrap());
@@ -156,6 +158,7 @@ impl Site {
             },
         );
         self.fra.wait_for(&self.ams);
+
         // The daemon records the writer's position once a second.
         std::thread::sleep(Duration::from_secs(3));
         self.fra.kill();
@@ -169,6 +172,7 @@ impl Site {
         let mut site = Self::prepare(store);
         site.sample.start_etcd(None);
         site.sample.daemon.start();
+
         // After an earlier outage, the stored counters of the region differ from those of a new
         // site.
         site.lose_the_writer();
@@ -201,6 +205,7 @@ impl Site {
         ] {
             site.sample.order(&Vec::from_iter(line.split(' ')));
         }
+
         site.lose_the_writer();
         site.sample
             .daemon
@@ -210,6 +215,7 @@ impl Site {
         if store == Store::Embedded {
             site.sample.daemon.run(&["backup", &backup()]);
         }
+
         site.sample.daemon.stop();
         site.sample.pack(&["execution.json", "dnskeys", "expires"]);
     }
@@ -251,6 +257,7 @@ impl Site {
         for reply in self.give_orders_with_keys() {
             assert_eq!(reply["repeated"], true, "{reply}");
         }
+
         until(
             "www to get the pool's only usable address",
             PATIENCE,
@@ -271,6 +278,7 @@ impl Site {
             );
             assert_eq!(status, expected, "{credential}");
         }
+
         let stored: Value = serde_json::from_str(&self.sample.read("execution.json")).unwrap();
         let waiting = self.failover();
         for field in [
@@ -285,6 +293,7 @@ impl Site {
                 "{waiting:#}"
             );
         }
+
         assert!(is_standby(&self.ams));
     }
 
@@ -309,9 +318,11 @@ fn opens_whole(store: Store) {
     if is_recording() {
         Site::record(store);
     }
+
     let mut site = Site::restore(store);
     site.start(5);
     site.is_whole();
+
     // The same from the store that this version has written.
     site.sample.daemon.stop();
     site.start(120);
@@ -352,6 +363,7 @@ fn a_site_without_its_directory_loads_everything_from_the_backup() {
 fn transcript() {
     let mut site = Site::restore(Store::Etcd);
     site.start(5);
+
     // Some fields, metrics and events exist only after these.
     until("the site to settle", PATIENCE, || {
         let status = site.sample.daemon.get("/v1/status");

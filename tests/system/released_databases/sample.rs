@@ -76,6 +76,7 @@ impl Release {
     pub fn configurations(self) -> Scratch {
         let scratch = Scratch::new("released-configurations");
         copy_directory(&self.folder().join("configurations/."), scratch.path());
+
         // The shipped files name these two directories of the repository.
         symlink(
             Path::new(env!("CARGO_MANIFEST_DIR")).join("tests"),
@@ -116,6 +117,7 @@ impl Sample {
     pub fn prepare(release: Release, store: Store) -> Self {
         let address = release.address(store);
         let reservation = reserve(&address);
+
         // The saved configuration contains the path of the original.
         let daemon = Daemon::prepare_in(Scratch::at(
             format!("/tmp/pointsman-sample-{address}").into(),
@@ -130,6 +132,7 @@ impl Sample {
         if store == Store::Etcd {
             text += &format!("  etcd: {{endpoints: [\"http://{address}:{ETCD_PORT}\"]}}\n");
         }
+
         daemon.write("pointsman.yaml", &text);
         Self {
             daemon,

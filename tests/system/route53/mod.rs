@@ -39,6 +39,7 @@ fn op(endpoint: &str, zone: &str, credentials: AwsCredentials, region: &str) -> 
         )]
         .into()
     };
+
     let route53 = HostedZone {
         id: zone.to_owned(),
         endpoint: endpoint.to_owned(),
@@ -113,6 +114,7 @@ async fn late_calls_and_refusals() {
             region,
         )
     };
+
     let done = perform(&mine("us"), Act::Apply, 12, "dns").await;
     assert!(done.starts_with("Applied"), "{done}");
     let moved = [
@@ -184,6 +186,7 @@ async fn late_calls_and_refusals() {
         let found = ready(&op).await;
         assert!(found.contains(description), "{found}");
     }
+
     is_moved();
 }
 
@@ -210,6 +213,7 @@ async fn whole_request(client: &mut TcpStream) -> String {
                 return String::from_utf8(request).unwrap();
             }
         }
+
         if client.read_buf(&mut request).await.unwrap_or(0) == 0 {
             return String::new();
         }
@@ -238,6 +242,7 @@ async fn gated(
         let passed = Arc::clone(&through);
         async move {
             let request = whole_request(&mut client).await;
+
             // The daemon's automatic readiness test sends changes that are meant to be refused;
             // these do not count.
             let changes =
@@ -246,6 +251,7 @@ async fn gated(
                 held.fetch_add(1, Ordering::SeqCst);
                 std::future::pending::<()>().await;
             }
+
             let mut server = TcpStream::connect(address).await.unwrap();
             server.write_all(request.as_bytes()).await.unwrap();
             if changes {
@@ -253,10 +259,12 @@ async fn gated(
                 server.readable().await.unwrap();
                 passed.fetch_add(1, Ordering::SeqCst);
             }
+
             if changes && gate == Gate::Answer {
                 held.fetch_add(1, Ordering::SeqCst);
                 std::future::pending::<()>().await;
             }
+
             let _ = tokio::io::copy_bidirectional(&mut client, &mut server).await;
         }
     })
@@ -331,6 +339,7 @@ workflows: [{{file: move.yaml}}]
                 daemon.health(region) == "healthy"
             });
         }
+
         gate.send_replace(closed);
         let output = daemon.cli(&[
             "workflow", "run", "move", "--from", from, "--to", to, "--reason", "test",
@@ -364,8 +373,10 @@ workflows: [{{file: move.yaml}}]
         let [fence] = &moto.records("_pointsman")[..] else {
             panic!("one fence")
         };
+
         assert!(fence.ends_with(&format!(" {}/dns\"", over.id)), "{fence}");
     }
+
     // Neither the journal nor the log has the keys.
     daemon.stop();
     let output = daemon.cli(&["workflow", "show", "move"]);

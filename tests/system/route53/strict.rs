@@ -90,6 +90,7 @@ impl Zone {
             self.sets.retain(|set| place_of(set) != place_of(&other));
             self.sets.push(other);
         }
+
         // An UPSERT counts twice against both limits.
         let mut records = 0;
         let mut characters = 0;
@@ -104,9 +105,11 @@ impl Zone {
                 characters = characters + factor * part(record, "Value").len();
             }
         }
+
         if records > 1000 || characters > 32_000 {
             return (400, error("InvalidChangeBatch", "the batch is too large"));
         }
+
         let mut sets = self.sets.clone();
         for change in batch.split("<Change>").skip(1) {
             let action = part(change, "Action");
@@ -130,6 +133,7 @@ impl Zone {
                 }
             }
         }
+
         self.sets = sets;
         (200, self.info())
     }
@@ -170,6 +174,7 @@ async fn answer(
         (Method::GET, "/2013-04-01/change/C1") => (200, zone.info()),
         (method, path) => panic!("{method} {path}"),
     };
+
     (StatusCode::from_u16(status).unwrap(), body)
 }
 
@@ -229,6 +234,7 @@ async fn a_batch_is_applied_only_if_nothing_has_changed() {
     assert_eq!(sets(), before);
 
     zone.lock().unwrap().pending = 2;
+
     // A throttled read request does not end the attempt.
     zone.lock().unwrap().throttled = 2;
     let done = perform(&to("us"), Act::Apply, 12, "dns").await;
@@ -245,6 +251,7 @@ async fn a_batch_is_applied_only_if_nothing_has_changed() {
     for set in shop(0, 100).chain([others[0].clone(), others[2].clone()]) {
         assert!(after.contains(&set), "{set} is not in {after:#?}");
     }
+
     assert!(
         after.contains(&simple(
             "_pointsman.example.org.",
@@ -270,6 +277,7 @@ async fn a_batch_is_applied_only_if_nothing_has_changed() {
         assert!(sets().contains(&meanwhile) && sets().len() == after.len());
         assert!(sets().contains(&weighted("A", "us", 100)), "{:#?}", sets());
     }
+
     let late = perform(&to("eu"), Act::Apply, 20, "back").await;
     assert!(
         late.contains("3.40 move-8-efgh/dns") && late.contains("retry: Backoff, shut: None,"),
@@ -315,6 +323,7 @@ async fn a_batch_is_applied_only_if_nothing_has_changed() {
         assert_eq!(outcome.starts_with("Unknown"), status == 500, "{outcome}");
         assert!(!outcome.contains("security-token"), "{outcome}");
     }
+
     // Only a call from a daemon with a later epoch makes the stage stale.
     zone.lock().unwrap().meanwhile = Some(simple(
         "_pointsman.example.org.",
@@ -327,15 +336,18 @@ async fn a_batch_is_applied_only_if_nothing_has_changed() {
         late.starts_with("Stale") && late.contains("4.1 move-9-ijkl/dns"),
         "{late}"
     );
+
     // The readiness test finds a batch that is too large, although the server returns the same
     // error code as for every trial batch.
     let Op::Update(mut large) = to("us") else {
         panic!()
     };
+
     let many = (0..1001).map(|n| format!("www A 10.0.{}.{}", n / 250, n % 250));
     large.records.insert("us".to_owned(), many.collect());
     let found = ready(&Op::Update(large)).await;
     assert!(found.contains("1000 records"), "{found}");
+
     // The readiness test reports weights that would send traffic to no region, or to all regions.
     zone.lock()
         .unwrap()

@@ -21,9 +21,11 @@ fn a_service_needs_neither_a_zone_nor_a_dns_listener() {
     for command in [&["explain", "shop"][..], &["reload"], &["diff"]] {
         site.daemon.run(command);
     }
+
     site.daemon.kill();
     site.start();
     assert_eq!(both(&site, "shop"), [IDLE, SERVING]);
+
     // This takes longer than the interval at which the daemon checks its threads.
     site.fail("us-east");
     site.recover("us-east");
@@ -89,6 +91,7 @@ fn a_reload_cannot_take_a_service_away_unnoticed() {
         assert_eq!(both(&site, "shop"), [SERVING, IDLE]);
         site.daemon.edit(to, from);
     }
+
     // A proxy must leave a region that the service no longer has.
     site.daemon.edit("[eu-west, us-east]", "[us-east]");
     site.daemon.edit("eu-west: 192.0.2.1, ", "");

@@ -21,6 +21,7 @@ fn with_servers() -> (Deployment, [WebServer; 2], [SocketAddr; 2]) {
             &format!("location /who {{ return 200 {name}; }}"),
         )
     };
+
     let servers = [server(1, "eu"), server(2, "us")];
     let mut site = prepare("");
     site.daemon.edit("192.0.2.", "127.0.0.");
@@ -99,6 +100,7 @@ fn haproxy_follows_dials_without_an_error_and_outlives_the_daemon() {
         );
         until_only(&proxy, "us");
     };
+
     site.daemon.edit("publish: both", "publish: dns");
     site.daemon.run(&["reload"]);
     keeps_its_state();
@@ -111,6 +113,7 @@ fn haproxy_follows_dials_without_an_error_and_outlives_the_daemon() {
 #[test]
 fn haproxy_keeps_connections_in_a_drain_and_closes_them_in_a_failure() {
     let (site, mut servers, addresses) = with_servers();
+
     // The manual offers `shutdown-sessions` for long connections.
     let tcp = |text: String| {
         let text = text.replace(
@@ -119,6 +122,7 @@ fn haproxy_keeps_connections_in_a_drain_and_closes_them_in_a_failure() {
         );
         text.replace("mode http", "mode tcp")
     };
+
     let proxy = Proxy::with_agent_check(site.address("agent"), addresses, tcp);
     until_weights(&proxy, ["100", "0"]);
     let mut connection = TcpStream::connect(proxy.address).unwrap();
@@ -137,6 +141,7 @@ fn haproxy_keeps_connections_in_a_drain_and_closes_them_in_a_failure() {
         proxy.stat("eu-west", "status") == "UP"
     });
     until_only(&proxy, "eu");
+
     // An agent's `up` must not overrule HAProxy's own check.
     servers[0].kill();
     until_only(&proxy, "us");

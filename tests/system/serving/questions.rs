@@ -22,6 +22,7 @@ fn answers_follow_orders_health_and_all_down() {
     );
     assert_eq!(both(&site, "shop"), [SERVING, IDLE]);
     assert_eq!(both(&site, "db"), [SERVING, DOWN]);
+
     // No DNS answer changes when a standby fails.
     site.fail("us-east");
     assert_eq!(both(&site, "shop"), [SERVING, DOWN]);
@@ -91,6 +92,7 @@ fn only_published_services_are_revealed() {
     for path in ["/", "/v1/status", "/metrics"] {
         assert_eq!(get(listener, path).0, 404, "{path}");
     }
+
     // Health checkers differ in their method, and some send no `Host`.
     for (method, status) in [("HEAD", "200"), ("OPTIONS", "200"), ("POST", "405")] {
         let response = exchange(
@@ -156,6 +158,7 @@ fn oversized_and_unfinished_requests_are_refused_and_keep_nobody_out() {
     for request in [format!("{start}{padding}\r\n\r\n"), start.to_owned()] {
         assert!(!exchange(http, &request).contains("200 OK"));
     }
+
     for line in [
         format!("shop/eu-west{padding}\n"),
         "shop/eu-west".to_owned(),
@@ -185,6 +188,7 @@ fn the_weights_of_many_addresses_add_up_to_the_dial() {
             })
             .sum()
     };
+
     for share in [1, 5, 25, 50, 99] {
         site.daemon.order(&[
             "dial",

@@ -105,6 +105,7 @@ async fn a_restore_destroys_nothing_and_chooses_the_keys_that_resolvers_trust() 
             "cut after {length} bytes"
         );
     }
+
     restore(site, &file);
     assert_eq!(published(site).len(), 3, "newer keys stay");
     trio.assert_answers(&[("shop", US)]);

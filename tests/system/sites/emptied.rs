@@ -54,6 +54,7 @@ async fn an_emptied_site_denies_no_update_and_recovers_with_its_link() {
     lose_disk(&mut trio.sites[2]);
     trio.links[2].set(LinkState::Cut);
     start_unready(&mut trio.sites[2]);
+
     // The state directory is no longer new at the second start.
     trio.sites[2].stop();
     start_unready(&mut trio.sites[2]);
@@ -124,6 +125,7 @@ async fn an_older_copy_never_lowers_the_serial() {
     let published = serial(&trio.sites[2]);
     trio.sites[2].stop();
     trio.links[2].set(LinkState::Cut);
+
     // Its records now differ from those that the sites have counted.
     trio.edit(2, US, ADDED);
     trio.sites[2].start();
@@ -154,6 +156,7 @@ async fn an_emptied_site_tells_pollers_nothing_about_a_switched_service() {
             agent_check(agent, question)
         )
     };
+
     assert_eq!(
         ["shop/eu", "shop/us", "www/eu"].map(ask),
         ["503 none ", "503 none ", "200 none up ready 100%"]

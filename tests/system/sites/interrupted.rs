@@ -10,6 +10,7 @@ use crate::common::until;
 /// Returns the reply to the first one.
 pub fn overtake_unanswered_order(trio: &mut Trio) -> CommandOutput {
     let config = trio.sites[1].config();
+
     // The leader waits a second for this site before it answers.
     trio.sites[2].pause();
     let first = std::thread::spawn(move || {
@@ -71,6 +72,7 @@ async fn a_program_that_ends_while_etcd_is_away_needs_no_operator() {
     until("the program to end", PATIENCE, || {
         !trio.sites[0].event("workflow.outcome").is_null()
     });
+
     // The outcome survives a restart, too.
     trio.sites[0].stop();
     trio.links.iter().for_each(|link| link.set(LinkState::Open));

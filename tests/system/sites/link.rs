@@ -93,12 +93,15 @@ async fn relay(
                 state.send_replace(LinkState::Open);
                 return Ok(());
             }
+
             if chunk.is_empty() {
                 return Ok(());
             }
+
             to_client.write_all(chunk).await?;
         }
     };
+
     let mut changes = state.subscribe();
     tokio::select! {
         biased;

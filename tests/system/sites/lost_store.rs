@@ -21,6 +21,7 @@ async fn a_restored_snapshot_undoes_no_failover_drain_or_update() {
     trio.until_alone();
     trio.etcd.replace_data(Some(&snapshot));
     trio.until_in_step();
+
     // The region is still lost, and the snapshot does not know that its workflow has run.
     throughout("no second run of the program", REACTION, || {
         trio.program_runs() == 1
@@ -42,6 +43,7 @@ async fn a_snapshot_restored_within_one_lease_is_detected() {
     trio.edit_all("lease: 2s", "lease: 15s");
     trio.start_all();
     let snapshot = trio.etcd.snapshot();
+
     // The sites' watches must be so far ahead that the restored etcd does not catch up with them.
     trio.add(1, "new");
     let revision = trio.etcd.revision(0);
@@ -96,6 +98,7 @@ async fn a_deleted_prefix_is_written_back() {
         trio.all_answer("shop", US) && trio.all_answer("new", ADDED)
     });
     trio.until_in_step();
+
     // A site without a copy can get the state only from etcd.
     trio.sites[2].stop();
     std::fs::remove_dir_all(trio.sites[2].directory().join("state")).unwrap();

@@ -34,6 +34,7 @@ async fn a_store_that_is_out_of_quota_counts_as_lost() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_that_is_cut_twice_skips_no_event() {
     let mut trio = Trio::prepare();
+
     // A site whose lease has ended reads everything again, which would hide a skipped event.
     trio.edit_all("lease: 2s", "lease: 15s");
     trio.start_all();
@@ -65,12 +66,14 @@ async fn a_state_larger_than_one_request_is_seeded() {
             "$TTL 60\n@ SOA ns1 admin 1 60 60 600 60\n@ NS ns1\nns1 A 192.0.2.53\n",
         );
     }
+
     trio.edit(
         0,
         &format!("{SITE_LIST}{}", trio.store_line(0)),
         "store: {embedded: {path: state}}\n",
     );
     trio.sites[0].start();
+
     // 800 records of 1.1 kB in each zone, and an address to ask for.
     let text = format!(" {}", "x".repeat(250)).repeat(4);
     for zone in [ZONE, OTHER] {
@@ -82,6 +85,7 @@ async fn a_state_larger_than_one_request_is_seeded() {
             assert_eq!(nsupdate(trio.sites[0].dns(), zone, true, &lines), "");
         }
     }
+
     trio.sites[0].stop();
 
     trio.edit(
@@ -133,6 +137,7 @@ async fn history_is_compacted_only_if_the_configuration_allows_it() {
         site.stop();
         site.start();
     }
+
     until("the history to be compacted", PATIENCE, || {
         is_compacted(&trio)
     });

@@ -26,6 +26,7 @@ async fn an_order_that_an_earlier_leader_has_not_answered_is_not_repeated() {
         site.stop();
         site.start();
     }
+
     trio.until_in_step();
     let first = overtake_unanswered_order(&mut trio);
     assert!(first.out.contains("outcome_unknown"), "{first}");
@@ -74,9 +75,11 @@ fn upgrade_from(commit: &str) {
                 trio.until_connected();
                 trio.sites[waiting[0]].start_by(command_of(&old));
             }
+
             trio.until_in_step();
             exercise(&trio, step);
         }
+
         trio.eu.set_healthy(false);
         trio.until_answer("shop", US);
         trio.until_succeeded(13);

@@ -71,6 +71,7 @@ async fn an_order_reaches_all_sites_and_those_that_return() {
         "{}",
         explain("store-front")
     );
+
     // A site that was down applies the changes that it missed before it answers.
     let away = (leader + 2) % 3;
     world.sites[away].kill();
@@ -123,6 +124,7 @@ async fn one_flip_starts_one_execution_and_another_site_ends_it() {
         assert_eq!(executions.len(), 1, "{executions:#?}");
         assert_eq!(executions[0].owner.as_deref(), Some(SITES[next]));
     }
+
     assert_eq!(world.answers("store-front"), ["us"; 2]);
     world.start(owner);
     assert_eq!(

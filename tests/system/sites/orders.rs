@@ -33,6 +33,7 @@ async fn the_later_of_two_isolated_orders_wins() {
     trio.links.iter().for_each(|link| link.set(LinkState::Cut));
     trio.until_alone();
     trio.order(0, "dial shop eu=100");
+
     // The orders must be further apart than the uncertainty of the sites' clocks.
     std::thread::sleep(Duration::from_secs(3));
     trio.order(2, "dial shop us=100");
@@ -101,6 +102,7 @@ async fn a_site_that_lacks_the_region_keeps_its_last_dial() {
         );
         trio.edit(site, TRIGGER, "");
     }
+
     trio.edit(2, TRIGGER, "");
     trio.start_all();
     until("ap to be healthy", PATIENCE, || {
@@ -165,6 +167,7 @@ async fn an_isolated_order_does_not_override_a_workflows_dial() {
     until("the workflow to dial", PATIENCE, || {
         answer(&trio.sites[0], "shop") == US
     });
+
     // This order is the later one by a clear margin.
     std::thread::sleep(Duration::from_secs(2));
     trio.order(2, "dial shop eu=100");
@@ -193,6 +196,7 @@ async fn every_site_has_the_history_of_orders_and_executions() {
     ] {
         trio.order(site, command);
     }
+
     run_and_approve(&trio.sites[1]);
     trio.until_succeeded(1);
     trio.sites[2].stop();

@@ -97,6 +97,7 @@ fn moves_once(loss: Loss, moment: Moment) -> bool {
     };
     let began = now();
     let mut ended = false;
+
     // The next record is a few milliseconds away.
     while !has_come() && !ended {
         assert!(
@@ -108,6 +109,7 @@ fn moves_once(loss: Loss, moment: Moment) -> bool {
             .any(|line| line.starts_with("/pointsman/ended/"));
         std::thread::sleep(Duration::from_millis(1));
     }
+
     let lost = now();
     match loss {
         Loss::Killed => world.sites[owner].kill(),
@@ -116,6 +118,7 @@ fn moves_once(loss: Loss, moment: Moment) -> bool {
             .filter(|site| *site != owner)
             .for_each(|site| world.net().cut(owner, site)),
     }
+
     let others = || (0..SITES.len()).filter(|site| *site != owner);
     until("the workflow to end", PATIENCE, || {
         others().all(|site| {
@@ -133,6 +136,7 @@ fn moves_once(loss: Loss, moment: Moment) -> bool {
     if let Loss::Killed = loss {
         world.start(owner);
     }
+
     world.net().heal_all();
     let healed = now();
     until("all sites to have the same", PATIENCE, || {

@@ -54,6 +54,7 @@ fn cases() -> Vec<Vec<Cut>> {
             },
         ]
     };
+
     let links = links();
     let mut cases: Vec<Vec<Cut>> = links
         .iter()
@@ -66,12 +67,14 @@ fn cases() -> Vec<Vec<Cut>> {
             cases.extend(alike.map(|(one, other)| vec![one, other]));
         }
     }
+
     cases
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sites_survive_a_sample_of_link_cuts() {
     let world = World::apart("sites-some-cuts", PROMOTE);
+
     // A site that can reach only its own etcd member.
     survives(&world, &[Cut::Both(0, 1), Cut::Both(0, 2)], FEW).unwrap();
     let cases = cases();
@@ -101,6 +104,7 @@ async fn sites_survive_every_link_cut() {
             results.lock().unwrap().push(result);
         }
     };
+
     std::thread::scope(|scope| (0..WORLDS).for_each(|_| drop(scope.spawn(work))));
     let (healed, failed): (Vec<_>, Vec<_>) = results
         .into_inner()
@@ -127,6 +131,7 @@ fn survives(world: &World, case: &[Cut], number: usize) -> Result<Duration, Stri
             Cut::OneWay { from, to } => net.cut_one_way(from, to),
         }
     }
+
     let reason = |site: usize| format!("case {number} at {}", SITES[site]);
     let refused = |site: usize| {
         let output = world.dial_own(site, &reason(site));
@@ -189,6 +194,7 @@ fn agree_on(world: &World, orders: &[String]) -> Option<Duration> {
         }
         std::thread::sleep(Duration::from_millis(20));
     }
+
     Some(now() - began)
 }
 

@@ -81,6 +81,7 @@ async fn a_repeated_order_runs_once_at_any_site_and_after_restarts() {
     for site in 0..3 {
         assert_eq!(trio.order(site, &run).out, output[0]);
     }
+
     assert!(
         trio.order(0, &format!("{drain} -o json"))
             .out
@@ -127,6 +128,7 @@ async fn a_dry_run_changes_nothing_and_a_stale_approval_is_refused() {
             "{output}"
         );
     }
+
     trio.order(2, "workflow retry move");
     let second = next_question(&trio.sites[1], &first);
     for site in &trio.sites {
@@ -141,6 +143,7 @@ async fn a_dry_run_changes_nothing_and_a_stale_approval_is_refused() {
             1
         );
     }
+
     let stale = try_order(
         &trio.sites[1],
         &format!("workflow approve move --question {first}"),
@@ -180,6 +183,7 @@ async fn a_released_daemon_never_ignores_a_key_or_a_question() {
             "ams1 runs a release that is too old",
         );
     }
+
     assert_fails(
         &try_order(&trio.sites[0], "dial www us=1 --dry-run"),
         3,

@@ -30,6 +30,7 @@ fn dissolve(trio: &mut Trio) {
 #[tokio::test(flavor = "multi_thread")]
 async fn going_back_keeps_updates_orders_and_history() {
     let mut trio = Trio::running();
+
     // Earlier flips give the shared store other numbers than this site has counted itself.
     trio.sites[LAST].stop();
     trio.eu.set_healthy(false);
@@ -52,6 +53,7 @@ async fn going_back_keeps_updates_orders_and_history() {
     for _ in 0..2 {
         trio.sites[LAST].start();
         trio.assert_answers(&[("shared", ADDED), ("shop", EU), ("www", US)]);
+
         // A site that counts alone continues above every serial that it or another site may have
         // published.
         let serial_now = serial(&trio.sites[LAST]);
@@ -63,6 +65,7 @@ async fn going_back_keeps_updates_orders_and_history() {
         trio.until_health("eu", "healthy");
         trio.sites[LAST].kill();
     }
+
     // The next outage is a new one, and its dial has a newer token than those of the sites.
     trio.sites[LAST].start();
     trio.eu.set_healthy(false);
@@ -84,6 +87,7 @@ async fn going_back_keeps_updates_orders_and_history() {
         trio.sites[site].start();
         trio.until_in_step();
     }
+
     trio.assert_answers(&[("shared", ADDED), ("alone", ADDED), ("shop", US)]);
     trio.until_succeeded(3);
     assert_eq!(trio.program_runs(), 3);
@@ -103,6 +107,7 @@ async fn going_back_continues_an_open_execution_and_repeats_no_stage() {
             &workflow.replace("  dial: {", &format!("{gate}  dial: {{")),
         );
     }
+
     trio.start_all();
     trio.eu.set_healthy(false);
     until("the execution to reach the gate", PATIENCE, || {
@@ -118,6 +123,7 @@ async fn going_back_continues_an_open_execution_and_repeats_no_stage() {
     trio.us.open_gate();
     trio.until_succeeded(1);
     trio.assert_answers(&[("shop", US)]);
+
     // With the service back in the lost region, only the mark of the handled outage prevents a
     // second execution.
     trio.order(LAST, "dial shop eu=100 --even-if-unfit");
@@ -141,11 +147,13 @@ fn going_back_keeps_obligations_and_is_armed_only_with_a_current_copy() {
         ..Setup::default()
     };
     let mut world = Replicated::postgres(&[&fra, &ams], setup);
+
     // Orders make the site's own journal longer than the shared one will be.
     for _ in 0..10 {
         world.order(&["region", "drain", "ams", "--expires", "1h"]);
         world.order(&["region", "release", "ams"]);
     }
+
     let file = world.daemon.directory().join("state/pointsman.redb");
     world.daemon.pause();
     let before_the_promotion = std::fs::read(&file).unwrap();

@@ -73,6 +73,7 @@ fn play(trio: &Trio, dns: [SocketAddr; 3], round: usize) -> bool {
         trio.etcd
             .ctl(0, &["compact", &trio.etcd.revision(0).to_string()]);
     }
+
     site.cli(&["reload"]).succeeded() && is_dialled && is_updated
 }
 
@@ -83,6 +84,7 @@ async fn memory_descriptors_and_stores_level_off() {
     trio.edit_all("lease: 2s", "lease: 10s");
     trio.edit_all("names: [www.", &format!("names: [spare-0.{ZONE}, www."));
     trio.start_all();
+
     // This reads the logs, which become large.
     let dns = trio.sites.each_ref().map(Daemon::dns);
     let began = now();
@@ -93,6 +95,7 @@ async fn memory_descriptors_and_stores_level_off() {
             rounds.push(play(&trio, dns, rounds.len()));
             std::thread::sleep(Duration::from_millis(400));
         }
+
         let keys = trio
             .etcdctl(&["get", "", "--prefix", "--keys-only"])
             .split_whitespace()

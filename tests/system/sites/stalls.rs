@@ -14,6 +14,7 @@ async fn a_cloned_site_does_not_become_a_second_leader() {
     trio.write_files(0, &clone);
     let store = |site: &Daemon| site.directory().join("state/pointsman.redb");
     std::fs::create_dir(clone.directory().join("state")).unwrap();
+
     // Paused, so that the copy is consistent, like a snapshot of the disk.
     trio.sites[0].pause();
     std::fs::copy(store(&trio.sites[0]), store(&clone)).unwrap();
@@ -59,6 +60,7 @@ async fn a_trigger_with_too_few_sites_is_blocked_and_reported() {
         &format!("sites: {{ams1: {{}}, fra1: {{region: eu}}, nyc1: {{region: us}}}}\n{channel}"),
     );
     trio.start_all();
+
     // The site in eu has no vote on eu, so only one of the two required votes is left.
     trio.sites[2].stop();
     trio.until_connected();

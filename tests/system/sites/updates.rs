@@ -48,6 +48,7 @@ async fn an_answered_update_is_served_everywhere_and_writes_only_its_sets() {
     );
     trio.start_all();
     let mut clients = trio.sites.each_ref().map(client);
+
     // Too many sets for one transaction of etcd.
     assert_eq!(
         clients[0].send(&adding(named("bulk", 1500))),
@@ -66,6 +67,7 @@ async fn an_answered_update_is_served_everywhere_and_writes_only_its_sets() {
             [first + 1 + nth as u32; 3]
         );
     }
+
     assert!(
         stored(&trio, "update").len() < 200,
         "{}",
@@ -83,6 +85,7 @@ async fn an_answered_update_is_served_everywhere_and_writes_only_its_sets() {
         );
         assert!(site.cli(&["reload"]).succeeded());
     }
+
     until("all sites to hand out the edited zone", PATIENCE, || {
         let zones = trio
             .sites
@@ -131,6 +134,7 @@ async fn an_update_waits_for_a_connected_site_until_its_lease_has_ended() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_update_that_a_leader_accepted_is_answered_when_its_term_ends() {
     let mut trio = Trio::prepare();
+
     // So long that the client gives up before any timeout of the daemon.
     trio.edit_all("lease: 2s", "lease: 60s");
     trio.start_all();
@@ -146,6 +150,7 @@ async fn an_update_that_a_leader_accepted_is_answered_when_its_term_ends() {
     let upgraded = trio.sites[leader].cli(&["upgrade"]);
     assert!(upgraded.succeeded(), "{upgraded}");
     let answer = answered.join().unwrap();
+
     // The successor is no child of this test, so nothing else would end it.
     let successor = upgraded
         .out
@@ -209,6 +214,7 @@ async fn updates_get_keys_of_their_own_only_after_the_last_site_is_upgraded() {
                 .all(|it| serial(it) == serial(&trio.sites[0]))
         });
     }
+
     assert_eq!(stored(&trio, "records").matches(ADDED).count(), 309);
     assert!(trio.all_answer("old-299", ADDED));
 }

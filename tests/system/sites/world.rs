@@ -106,6 +106,7 @@ impl World {
         let urls: Vec<String> = etcd.urls().iter().map(|url| format!("\"{url}\"")).collect();
         let make = |site: usize| {
             let daemon = Daemon::prepare(&format!("{name}-{}", SITES[site]));
+
             // Each site asks its own member first.
             let own_first: Vec<_> = (0..MEMBERS)
                 .map(|nth| urls[(site + nth) % MEMBERS].as_str())
@@ -122,6 +123,7 @@ impl World {
             daemon.write("move.yaml", workflow);
             daemon
         };
+
         let sites = (0..ground.sites).map(make).collect();
         let mut world = Self {
             eu,
@@ -208,6 +210,7 @@ impl World {
             .services
             .into_iter()
             .filter(|service| service.name != "shop");
+
         // The text before the dial depends on the site's own checks.
         let dial = |rule: &str| {
             rule.rsplit_once("; ")
@@ -324,6 +327,7 @@ fn configuration(
 {more}"
         )
     };
+
     let own_services: String = sites
         .iter()
         .enumerate()

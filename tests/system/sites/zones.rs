@@ -81,6 +81,7 @@ fn zones_have_the_same_keys_and_serials_at_all_sites() {
             .join(format!("state/keys/{SIGNED}/shared.json"))
             .exists()
     });
+
     // The others have no keys, and get them before they answer.
     sites[1..].iter_mut().for_each(Daemon::start);
     assert_eq!(keys(&sites[0]).len(), 2);
@@ -109,6 +110,7 @@ fn zones_have_the_same_keys_and_serials_at_all_sites() {
             zones.iter().all(|zone| *zone == zones[0] && has(zone))
         })
     };
+
     until("every site to hand out the same zone", PATIENCE, || {
         same("192.0.2.1").is_some()
     });
@@ -137,6 +139,7 @@ fn zones_have_the_same_keys_and_serials_at_all_sites() {
         let output = nsupdate(site.dns(), COUNTED, false, &add);
         assert_eq!(output, "", "{}", site.log());
     }
+
     until(
         "every site to have the update",
         Duration::from_secs(1),

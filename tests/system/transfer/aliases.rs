@@ -50,6 +50,7 @@ services:
     for name in ["d.test", "shop.d.test"] {
         assert_eq!(there(name), ["192.0.2.1"], "{name}");
     }
+
     cloud.change("shop A 192.0.2.2\n");
     until("the new address at the secondary", SYNC, || {
         there("d.test") == ["192.0.2.2"]

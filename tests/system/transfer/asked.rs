@@ -63,7 +63,9 @@ fn a_transfer_matches_the_zone_file() {
         lines.sort();
         lines
     };
+
     pretty(&lower(&got), &lower(&expected));
+
     // The number of messages shows that the transfer was split; each message is signed.
     let output = dig(daemon.dns(), &["a.test", "AXFR", "-y", &key()]);
     let messages: usize = output
@@ -141,6 +143,7 @@ fn only_listed_clients_may_transfer_a_zone() {
         fetch(dns, "a.test", &["-y", &key()]).is_some(),
         "hmac-sha256"
     );
+
     // The child zone has its own list of permissions, which is empty. A zone that is not served
     // here is refused too.
     let child = refused(&["child.a.test", "AXFR", "-y", &key()]);
@@ -183,6 +186,7 @@ fn signed_queries_get_signed_answers() {
             "{output}"
         );
     }
+
     let mut kdig = tool("kdig", "knot-dnsutils");
     let port = dns.port().to_string();
     let output = kdig
@@ -258,6 +262,7 @@ fn a_single_zone_can_be_reloaded() {
         .map(|zone| (zone.name.as_str(), zone.serial, zone.records))
         .collect();
     assert_eq!(shown, [("a.test.", 2, 7), ("child.a.test.", 7, 6)]);
+
     // Changed content under the same serial is applied, with a warning that secondaries will not
     // fetch it.
     daemon.write("a.zone", &zone("a.test", 2, 5, ""));
@@ -266,6 +271,7 @@ fn a_single_zone_can_be_reloaded() {
     let doubt = "the serial in its file is 2, which is not newer than 2: secondary servers will \
                  not fetch the change";
     assert!(output.out.contains(doubt), "{output}");
+
     // Reading the unchanged file again gives no warning.
     let output = daemon.cli(&["reload", "--zone", "a.test"]);
     assert!(

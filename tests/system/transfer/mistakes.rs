@@ -47,6 +47,7 @@ async fn secondaries_converge_on_the_daemons_records() {
         } else {
             reload(&daemon);
         }
+
         let complaint =
             format!("which is not newer than {known}: secondary servers will not fetch the change");
         assert!(daemon.log().contains(&complaint), "{}", daemon.log());
@@ -84,6 +85,7 @@ async fn secondaries_converge_on_the_daemons_records() {
             );
         }
     };
+
     shop_is(&["192.0.2.1"]);
 
     // No region is eligible: the daemon answers SERVFAIL, which secondaries cannot do, but they
@@ -93,6 +95,7 @@ async fn secondaries_converge_on_the_daemons_records() {
         let output = daemon.cli(&[&["region", "drain", region][..], &why].concat());
         assert!(output.succeeded(), "{output}");
     }
+
     until("SERVFAIL", SYNC, || {
         daemon.addresses("shop.d.test").is_empty()
     });

@@ -46,6 +46,7 @@ fn start(name: &str, notify: &[u16]) -> (Daemon, SocketAddr) {
         &text.replace("listen: {", &format!("listen: {{tls: [\"{tls}\"], ")),
     );
     daemon.start();
+
     // A second version, so that there is a difference to transfer from the first.
     daemon.write("a.zone", &zone("a.test", 1, 2000, ""));
     assert!(daemon.cli(&["reload"]).succeeded());
@@ -130,6 +131,7 @@ fn zones_go_out_over_tls() {
         output.contains("host2000.a.test.") && !output.contains(";; ERROR"),
         "{output}"
     );
+
     // Queries are answered over TLS 1.2 too, but zone transfers are not (RFC 9103 §7.2).
     let name = Name::parse("a.test").unwrap();
     for (version, rcode) in [(&TLS12, Rcode::REFUSED), (&TLS13, Rcode::NOERROR)] {
@@ -143,6 +145,7 @@ fn zones_go_out_over_tls() {
             (rcode, rcode == Rcode::REFUSED)
         );
     }
+
     assert!(daemon.log().contains("TLS 1.3"), "{}", daemon.log());
 }
 
@@ -179,6 +182,7 @@ fn nsd_and_bind_fetch_over_tls() {
             ))
             .unwrap()
     };
+
     assert_eq!(
         metric("transfer_ixfr"),
         secondaries.len() as f64,

@@ -260,6 +260,7 @@ pub fn in_sync(daemon: &Daemon, secondaries: &[Secondary], zone: &str, wanted: u
             );
             std::thread::sleep(Duration::from_millis(50));
         }
+
         let theirs = fetch(secondary.address, zone, &[]).unwrap();
         let missing: Vec<_> = ours.1.difference(&theirs.1).collect();
         let surplus: Vec<_> = theirs.1.difference(&ours.1).collect();
@@ -343,6 +344,7 @@ async fn knot_nsd_and_bind_stay_in_sync() {
         assert!(daemon.cli(&["reload", "--zone", "a.test"]).succeeded());
         in_sync(&daemon, &secondaries, "a.test", version);
     }
+
     let metric = |event: &str| {
         daemon
             .metric(&format!(
@@ -350,6 +352,7 @@ async fn knot_nsd_and_bind_stay_in_sync() {
             ))
             .unwrap()
     };
+
     let differences = metric("transfer_ixfr") + metric("transfer_ixfr_udp");
     assert!(
         differences >= 6.0,

@@ -72,6 +72,7 @@ fn unixtime_serials_follow_the_clock() {
     daemon.start();
     let first = serial(&daemon);
     assert!((before..=now()).contains(&first), "{first} at {before}");
+
     // A flip changes the zone, and so does another one within the same second.
     let order = |words: &[&str]| {
         let output = daemon.cli(&[&["region"], words, &["--reason", "a test"]].concat());
@@ -105,12 +106,14 @@ fn unixtime_serials_follow_the_clock() {
         4,
         "there and back, nothing has changed: {output}"
     );
+
     // Negative answers have the SOA record with the same serial.
     let output = dig(
         daemon.dns(),
         &["+noall", "+authority", "nothing.d.test", "A"],
     );
     assert!(output.contains(&format!(" {third} 60 5 ")), "{output}");
+
     // A serial in the file that is ahead of the clock is used; one that is behind is not.
     let ahead = now() + 1_000_000;
     for (wanted, file) in [(ahead, ahead), (ahead + 1, 8)] {
@@ -118,6 +121,7 @@ fn unixtime_serials_follow_the_clock() {
         assert!(daemon.cli(&["reload"]).succeeded());
         assert_eq!(serial(&daemon), wanted);
     }
+
     // A crashed process may have published serials that it had not stored: the next process begins
     // above all of them.
     daemon.kill();
@@ -168,6 +172,7 @@ fn the_primary_is_another_site() {
                 "{asked:?}: {output}"
             );
         }
+
         let heard = told.recv(&mut [0; 512]);
         assert_eq!(heard.is_ok(), hands_out);
         let why = "site ams1 keeps its serial, and fra1 does not";

@@ -105,8 +105,10 @@ fn knot_signs_a_zone_transferred_without_signatures() {
             secondary.log()
         );
     };
+
     validated("host9.a.test", "198.18.0.9");
     validated("host10.a.test", "negative response");
+
     // The next version arrives as an incremental transfer, and is signed too.
     daemon.write("a.zone", &zone("a.test", 2, 11, ""));
     let printed = daemon.cli(&["reload", "--zone", "a.test"]);

@@ -31,6 +31,7 @@ fn image(text: &str, child: Option<&str>) -> Arc<Image> {
         zone.unwrap_or_else(|diagnostics| panic!("{}\n{text}", diagnostics.render(false)))
             .0
     };
+
     let zones: Vec<_> = std::iter::once(parse(text, "x.test"))
         .chain(child.map(|child| parse(child, "c.x.test")))
         .collect();
@@ -71,12 +72,14 @@ fn random(rng: &mut Rng, serial: u32) -> String {
             }
         }
     }
+
     if rng.bool() {
         text += "cut IN NS a\n";
     }
     if rng.bool() {
         text += "c IN NS ns.c\n";
     }
+
     text
 }
 
@@ -89,6 +92,7 @@ fn contents(image: &Image) -> BTreeMap<Vec<u8>, usize> {
     while let Some(node) = walk.next(image) {
         node.push_records(&mut records);
     }
+
     counted(&records)
 }
 
@@ -112,6 +116,7 @@ fn apply(
             lines(&record)
         );
     }
+
     for (record, _) in counted(added) {
         assert_eq!(
             to.insert(record.clone(), 1),
@@ -120,6 +125,7 @@ fn apply(
             lines(&record)
         );
     }
+
     to
 }
 
@@ -168,6 +174,7 @@ fn differences_lead_from_version_to_version() {
             history.push(step);
             versions.push(next);
         }
+
         let newest = versions.last().unwrap();
         for (nth, version) in versions[..4].iter().enumerate() {
             let since = history
@@ -178,11 +185,13 @@ fn differences_lead_from_version_to_version() {
                 contents(newest),
                 "since {nth}"
             );
+
             // No record is both deleted and added.
             let gone = counted(&since.deleted);
             let come = counted(&since.added);
             assert!(gone.keys().all(|record| !come.contains_key(record)));
         }
+
         // A zone compiled from the served records is the same zone.
         let apex = Name::parse("x.test").unwrap();
         let restored = newest.restored(&apex);
@@ -203,6 +212,7 @@ fn transfer_messages_contain_the_whole_zone() {
         for host in 0..rng.usize(0..3000) {
             text += &format!("host{host} IN TXT \"{}\"\n", "x".repeat(rng.usize(1..250)));
         }
+
         if round % 4 == 0 {
             // A record set that fills a message of its own, and a record that does.
             let long = format!("\"{}\" ", "y".repeat(255)).repeat(rng.usize(60..200));
@@ -210,6 +220,7 @@ fn transfer_messages_contain_the_whole_zone() {
                 "long IN TXT {long}\nafter IN A 192.0.2.3\nafter IN A 192.0.2.4\nafter IN TXT x\n"
             );
         }
+
         let image = image(&text, None);
         let apex = Name::parse("x.test").unwrap();
         let zone = image.zone(apex.as_wire()).unwrap();
@@ -236,6 +247,7 @@ fn transfer_messages_contain_the_whole_zone() {
         ) else {
             panic!("refused");
         };
+
         let mut records = Vec::new();
         while let Some(message) = outgoing.next(0) {
             let read = Message::read(&message).unwrap();
@@ -262,6 +274,7 @@ fn transfer_messages_contain_the_whole_zone() {
                 );
             }
         }
+
         assert!(records.starts_with(&soa) && records.ends_with(&soa));
         assert_eq!(
             counted(&records[soa.len()..records.len() - soa.len()]),
@@ -293,6 +306,7 @@ fn transfers_need_a_stream_and_permission() {
         Some(OpenedTransfer::Stream(_)) => panic!("granted"),
         None => None,
     };
+
     assert_eq!(
         rcode("x.test", RecordType::AXFR).as_deref(),
         Some("REFUSED")
@@ -306,6 +320,7 @@ fn transfers_need_a_stream_and_permission() {
         Some("NOTAUTH")
     );
     assert_eq!(rcode("x.test", RecordType::SOA), None);
+
     // There are no zones of any other class.
     let mut chaos = ask(9, &apex, RecordType::AXFR, None);
     *chaos.last_mut().unwrap() = 3;
@@ -404,12 +419,14 @@ fn ixfr_over_udp_allows_no_amplification() {
         worker_of_stranger.counts[Counter::RateDropped],
         10 - slipped
     );
+
     // A valid cookie proves the client's address.
     let cookie = zoo::cookie(CLIENT, NOW);
     for _ in 0..20 {
         let told = datagram(&ixfr(&[(10, &cookie)]), &table, &mut worker_of_stranger).unwrap();
         assert_eq!(records(&told), 16);
     }
+
     // A TSIG signature proves who the client is, and the rate limit still applies.
     let mut signed = ixfr(&[]);
     TsigSigner::of_request(&key).sign(&mut signed, u64::from(NOW));
@@ -417,6 +434,7 @@ fn ixfr_over_udp_allows_no_amplification() {
         records(&datagram(&signed, &table, &mut worker()).unwrap()),
         16
     );
+
     // If the server requires cookies, it does so here too.
     let (table, _) = limited("unverified_udp_max: 512");
     let table = table.with_dns_runtime(Arc::new(zoo::dns_runtime("require", "")));
@@ -479,6 +497,7 @@ fn refusals_never_set_the_aa_flag() {
             else {
                 panic!("granted");
             };
+
             let told = Message::read(&message).unwrap();
             assert_eq!(
                 (told.rcode(), told.flags & 0x400),
@@ -512,17 +531,21 @@ fn ixfr_over_udp_returns_all_changes_or_only_the_soa() {
         let serials: Vec<_> = serials.map(|soa| soa.rdata[soa.rdata.len() - 17]).collect();
         (told.sections[0].len(), serials)
     };
+
     assert_eq!(ask_from(1, 1232), (16, vec![2, 1, 2, 2]));
+
     // The answer is far too long, or too long by one byte.
     assert_eq!(ask_from(1, 512), (1, vec![2]));
     let fits = (512..1232)
         .find(|payload| ask_from(1, *payload).0 == 16)
         .unwrap();
     assert_eq!(ask_from(1, fits - 1), (1, vec![2]));
+
     // The client has the newest version, a newer one, or one whose changes are not known.
     for known in [2, 3, 0] {
         assert_eq!(ask_from(known, 1232), (1, vec![2]), "since {known}");
     }
+
     // The request does not say which version the client has.
     let mut query = zoo::with_options(since(1, &[]), &[]);
     query.drain(query.len() - 11 - 34..query.len() - 11);
@@ -531,6 +554,7 @@ fn ixfr_over_udp_returns_all_changes_or_only_the_soa() {
         datagram(&query, &table, &mut worker()).unwrap().rcode(),
         Rcode::FORMERR
     );
+
     // Over TCP the answer is the same, but never cut to the SOA record for its size.
     for (known, records) in [(1, 16), (2, 1), (3, 1)] {
         let told = match open(
@@ -574,6 +598,7 @@ fn transfers_are_padded_only_when_encrypted() {
             if signed {
                 TsigSigner::of_request(&key).sign(&mut query, NOW.into());
             }
+
             let asker = Asker {
                 transport,
                 ..SECONDARY
@@ -583,6 +608,7 @@ fn transfers_are_padded_only_when_encrypted() {
             else {
                 panic!("refused");
             };
+
             let message = outgoing.next(NOW.into()).unwrap();
             let what = format!("{transport:?} {signed}: {} octets", message.len());
             assert_eq!(message.len() % 468 == 0, padded, "{what}");
@@ -625,6 +651,7 @@ fn signed_answers_keep_the_message_id_of_a_forwarder() {
                 .unwrap_or_else(|why| panic!("{rtype} {payload}: {why}"));
         }
     }
+
     // A refusal is signed too, because anybody could forge an unsigned one.
     let mut query = ask(9, &Name::parse("y.test").unwrap(), RecordType::AXFR, None);
     let mut signer = TsigSigner::of_request(&key);
@@ -634,6 +661,7 @@ fn signed_answers_keep_the_message_id_of_a_forwarder() {
     else {
         panic!("granted");
     };
+
     assert_eq!(Message::read(&message).unwrap().rcode(), Rcode::NOTAUTH);
     signer.verify(&message, NOW.into()).unwrap();
 }
@@ -676,6 +704,7 @@ fn signatures_make_no_answer_longer_than_its_bound() {
             cut.push(payload)
         }
     }
+
     // The answer is complete as soon as it fits together with its signature, and no sooner.
     assert_eq!(whole[0].1, usize::from(whole[0].0));
     assert_eq!(cut.last().unwrap() + 1, whole[0].0);
@@ -716,8 +745,10 @@ fn an_unverified_udp_client_gets_only_the_soa() {
                 1
             );
         }
+
         crate::common::now() - started
     };
+
     let shown = time(&[(10, &cookie)]);
     let forged = time(&[]);
     assert!(

@@ -25,6 +25,7 @@ pub fn zone(origin: &str, serial: u32, hosts: usize, more: &str) -> String {
             host % 250
         ));
     }
+
     text + more
 }
 

@@ -206,6 +206,7 @@ impl Diagnostics {
             Renderer::plain()
         };
         let mut out = String::new();
+
         // Errors take priority over warnings within `SHOWN_MAX`.
         let mut room = [SHOWN_MAX.saturating_sub(self.errors()), SHOWN_MAX];
         for diagnostic in &self.all {
@@ -215,9 +216,11 @@ impl Diagnostics {
                 let _ = writeln!(out, "{}\n", diagnostic.render(&renderer));
             }
         }
+
         if self.all.len() > SHOWN_MAX {
             let _ = writeln!(out, "… and {} more", self.all.len() - SHOWN_MAX);
         }
+
         out
     }
 }
@@ -264,13 +267,16 @@ impl Diagnostic {
                 // The mask keeps the length, so that the annotation stays aligned.
                 text.replace_range(secret.clone(), &"*".repeat(secret.len()));
             }
+
             let snippet = Snippet::source(text).line_start(line).path(source.name());
             let span = span.start - around.start..span.end - around.start;
             title.element(snippet.annotation(AnnotationKind::Primary.span(span)))
         };
+
         if let Some(help) = &self.help {
             group = group.element(Level::HELP.message(help.as_str()));
         }
+
         renderer.render(&[group])
     }
 }
@@ -341,6 +347,7 @@ mod tests {
         for nth in 0..2 * SHOWN_MAX {
             diagnostics.warn(&place, format!("remark {nth}"));
         }
+
         diagnostics.error(&place, "broken");
         let text = diagnostics.render(false);
         assert!(

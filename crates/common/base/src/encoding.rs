@@ -16,6 +16,7 @@ pub fn from_base64(text: impl AsRef<[u8]>) -> Option<Vec<u8>> {
         .copied()
         .filter(|byte| !byte.is_ascii_whitespace())
         .collect();
+
     // The library would accept two values in a row, such as a secret that was pasted twice.
     let ends_at_padding = digits
         .iter()
@@ -43,6 +44,7 @@ pub fn percent_encoded(text: &str, kept: &[u8]) -> String {
             out.push_str(&format!("%{byte:02X}"));
         }
     }
+
     out
 }
 

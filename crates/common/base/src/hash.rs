@@ -27,6 +27,7 @@ mod tests {
     #[test]
     fn results_never_change() {
         assert_eq!(stable_hash(b""), mix(0xcbf2_9ce4_8422_2325));
+
         // The test vectors of SplitMix64 with seed 1234567 (Vigna, prng.di.unimi.it).
         let step = 0x9e37_79b9_7f4a_7c15u64;
         assert_eq!(

@@ -182,6 +182,7 @@ impl<I: Index, T> Named<I, T> {
         if self.names.ids.contains_key(name) || self.items.len() >= I::MAX {
             return Err(item);
         }
+
         let id = I::from_position(self.items.len());
         let name: Arc<str> = name.into();
         let names = Arc::make_mut(&mut self.names);

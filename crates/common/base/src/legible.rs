@@ -17,6 +17,7 @@ pub fn shortened(text: &str) -> Cow<'_, str> {
     if text.len() <= QUOTED_BYTES_MAX {
         return Cow::Borrowed(text);
     }
+
     // The last character boundary at or before an offset.
     let cut = |at: usize| {
         (0..=at)
@@ -85,10 +86,12 @@ fn escaped(text: &str, kept: impl Fn(char) -> bool) -> Cow<'_, str> {
     if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
         return Cow::Borrowed(text);
     }
+
     let is_fine = |char: char| !is_terminal_control(char) || kept(char);
     if text.chars().all(is_fine) {
         return Cow::Borrowed(text);
     }
+
     let mut out = String::with_capacity(text.len() + 8);
     for char in text.chars() {
         if is_fine(char) {
@@ -97,6 +100,7 @@ fn escaped(text: &str, kept: impl Fn(char) -> bool) -> Cow<'_, str> {
             push_escaped(char, &mut out)
         }
     }
+
     Cow::Owned(out)
 }
 
@@ -160,6 +164,7 @@ mod tests {
         ] {
             assert_eq!(legible(message), shown);
         }
+
         assert_eq!(legible_lines("one\ntwo\r\x1b[1m"), "one\ntwo\\r\\x1b[1m");
         assert!(matches!(legible("fine"), Cow::Borrowed("fine")));
     }

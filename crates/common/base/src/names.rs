@@ -30,6 +30,7 @@ fn distance(a: &str, b: &str) -> usize {
     for (i, row) in rows.iter_mut().enumerate() {
         row[0] = i;
     }
+
     rows[0] = (0..=b.len()).collect();
     for i in 1..=a.len() {
         for j in 1..=b.len() {
@@ -41,6 +42,7 @@ fn distance(a: &str, b: &str) -> usize {
             rows[i][j] = best;
         }
     }
+
     rows[a.len()][b.len()]
 }
 

@@ -71,6 +71,7 @@ impl Prefix {
         if len > bits_of(address) {
             return Err(PrefixError::length(&len.to_string(), address));
         }
+
         let right = Self::around(address, len);
         if right.first() == address.to_canonical() {
             Ok(right)
@@ -177,6 +178,7 @@ impl FromStr for Prefix {
         let Some(length) = length else {
             return Ok(Self::host(address));
         };
+
         // `parse` alone would also accept "+8".
         let digits = !length.is_empty() && length.bytes().all(|byte| byte.is_ascii_digit());
         match length.parse() {
@@ -238,10 +240,12 @@ mod tests {
         ] {
             assert_eq!(prefix(text).to_string(), text);
         }
+
         assert_eq!(prefix("192.0.2.1").to_string(), "192.0.2.1/32");
         assert_eq!(prefix("2001:db8::1").to_string(), "2001:db8::1/128");
         assert_eq!(prefix("::ffff:192.0.2.0/120"), prefix("192.0.2.0/24"));
         assert_eq!(prefix("::ffff:192.0.2.1"), prefix("192.0.2.1"));
+
         // Wider than the mapped addresses: not all of it is IPv4.
         assert_eq!(prefix("::/80").to_string(), "::/80");
     }
@@ -315,6 +319,7 @@ mod tests {
         #[test]
         fn a_network_holds_what_lies_between_its_ends(a in address(), b in address(), len in 0u8..=128) {
             let network = Prefix::around(a, len);
+
             // A mapped address is an IPv4 address, and lies in no wider IPv6 network.
             prop_assert!(network.contains(a) || a.to_canonical().is_ipv4() != network.is_ipv4());
             prop_assert_eq!(network.to_string().parse::<Prefix>(), Ok(network));

@@ -80,6 +80,7 @@ pub fn masked(text: &str, secrets: &[Secret]) -> String {
             hidden[at..at + len].fill(true);
         }
     }
+
     let mut out = String::with_capacity(text.len());
     let mut hiding = false;
     for (at, char) in text.char_indices() {
@@ -89,6 +90,7 @@ pub fn masked(text: &str, secrets: &[Secret]) -> String {
             (true, true) => {}
         }
     }
+
     out
 }
 
@@ -96,6 +98,7 @@ pub fn masked(text: &str, secrets: &[Secret]) -> String {
 /// a token of a well-known form. References such as `{file: …}` are not secrets.
 pub fn written_secrets(text: &str) -> Vec<Range<usize>> {
     let mut found = Vec::new();
+
     // A large file repeats a few keys thousands of times.
     let mut verdicts = HashMap::new();
     for (at, sign) in text.match_indices([':', '=']) {
@@ -126,10 +129,12 @@ pub fn written_secrets(text: &str) -> Vec<Range<usize>> {
             ));
         }
     }
+
     // Slack's webhooks have their secret in the path.
     for (at, start) in text.match_indices("/services/T") {
         found.push(value_at(text, at + start.len(), false));
     }
+
     for (at, start) in SECRET_STARTS
         .iter()
         .flat_map(|start| text.match_indices(start))
@@ -138,6 +143,7 @@ pub fn written_secrets(text: &str) -> Vec<Range<usize>> {
             Some(value_at(text, at + start.len(), false)).filter(|value| value.len() >= PART_MIN),
         );
     }
+
     found.retain(|range| !range.is_empty());
     found
 }

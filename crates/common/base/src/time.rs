@@ -116,6 +116,7 @@ pub fn parse_span(text: &str) -> Result<Duration, String> {
             "`{text}` has no unit; write {text}s, {text}m or {text}ms"
         ));
     }
+
     let none = || format!("`{text}` is not a duration; write it like 30s, 1m30s or 250ms");
     let (days, rest) = match text.split_once('d') {
         Some((days, rest)) if days.bytes().all(|byte| byte.is_ascii_digit()) => {
@@ -127,9 +128,11 @@ pub fn parse_span(text: &str) -> Result<Duration, String> {
         }
         _ => (Duration::ZERO, text),
     };
+
     if rest.is_empty() && !text.is_empty() {
         return Ok(days);
     }
+
     let rest = PARSER.parse_unsigned_duration(rest).map_err(|_| none())?;
     days.checked_add(rest).ok_or_else(none)
 }
@@ -189,6 +192,7 @@ fn format_rounded(span: Duration, divide: fn(u128, u128) -> u128) -> String {
         micros if micros < DAY.1 => MINUTE.1,
         _ => HOUR.1,
     };
+
     // The units are chosen after rounding, which can carry: 59.96 s is 1 min.
     let micros = divide(span.as_micros(), precision) * precision;
     let two_units = |(symbol, length): Unit, (minor_symbol, minor_length): Unit| match micros
@@ -198,6 +202,7 @@ fn format_rounded(span: Duration, divide: fn(u128, u128) -> u128) -> String {
         0 => format!("{} {symbol}", micros / length),
         minor => format!("{} {symbol} {minor} {minor_symbol}", micros / length),
     };
+
     match micros {
         _ if micros >= DAY.1 => two_units(DAY, HOUR),
         _ if micros >= HOUR.1 => two_units(HOUR, MINUTE),

@@ -27,11 +27,13 @@ impl BlankKey {
             } else {
                 Self::all(node)
             };
+
             for mut blank in below {
                 blank.path.insert(0, step.to_string());
                 found.push(blank);
             }
         };
+
         match &tree.value {
             Value::Map(entries) => entries
                 .iter()
@@ -44,6 +46,7 @@ impl BlankKey {
             }
             _ => {}
         }
+
         found
     }
 

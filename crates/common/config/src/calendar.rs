@@ -45,6 +45,7 @@ impl Calendar {
                 return Some(next);
             }
         }
+
         None
     }
 
@@ -98,11 +99,13 @@ mod tests {
             next(&calendar, "2026-12-21T00:00:00Z"),
             "2027-01-04T09:00:00Z"
         );
+
         // Not the moment itself, which was the last time.
         assert_eq!(
             next(&calendar, "2027-01-04T09:00:00Z"),
             "2027-02-01T09:00:00Z"
         );
+
         // In summer its clocks are an hour ahead.
         assert_eq!(
             next(&calendar, "2027-06-30T00:00:00Z"),

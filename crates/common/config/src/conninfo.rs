@@ -25,6 +25,7 @@ impl Conninfo {
             {
                 return None;
             }
+
             let quoted = after.strip_prefix('\'');
             let mut letters = quoted.unwrap_or(after).chars();
             let mut value = String::new();
@@ -37,9 +38,11 @@ impl Conninfo {
                     (Some(letter), _) => value.push(letter),
                 }
             }
+
             pairs.push((keyword.to_owned(), value));
             rest = letters.as_str().trim_start();
         }
+
         Some(Self(pairs))
     }
 

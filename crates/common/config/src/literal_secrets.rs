@@ -29,11 +29,13 @@ pub fn literal_secrets(source: &Arc<SourceText>) -> Vec<LiteralSecret> {
     let parents = OPEN_MAPS
         .into_iter()
         .chain(SECRET_VALUES.map(|(parent, _)| parent));
+
     // Most files are not worth parsing again.
     let is_suspect = !in_text.is_empty() || parents.into_iter().any(|parent| text.contains(parent));
     let Some(tree) = is_suspect.then(|| yaml::parse(source).ok()).flatten() else {
         return Vec::new();
     };
+
     let mut scalars = Vec::new();
     visit(&tree, ["", ""], &mut scalars);
     scalars.sort_by_key(|(range, _)| range.start);
@@ -45,6 +47,7 @@ pub fn literal_secrets(source: &Arc<SourceText>) -> Vec<LiteralSecret> {
         let line = text[..range.start].rsplit('\n').next().unwrap_or_default();
         !is_in_scalar && (line.starts_with('#') || line.contains(" #"))
     };
+
     let comments = in_text
         .into_iter()
         .filter(is_comment)

@@ -35,6 +35,7 @@ pub fn read<T: DeserializeOwned>(node: &Node, diagnostics: &mut Diagnostics) -> 
             Err(fault) => fault,
         };
         let place = fault.place.clone().unwrap_or_else(|| tree.place.clone());
+
         // Missing because it was cut out in an earlier round, and so already reported.
         let reported = fault.missing && cut.contains(&place);
         fault.path.reverse();
@@ -47,14 +48,17 @@ pub fn read<T: DeserializeOwned>(node: &Node, diagnostics: &mut Diagnostics) -> 
                 fault.message = "expected a mapping, found a text".to_owned();
                 fault.secret = true;
             }
+
             let diagnostic = diagnostics.error(&place, fault.message).maybe_help(help);
             if fault.secret {
                 diagnostic.secret();
             }
         }
+
         let parent = cut_out(tree.to_mut(), &fault.path)?;
         cut.push(parent);
     }
+
     diagnostics.error(
         &node.place,
         "too many errors; the rest of this part was not read",
@@ -75,10 +79,12 @@ fn follow<'a>(mut at: &'a Node, path: &[PathSegment]) -> (Vec<&'a str>, &'a Valu
             }
             _ => None,
         };
+
         let Some((key, node)) = next else { break };
         keys.extend(key);
         at = node;
     }
+
     (keys, &at.value)
 }
 
@@ -94,6 +100,7 @@ fn cut_out(tree: &mut Node, path: &[PathSegment]) -> Option<SourceSpan> {
             _ => return None,
         };
     }
+
     let place = at.place.clone();
     match (last, &mut at.value) {
         (PathSegment::Key(position), Value::Map(entries)) if *position < entries.len() => {
@@ -104,6 +111,7 @@ fn cut_out(tree: &mut Node, path: &[PathSegment]) -> Option<SourceSpan> {
         }
         _ => return None,
     }
+
     Some(place)
 }
 
@@ -175,6 +183,7 @@ impl<'de, T: de::Deserialize<'de>> de::Deserialize<'de> for Placed<T> {
                 })
             }
         }
+
         deserializer.deserialize_newtype_struct(PLACED, Inner(std::marker::PhantomData))
     }
 }
@@ -191,6 +200,7 @@ impl<'de> de::Deserialize<'de> for Node {
                 handed()
             }
         }
+
         deserializer.deserialize_newtype_struct(NODE, Whole)
     }
 }
@@ -217,6 +227,7 @@ impl<'de, T: de::Deserialize<'de>> de::Deserialize<'de> for Entries<T> {
                 Ok(Entries(entries))
             }
         }
+
         deserializer.deserialize_map(Each(std::marker::PhantomData))
     }
 }
@@ -237,6 +248,7 @@ impl<'de, S: de::Deserialize<'de>, T: de::Deserialize<'de>> de::Deserialize<'de>
                 Ok(Beside { shared, own })
             }
         }
+
         deserializer.deserialize_tuple_struct(BESIDE, 2, Both(std::marker::PhantomData))
     }
 }

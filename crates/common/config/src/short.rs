@@ -16,6 +16,7 @@ pub(super) fn mapping(shape: &str, node: &Node) -> Option<Vec<(Key, Node)>> {
             node,
         )
     };
+
     let keys: &[&str] = match (shape, &node.value) {
         ("Records", _) => {
             return addresses(node).map(|all| {
@@ -32,6 +33,7 @@ pub(super) fn mapping(shape: &str, node: &Node) -> Option<Vec<(Key, Node)>> {
         ("IcmpCheck", _) => &["host"],
         _ => return None,
     };
+
     Some(keys.iter().map(|key| entry(key, node.clone())).collect())
 }
 
@@ -57,6 +59,7 @@ fn addresses(node: &Node) -> Option<Vec<(&'static str, Node)>> {
             return None;
         }
     }
+
     let list = |items| Node {
         place: node.place.clone(),
         value: Value::List(items),

@@ -57,11 +57,13 @@ fn tab(text: &str, noticed: usize) -> Option<SyntaxError> {
                 help: "indent with spaces, as many as the neighbouring keys have",
             });
         }
+
         at += line.len();
         if at > noticed {
             break;
         }
     }
+
     None
 }
 
@@ -72,6 +74,7 @@ pub(super) fn with_blanks(text: &str) -> Cow<'_, str> {
     if !text.contains(SPACE) {
         return Cow::Borrowed(text);
     }
+
     let mut out = String::with_capacity(text.len());
     let mut before_key = true;
     for character in text.chars() {
@@ -84,6 +87,7 @@ pub(super) fn with_blanks(text: &str) -> Cow<'_, str> {
         before_key = character == '\n' || (before_key && character == ' ');
         out.push(character);
     }
+
     Cow::Owned(out)
 }
 
@@ -95,6 +99,7 @@ fn open_quote(text: &str, noticed: usize) -> Option<SyntaxError> {
         if at > noticed {
             break;
         }
+
         let mut after = text[at + line.len()..].lines();
         let next = after
             .find(|line| !line.trim_start().starts_with('#'))
@@ -108,8 +113,10 @@ fn open_quote(text: &str, noticed: usize) -> Option<SyntaxError> {
                 help: "close it on its line",
             });
         }
+
         at += line.len();
     }
+
     None
 }
 
@@ -146,6 +153,7 @@ fn unclosed(line: &str) -> Option<usize> {
         }
         before = character;
     }
+
     open.map(|(at, _)| at)
 }
 
@@ -174,10 +182,12 @@ fn odd_indent(text: &str, noticed: usize) -> Option<SyntaxError> {
         if is_last {
             break;
         }
+
         let content = line.split(" #").next().unwrap_or_default().trim();
         if content.is_empty() || content.starts_with('#') {
             continue;
         }
+
         // Look one line further than the parser got: it notices a value that ends too soon at the
         // value, and the misplaced key is on the line after it.
         is_last = from > noticed;
@@ -193,10 +203,12 @@ fn odd_indent(text: &str, noticed: usize) -> Option<SyntaxError> {
         if was_inside {
             continue;
         }
+
         while columns.last().is_some_and(|last| *last > column) {
             columns.pop();
             opens = false;
         }
+
         let fits = columns.last().is_none_or(|last| *last == column || opens);
         if !fits || (columns.is_empty() && column > 0) {
             let start = from + column;
@@ -209,15 +221,19 @@ fn odd_indent(text: &str, noticed: usize) -> Option<SyntaxError> {
                 help: "align it with the other keys of its mapping",
             });
         }
+
         if columns.last() != Some(&column) {
             columns.push(column);
         }
+
         // The further keys of a list item line up behind its dash.
         if line.trim_start().starts_with("- ") {
             columns.push(column + 2);
         }
+
         opens = content.ends_with(':') || content.ends_with('|') || content.ends_with('>');
     }
+
     None
 }
 
@@ -248,6 +264,7 @@ mod tests {
         );
         assert_eq!(found("a: \"x\n  y\"\nb: it's # \"\n"), None);
         assert_eq!(found("a: {b: 'it''s', c: \"d\"}\n"), None);
+
         // The next text's opening quote closes it.
         let (line, message) = found("a: 1\nb: {c: \"x, d: {e: \"8.\"}}\nf: 2\n").unwrap();
         assert!(

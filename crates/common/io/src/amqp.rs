@@ -134,6 +134,7 @@ where
         Err(_) => Published::Hung,
         Ok(outcome) => outcome?,
     };
+
     // The outcome is already known, so a failed close does not matter.
     let _ = deadline.within(CLEANUP_MAX).bound(channel.close()).await;
     Ok(outcome)
@@ -152,6 +153,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
         self.send(b"AMQP\x00\x00\x09\x01").await?;
         self.expect(START).await?;
         let mut body = Writer::method(START_OK);
+
         // Without this capability a wrong password ends in a closed socket and no error message
         // (RabbitMQ, "Authentication Failure Notification").
         body.long_bytes(&capabilities(&[
@@ -163,6 +165,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
         body.short("en_US");
         self.frame(METHOD, 0, &body.0).await?;
         let tune = self.expect(TUNE).await?;
+
         // Accepts the server's limits, and turns heartbeats off: the connection is short-lived.
         let limits = tune
             .get(4..10)
@@ -192,12 +195,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
         const TEXT: &[u8] = b"pointsman";
         let mut body = Writer::method(PUBLISH);
         body.0.extend_from_slice(&0u16.to_be_bytes());
+
         // The default exchange routes by the queue's name.
         body.short("");
         body.short(queue);
+
         // The mandatory flag: the server returns the message if there is no such queue.
         body.0.push(1);
         self.frame(METHOD, 1, &body.0).await?;
+
         // Section 4.2.6.1: class, weight, size, flags (expiration is bit 8), properties.
         let mut header = Writer(Vec::new());
         header.0.extend_from_slice(&60u16.to_be_bytes());
@@ -242,6 +248,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
         if method == wanted {
             return Ok(body);
         }
+
         self.refuse(method, &body)?;
         Err(self.invalid_response(&format!(
             "method {}.{} instead of {}.{}",
@@ -255,6 +262,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
         if method != CLOSE && method != CHANNEL_CLOSE {
             return Ok(());
         }
+
         let code = body
             .get(4..6)
             .map_or(0, |bytes| u16::from_be_bytes([bytes[0], bytes[1]]));
@@ -286,6 +294,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
             let Some(head) = body.get(..4) else {
                 return Err(self.invalid_response("a method without a number"));
             };
+
             let method = (
                 u16::from_be_bytes([head[0], head[1]]),
                 u16::from_be_bytes([head[2], head[3]]),
@@ -297,20 +306,24 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
     async fn read(&mut self) -> Result<(u8, Vec<u8>), Failure> {
         let mut head = [0; 7];
         self.read_exact(&mut head).await?;
+
         // A server that does not speak this version answers with the protocol header of its own.
         if &head[..4] == b"AMQP" {
             return Err(self.invalid_response("the header of another version"));
         }
+
         if failure::is_tls(&head) {
             return Err(Failure::rubbish(format!(
                 "{} speaks TLS: add `tls: true`",
                 self.peer
             )));
         }
+
         let size = u32::from_be_bytes([head[3], head[4], head[5], head[6]]) as usize;
         if !matches!(head[0], 1..=3 | 8) || size > FRAME_BYTES_MAX {
             return Err(self.invalid_response("an invalid frame"));
         }
+
         let mut body = vec![0; size + 1];
         self.read_exact(&mut body).await?;
         match body.pop() {
@@ -360,6 +373,7 @@ fn capabilities(names: &[&str]) -> Vec<u8> {
         inner.short(name);
         inner.0.extend_from_slice(b"t\x01");
     }
+
     let mut table = Writer(Vec::new());
     table.short("capabilities");
     table.0.push(b'F');

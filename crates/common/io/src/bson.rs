@@ -140,7 +140,9 @@ fn write<'a>(elements: &mut dyn Iterator<Item = (&'a str, &'a Value)>, out: &mut
             Value::Number(_) => 18,
             Value::Timestamp(..) => 17,
         };
+
         out.push(kind);
+
         // In BSON a zero byte ends a name. No name used here holds one.
         out.extend(name.bytes().filter(|byte| *byte != 0));
         out.push(0);
@@ -182,6 +184,7 @@ fn write<'a>(elements: &mut dyn Iterator<Item = (&'a str, &'a Value)>, out: &mut
             }
         }
     }
+
     out.push(0);
     let total = length(out.len() - start);
     out[start..start + 4].copy_from_slice(&total);
@@ -247,6 +250,7 @@ impl<'a> Reader<'a> {
             let name = reader.name()?;
             elements.push((name, reader.value(kind, depth)?));
         }
+
         self.elements = reader.elements;
         (self.array()? == [0]).then_some(elements)
     }
@@ -350,6 +354,7 @@ mod tests {
         for skipped in ["when", "re", "code", "dec"] {
             assert_eq!(read.get(skipped), Some(&Value::Other), "{skipped}");
         }
+
         assert_eq!(
             (read.get("min"), read.number("last")),
             (Some(&Value::Null), Some(9))
@@ -378,6 +383,7 @@ mod tests {
             .with("id", Value::Id([7; 12]));
         let bytes = document.encode();
         assert_eq!(Document::decode(&bytes), Some(document));
+
         // A truncated or altered document is refused or read as another one, and never causes a
         // panic.
         for n in 0..bytes.len() {
@@ -402,6 +408,7 @@ mod tests {
         let many = |n: usize| Document::default().with("a", Value::Array(vec![Value::Null; n]));
         assert!(Document::decode(&many(ELEMENTS_MAX - 1).encode()).is_some());
         assert!(Document::decode(&many(ELEMENTS_MAX).encode()).is_none());
+
         // A negative length, and one beyond the end.
         assert!(Document::decode(&hex("ffffffff00")).is_none());
         assert!(Document::decode(&hex("ffffff7f00")).is_none());

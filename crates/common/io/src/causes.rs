@@ -10,6 +10,7 @@ pub(super) fn find<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> 
         if let Some(found) = error.downcast_ref::<E>() {
             return Some(found);
         }
+
         // An `io::Error` that wraps another error returns that error's cause as its source, and
         // skips the error itself.
         if let Some(wrapped) = error
@@ -19,8 +20,10 @@ pub(super) fn find<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> 
         {
             return Some(found);
         }
+
         next = error.source();
     }
+
     None
 }
 

@@ -175,13 +175,16 @@ impl Certificate {
     /// The changed pair cannot be used. Reported once for each change; the pair in use stays.
     pub fn refresh(&self, now: Timestamp) -> Result<Option<Timestamp>, String> {
         let mut watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
+
         // Taken before reading, so that a change in between is noticed at the next call.
         let stamps = stamps(&watched.files);
         let has_changed = std::mem::replace(&mut watched.stamps, stamps) != stamps;
+
         // The stamps do not show repaired permissions.
         if !has_changed && self.fault.load().is_none() {
             return Ok(None);
         }
+
         let loaded = self.load(&watched.files, now);
         self.fault.store(loaded.clone().err().map(Arc::new));
         if has_changed {
@@ -200,6 +203,7 @@ impl Certificate {
                 "{path}: expired at {ends}; the one in use lasts until {in_use}"
             ));
         }
+
         self.current.store(Some(Arc::new(new)));
         Ok(ends)
     }

@@ -42,6 +42,7 @@ impl ClientCa {
                 .add(certificate)
                 .map_err(|why| fail(tls_errors::describe(&why)))?;
         }
+
         let provider = Arc::new(ring::default_provider());
         let verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
@@ -75,6 +76,7 @@ impl ClientCa {
                 .filter_map(|name| name.as_str().ok().map(str::to_owned))
                 .collect());
         };
+
         let names = alternatives
             .value
             .general_names

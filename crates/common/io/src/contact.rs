@@ -63,6 +63,7 @@ impl Phases {
             }
             before = at;
         }
+
         description.join(", ")
     }
 }
@@ -269,6 +270,7 @@ impl Contact {
                 format!("{host} → {}", shown.join(", "))
             });
         }
+
         Ok(Addresses {
             untried: addresses.into_iter(),
             failures: Vec::new(),
@@ -311,10 +313,12 @@ impl Contact {
                 }
             }
         }
+
         let failure = addresses.failure();
         if failure.class == FailureClass::Refused {
             self.phases.refused = Some(self.took());
         }
+
         Err(failure)
     }
 
@@ -336,12 +340,15 @@ impl Contact {
             if close == Close::Abruptly {
                 socket.set_zero_linger().map_err(of_connect)?;
             }
+
             if let Some(source) = source {
                 socket
                     .bind((source, 0).into())
                     .map_err(|error| Failure::of_source(&error, source))?;
             }
+
             let stream = socket.connect(peer).await.map_err(of_connect)?;
+
             // Requests are small and written whole, so they must not wait for an ACK (Nagle's
             // algorithm).
             stream.set_nodelay(true).map_err(of_connect)?;
@@ -390,6 +397,7 @@ impl Contact {
             own.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
             config = Arc::new(own);
         }
+
         let connector = TlsConnector::from(config);
         let stream = self.bound(connector.connect(name, stream)).await?;
         let stream = stream.map_err(|error| match causes::find::<rustls::Error>(&error) {
@@ -437,6 +445,7 @@ impl Addresses {
                 chosen
             }
         };
+
         let chosen = self.failures.into_iter().reduce(more_informative);
         chosen.unwrap_or_else(|| Failure::unmeasured("the name has no address"))
     }
@@ -529,9 +538,11 @@ mod tests {
                 .connect(&net, &at("both.example", port), Close::Gracefully)
                 .await
         };
+
         // One address refuses or has no route from here, and the other answers.
         assert!(connect(["127.0.0.9", "127.0.0.1"]).await.is_ok());
         assert!(connect(["255.255.255.255", "127.0.0.1"]).await.is_ok());
+
         // No address answers: the target's failure is reported rather than this machine's.
         let failure = connect(["255.255.255.255", "127.0.0.9"]).await.unwrap_err();
         assert_eq!(

@@ -159,11 +159,13 @@ pub async fn log_in<'a>(
         }
         _ => return Err(session.invalid_response("its first answer")),
     }
+
     let Some((user, password)) = target.plain else {
         return Err(Failure::denied(format!(
             "{to} requires a user and a password"
         )));
     };
+
     let token = format!("\0{user}\0{}", password.reveal());
     let mut answer = length(token.len()).to_be_bytes().to_vec();
     answer.extend_from_slice(token.as_bytes());
@@ -230,6 +232,7 @@ impl Session<'_> {
             body.push(0);
             request.extend(frame(opcode::QUERY, stream, &body));
         }
+
         self.wire.send(contact, &request).await?;
         let mut answers: Vec<Option<Answer>> = vec![None; questions.len()];
         for _ in questions {
@@ -245,11 +248,13 @@ impl Session<'_> {
                 opcode::ERROR => Answer::Error(self.complaint(&body)?),
                 _ => return Err(self.invalid_response("an answer")),
             };
+
             let place = usize::try_from(stream)
                 .ok()
                 .and_then(|stream| answers.get_mut(stream));
             *place.ok_or_else(|| self.invalid_response("a stream number"))? = Some(answer);
         }
+
         answers
             .into_iter()
             .collect::<Option<Vec<_>>>()
@@ -267,6 +272,7 @@ impl Session<'_> {
         let size = usize::try_from(i32::from_be_bytes(size))
             .ok()
             .filter(|size| *size <= BYTES_MAX);
+
         // A node that does not speak this version answers in its own, with an error.
         let size = if version & ANSWER != 0 && (version == VERSION | ANSWER || opcode == 0) {
             size
@@ -276,10 +282,12 @@ impl Session<'_> {
         let Some(size) = size else {
             return Err(self.invalid_response("a frame"));
         };
+
         let mut body = self.wire.take(contact, size).await?;
         if flags & TRACING != 0 {
             body = body.get(16..).unwrap_or_default();
         }
+
         if flags & WARNING != 0 {
             let mut reader = Reader(body);
             let skipped = (|| {
@@ -290,6 +298,7 @@ impl Session<'_> {
             })();
             body = skipped.unwrap_or_default();
         }
+
         let body = body.to_vec();
         Ok(Frame {
             opcode,
@@ -369,6 +378,7 @@ fn complaint(body: &[u8]) -> Option<ServerError> {
         }
         _ => None,
     };
+
     Some(ServerError {
         code,
         description: detail,
@@ -386,6 +396,7 @@ fn rows(body: &[u8]) -> Option<Vec<Row>> {
     if reader.i32()? != ROWS {
         return Some(Vec::new());
     }
+
     let flags = reader.i32()?;
     let columns = usize::try_from(reader.i32()?)
         .ok()
@@ -393,6 +404,7 @@ fn rows(body: &[u8]) -> Option<Vec<Row>> {
     if flags & MORE_PAGES != 0 {
         reader.cell()?;
     }
+
     if flags & NO_METADATA == 0 {
         if flags & ONE_TABLE != 0 {
             reader.string()?;
@@ -407,11 +419,14 @@ fn rows(body: &[u8]) -> Option<Vec<Row>> {
             reader.kind(DEPTH_MAX)?;
         }
     }
+
     let count = usize::try_from(reader.i32()?).ok()?;
+
     // Each cell takes at least four bytes.
     if columns == 0 || count > reader.0.len() / (4 * columns) {
         return (count == 0).then(Vec::new);
     }
+
     (0..count)
         .map(|_| (0..columns).map(|_| reader.cell()).collect())
         .collect()
@@ -425,6 +440,7 @@ pub fn elements(cell: &[u8], per: usize) -> Option<Vec<&[u8]>> {
     if count > reader.0.len() / 4 {
         return None;
     }
+
     (0..count)
         .map(|_| {
             let size = usize::try_from(reader.i32()?).ok()?;
@@ -488,6 +504,7 @@ impl<'a> Reader<'a> {
             }
             _ => {}
         }
+
         Some(())
     }
 }
@@ -513,6 +530,7 @@ mod tests {
             read.line(),
             "Unavailable, 1 of 2 replicas are alive according to its gossip"
         );
+
         // One of the two replicas needed has answered, and it did not send the data itself.
         let timeout = error(
             0x1200,
@@ -540,6 +558,7 @@ mod tests {
         ] {
             assert!(is_lost(&bad(lost)), "{lost}");
         }
+
         assert!(!is_lost(&bad(
             "Provided username pm and/or password are incorrect"
         )));
@@ -551,6 +570,7 @@ mod tests {
         for text in ["system", "local"] {
             string(&mut body, text);
         }
+
         string(&mut body, "tokens");
         body.extend_from_slice(&[0, 0x22, 0, 0x0d]);
         string(&mut body, "replication");
@@ -558,6 +578,7 @@ mod tests {
         for text in ["ks", "type"] {
             string(&mut body, text);
         }
+
         body.extend_from_slice(&[0, 1]);
         string(&mut body, "field");
         body.extend_from_slice(&[0, 0x31, 0, 1, 0, 9]);
@@ -573,6 +594,7 @@ mod tests {
         for cut in 0..body.len() {
             assert_eq!(rows(&body[..cut]), None, "{cut}");
         }
+
         // A result that claims a billion rows and does not hold them.
         let mut many = body.clone();
         let at = body.len() - 4 - tokens.len() - 4 - 4;

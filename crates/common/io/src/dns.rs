@@ -40,6 +40,7 @@ pub async fn ask_server(
     if recursion {
         query[2] |= RECURSION_DESIRED;
     }
+
     let fits = |message: &Message| is_answer(message, id, name, rtype);
     let late = |_| format!("{server} does not answer in time");
     match deadline
@@ -51,6 +52,7 @@ pub async fn ask_server(
         // Truncated, lost, or blocked by a middlebox: ask over TCP.
         _ => {}
     }
+
     let connected = deadline
         .bound(TcpStream::connect(server))
         .await
@@ -102,6 +104,7 @@ pub async fn send_message(
         let mut answer = vec![0; usize::from(length)];
         connection.read_exact(&mut answer).await.map(|_| answer)
     };
+
     let after =
         |why: String| SendError::After(format!("{server} accepted the message, and then: {why}"));
     let answer = deadline
@@ -139,6 +142,7 @@ pub async fn query(
     if recursion {
         query[2] |= RECURSION_DESIRED;
     }
+
     let question = (id, name, rtype);
     while let Some((address, share)) = addresses.next(contact.deadline()) {
         let source = net.source().towards(address.ip());
@@ -159,6 +163,7 @@ pub async fn query(
             }
         }
     }
+
     Err(addresses.failure())
 }
 
@@ -209,6 +214,7 @@ async fn query_over_udp(
             }
         }
     }
+
     Err(Failure::silent(format!(
         "no answer from {address} to {SENDS_MAX} queries over UDP"
     )))
@@ -229,6 +235,7 @@ async fn query_over_tcp(
             "{server} sends a response that does not match the query over TCP"
         )));
     }
+
     Ok(Answered {
         message,
         over_tcp: true,
@@ -260,6 +267,7 @@ async fn datagram(
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
+
     // The socket is connected so that the kernel drops packets from other addresses.
     let socket = UdpSocket::bind((any, 0)).await?;
     socket.connect(server).await?;
@@ -347,6 +355,7 @@ mod tests {
             let mut contact = Contact::new(Duration::from_secs(2));
             query(&mut contact, &net, &server, (&name, RecordType::A), false).await
         };
+
         // One address is silent or has no route from here, and the other answers.
         for dead in ["127.0.0.9", "255.255.255.255"] {
             assert!(
@@ -354,6 +363,7 @@ mod tests {
                 "{dead}"
             );
         }
+
         let failure = asked(["255.255.255.255", "127.0.0.9"]).await.unwrap_err();
         assert_eq!(
             failure.description,

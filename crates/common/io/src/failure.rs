@@ -131,12 +131,14 @@ impl Failure {
         if let Some(tls) = find::<rustls::Error>(error) {
             return Self::of_tls(tls, peer);
         }
+
         let Some(io) = find::<io::Error>(error) else {
             return Self::rubbish(format!(
                 "{peer} sends an invalid response: {}",
                 innermost(error)
             ));
         };
+
         match io.kind() {
             // This error's own text says only that more bytes were expected.
             io::ErrorKind::UnexpectedEof if heard => {
@@ -295,6 +297,7 @@ mod tests {
             assert_eq!(failure.class, FailureClass::Rubbish, "{failure}");
             assert!(failure.description.contains(description), "{failure}");
         }
+
         // A server that expects TLS answers clear text with an alert; other answers are not alerts.
         assert!(is_tls(&[0x15, 3, 3, 0, 2, 2, 50]) && is_tls(&[0x15, 3, 1]));
         assert!(!is_tls(b"HTTP/1.1") && !is_tls(&[0x15, 3]) && !is_tls(&[0, 0, 0, 21]));

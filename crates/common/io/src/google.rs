@@ -65,6 +65,7 @@ pub async fn by_key(
 ) -> Result<Given, Failure> {
     let invalid_response =
         |what: &str| Failure::unmeasured(format!("the service account's key {what}"));
+
     // The parser's own error could quote the key, so it is not shown.
     let account: Account = serde_json::from_str(key.reveal())
         .map_err(|_| invalid_response("is not a valid JSON key file"))?;
@@ -75,6 +76,7 @@ pub async fn by_key(
     if url.scheme() != "https" {
         return Err(invalid_response("names a token endpoint without TLS"));
     }
+
     let assertion = assertion(&account, scope, Clock.now().wall)
         .ok_or_else(|| invalid_response("holds no RSA key in PKCS #8"))?;
     let mut headers = HeaderMap::new();
@@ -82,6 +84,7 @@ pub async fn by_key(
         CONTENT_TYPE,
         HeaderValue::from_static("application/x-www-form-urlencoded"),
     );
+
     // Form encoding changes nothing in these two values except the colons.
     let body = format!(
         "grant_type={}&assertion={assertion}",
@@ -133,17 +136,20 @@ fn given(answer: &Answer, who: &str) -> Result<Given, Failure> {
         access_token: String,
         expires_in: u64,
     }
+
     #[derive(Deserialize, Default)]
     #[serde(default)]
     struct Refusal {
         error: String,
         error_description: String,
     }
+
     if answer.status == StatusCode::OK {
         // The body is never quoted in a failure, because it holds a secret.
         let token: Option<Token> = serde_json::from_slice(&answer.body).ok();
         let token = token.ok_or_else(|| Failure::rubbish(format!("{who} returns no token")))?;
         let span = Duration::from_secs(token.expires_in);
+
         // A token that lives shorter than twice the reserve is used for half of its lifetime.
         let good_for = span.saturating_sub(RESERVE).max(span / 2);
         return Ok(Given {
@@ -151,6 +157,7 @@ fn given(answer: &Answer, who: &str) -> Result<Given, Failure> {
             good_for,
         });
     }
+
     let status = answer.status.as_u16();
     let refusal: Refusal = serde_json::from_slice(&answer.body).unwrap_or_default();
     let description = format!(

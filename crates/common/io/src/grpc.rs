@@ -104,6 +104,7 @@ pub fn fields(mut message: &[u8]) -> Option<Vec<(u64, Value<'_>)>> {
             _ => return None,
         }
     }
+
     Some(fields)
 }
 
@@ -122,6 +123,7 @@ fn take_varint(rest: &mut &[u8]) -> Option<u64> {
             return Some(number);
         }
     }
+
     None
 }
 

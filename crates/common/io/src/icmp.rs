@@ -75,8 +75,10 @@ impl Echo {
                 .bind(&SocketAddr::new(source, 0).into())
                 .map_err(|why| Failure::of_source(&why, source))?;
         }
+
         // Tokio's `UdpSocket` serves any datagram socket: it only reads and writes.
         let socket = UdpSocket::from_std(socket.into()).map_err(|why| fail(&why))?;
+
         // The socket is connected so that the kernel drops packets from other addresses, and
         // reports a missing route.
         let connected = socket.connect(SocketAddr::new(peer, 0)).await;
@@ -110,12 +112,14 @@ impl Echo {
         message[4..6].copy_from_slice(&self.identifier.to_be_bytes());
         message[6..8].copy_from_slice(&sequence.to_be_bytes());
         message[HEADER_OCTETS..].copy_from_slice(&self.token);
+
         // For ICMPv6 the kernel computes the checksum, which covers the source address that it
         // chooses.
         if self.peer.is_ipv4() {
             let sum = checksum(&message);
             message[2..4].copy_from_slice(&sum.to_be_bytes());
         }
+
         let sent = self.socket.send(&message).await;
         sent.map(drop)
             .map_err(|why| Failure::of_connect(&why, self.peer))
@@ -173,6 +177,7 @@ fn open(peer: IpAddr) -> Result<(Socket, Kind), Failure> {
         Err(why) if refused(&why) => {}
         Err(why) => return Err(Failure::unmeasured(format!("cannot ping {peer}: {why}"))),
     }
+
     match Socket::new(domain, Type::RAW, Some(protocol)) {
         Ok(socket) => Ok((socket, Kind::Raw)),
         Err(why) if refused(&why) => Err(Failure::unmeasured(format!(
@@ -205,11 +210,13 @@ mod tests {
         let mut reply = vec![ECHO_REPLY_V4, 0, 0, 0, 1, 2, 0, 9];
         reply.extend(token);
         assert_eq!(read(&reply, true, false, &token), Some(9));
+
         // A raw socket delivers the IPv4 header as well, with its options.
         for words in [5_u8, 6, 15] {
             let packet = [vec![0x40 | words; usize::from(words) * 4], reply.clone()].concat();
             assert_eq!(read(&packet, true, true, &token), Some(9), "{words} words");
         }
+
         // These are no replies: our own request as seen on loopback, a reply to another process,
         // one for the other IP version, and truncated messages.
         let mut request = reply.clone();

@@ -157,6 +157,7 @@ impl Broker<Box<dyn Wire>> {
                 Box::new(contact.secure(&trust, name, target.address, stream).await?)
             }
         };
+
         let anonymous = target.login.is_none();
         let mut broker = Self {
             stream,
@@ -172,6 +173,7 @@ impl Broker<Box<dyn Wire>> {
             // a login, so that the two can be told apart.
             None => drop(contact.bound(broker.ask(API_VERSIONS, &[])).await??),
         }
+
         Ok(broker)
     }
 }
@@ -207,6 +209,7 @@ impl<S: Wire> Broker<S> {
             }
             _ => return Err(self.invalid_response("SASL handshake")),
         }
+
         let hash = match mechanism {
             KafkaMechanism::Plain => {
                 let token = format!("\0{user}\0{}", password.reveal());
@@ -218,6 +221,7 @@ impl<S: Wire> Broker<S> {
             KafkaMechanism::ScramSha256 => Hash::Sha256,
             KafkaMechanism::ScramSha512 => Hash::Sha512,
         };
+
         let scram = Scram::new(hash, user)
             .ok_or_else(|| Failure::unmeasured("the system has no randomness"))?;
         let message = contact
@@ -302,6 +306,7 @@ impl<S: Wire> Broker<S> {
             request.extend_from_slice(&1i32.to_be_bytes());
             string(&mut request, MIN_ISR);
         }
+
         // Without synonyms, which are other sources of the same setting.
         request.push(0);
         let answer = self.ask(DESCRIBE_CONFIGS, &request).await?;
@@ -360,6 +365,7 @@ impl<S: Wire> Broker<S> {
         if flexible {
             frame.push(0);
         }
+
         frame.extend_from_slice(body);
         let size = length(frame.len() - 4).to_be_bytes();
         frame[..4].copy_from_slice(&size);
@@ -377,10 +383,12 @@ impl<S: Wire> Broker<S> {
                 self.peer
             )));
         }
+
         let size = u32::from_be_bytes(size) as usize;
         if !(4..=FRAME_BYTES_MAX).contains(&size) {
             return Err(self.invalid_response("impossible length"));
         }
+
         let mut answer = vec![0; size];
         self.read_exact(&mut answer).await?;
         self.heard = true;
@@ -388,6 +396,7 @@ impl<S: Wire> Broker<S> {
         if answer.len() < head || answer[..4] != self.number.to_be_bytes() {
             return Err(self.invalid_response("answer to another request"));
         }
+
         Ok(answer.split_off(head))
     }
 
@@ -484,6 +493,7 @@ fn read_quorum(reader: &mut Reader<'_>) -> Option<Result<Quorum, i16>> {
     if error != 0 {
         return Some(Err(error));
     }
+
     let mut topics = reader.compact_array(|reader| {
         let _name = reader.compact_string()?;
         let partitions = reader.compact_array(|reader| {
@@ -504,6 +514,7 @@ fn read_quorum(reader: &mut Reader<'_>) -> Option<Result<Quorum, i16>> {
                     Some(voter)
                 })
             };
+
             let voters = replicas(reader)?;
             let _observers = replicas(reader)?;
             reader.tags()?;
@@ -572,6 +583,7 @@ impl<'a> Reader<'a> {
                 return Some(value);
             }
         }
+
         None
     }
 
@@ -642,6 +654,7 @@ mod tests {
             // An unknown tagged field.
             bytes.extend_from_slice(&[1, 9, 2, 0xaa, 0xbb]);
         }
+
         bytes.extend_from_slice(&[1, 0, 0, 0]);
         bytes
     }
@@ -669,6 +682,7 @@ mod tests {
         for end in 0..bytes.len() - 1 {
             assert_eq!(read_quorum(&mut Reader(&bytes[..end])), None, "{end}");
         }
+
         // A count of two billion in a few bytes.
         let lie = [0, 0, 0, 0, 0x7f, 0xff, 0xff, 0xff, 0, 0];
         assert_eq!(read_metadata(&mut Reader(&lie)), None);

@@ -87,14 +87,18 @@ impl Access {
                 state.loading = Some(loading);
                 tokio::spawn(self.clone().load(cluster.clone(), running));
             }
+
             if let Some(loaded) = state.loaded.as_ref().filter(|it| it.is_usable(now)) {
                 return Ok(Arc::clone(&loaded.api));
             }
+
             state.loading.clone()
         };
+
         if let Some(task) = &mut loading {
             let _closed = deadline.bound(task.changed()).await.map_err(|_| late())?;
         }
+
         let state = self.lock();
         match &state.failure {
             Some(failure) => Err(failure.clone()),
@@ -144,6 +148,7 @@ impl Access {
             }
             None => {}
         }
+
         true
     }
 }

@@ -95,6 +95,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Metered<S> {
             let description = format!("more than {} bytes", self.bytes_max);
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, description)));
         }
+
         let before = buf.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(cx, buf);
         self.meter.count(buf.filled().len() - before);

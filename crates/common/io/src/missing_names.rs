@@ -55,6 +55,7 @@ impl RegionNames {
         if now >= self.next_summary {
             self.summarize(now);
         }
+
         // An earlier result may have come from our own cache.
         missing_since.is_some_and(|since| {
             self.complete

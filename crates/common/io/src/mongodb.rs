@@ -94,6 +94,7 @@ impl<'a> Session<'a> {
         if let Some(trust) = &trust {
             wire = secured(contact, trust, peer, wire).await?;
         }
+
         Ok(Self {
             wire,
             meter,
@@ -118,6 +119,7 @@ impl<'a> Session<'a> {
         if let Some(moment) = self.meter.first_at() {
             contact.heard_at(moment);
         }
+
         let answer = answered.unwrap_or_else(|_| Err(contact.silence()))?;
         if answer.is("ok") {
             Ok(answer)
@@ -175,6 +177,7 @@ impl<'a> Session<'a> {
             (_, Some(user), Some(password)) => (user, password),
             _ => return Err(Failure::unmeasured("a login without user or password").into()),
         };
+
         let (hash, name, password) = match mechanism {
             MongodbMechanism::ScramSha1 => (
                 Hash::Sha1,
@@ -183,6 +186,7 @@ impl<'a> Session<'a> {
             ),
             _ => (Hash::Sha256, "SCRAM-SHA-256", prepared(password)?),
         };
+
         let scram = Scram::new(hash, user)
             .ok_or_else(|| Failure::unmeasured("the system has no randomness"))?;
         let start = Document::default()
@@ -199,6 +203,7 @@ impl<'a> Session<'a> {
             .cloned()
             .unwrap_or(Value::Number(1));
         let message = payload(&answer).ok_or_else(|| invalid_response(self.peer))?;
+
         // Hashing takes a while, so it must not block the async threads.
         let hashing = tokio::task::spawn_blocking(move || scram.answer(&message, &password));
         let proof = contact
@@ -225,10 +230,12 @@ impl<'a> Session<'a> {
                 );
                 return Err(Failure::rubbish(description).into());
             }
+
             if answer.is("done") {
                 return Ok(());
             }
         }
+
         Err(invalid_response(self.peer).into())
     }
 
@@ -276,12 +283,14 @@ fn payload(answer: &Document) -> Option<String> {
 
 fn message(id: i32, command: &Document) -> Vec<u8> {
     let document = command.encode();
+
     // After the header come the flags, and one section of kind 0.
     let length = i32::try_from(HEADER_BYTES + 5 + document.len()).unwrap_or(i32::MAX);
     let mut message = Vec::with_capacity(HEADER_BYTES + 5 + document.len());
     for number in [length, id, 0, OP_MSG, 0] {
         message.extend_from_slice(&number.to_le_bytes());
     }
+
     message.push(0);
     message.extend_from_slice(&document);
     message
@@ -338,6 +347,7 @@ fn server_error(peer: &HostPort, answer: &Document) -> MongoFailure {
         Some(50 | 262) => Failure::silent(description),
         _ => Failure::rubbish(description),
     };
+
     MongoFailure { failure, code }
 }
 
@@ -357,11 +367,13 @@ mod tests {
         );
         assert_eq!(sent[16..21], [0; 5]);
         assert_eq!(answer(&sent[16..]), Some(hello.clone()));
+
         // The checksum is not verified: TCP has its own.
         let mut summed = sent[16..].to_vec();
         summed[0] = 1;
         summed.extend_from_slice(&[9; 4]);
         assert_eq!(answer(&summed), Some(hello));
+
         // Refused: a flag for more messages to come, an unknown flag, and a section of another
         // kind.
         for (place, wrong) in [(0, 2), (0, 4), (4, 1)] {
@@ -369,6 +381,7 @@ mod tests {
             body[place] = wrong;
             assert_eq!(answer(&body), None);
         }
+
         let header = |length: i32, to: i32, code: i32| {
             let bytes: Vec<u8> = [length, 1, to, code]
                 .iter()
@@ -376,6 +389,7 @@ mod tests {
                 .collect();
             body_length(&bytes.try_into().unwrap(), 7)
         };
+
         assert_eq!(header(37, 7, OP_MSG), Some(21));
         for (length, to, code) in [
             (37, 6, OP_MSG),

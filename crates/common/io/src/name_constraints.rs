@@ -38,6 +38,7 @@ pub(crate) fn verify(
             signed.push(ca);
         }
     }
+
     Ok(())
 }
 

@@ -90,6 +90,7 @@ impl Login<'_> {
         if let Some(place) = self.password {
             config.password(read_secret(place, deadline).await?.reveal());
         }
+
         Ok(config)
     }
 }
@@ -146,6 +147,7 @@ impl SqlFailure {
                 classify_login(db.code(), peer, description)
             });
         }
+
         // The client library exposes these two errors only as text.
         match causes::innermost(error).as_str() {
             "password missing" if login.password.is_none() => {
@@ -164,6 +166,7 @@ impl SqlFailure {
             }
             _ => {}
         }
+
         Self::of_talk(error, peer, heard)
     }
 
@@ -265,6 +268,7 @@ impl Session {
                 (SslMode::Require, None)
             }
         };
+
         let failed = match (Self::open_by(contact, net, login, first).await, second) {
             (Err(failed), Some(_))
                 if contact.phases.connected.is_some() && !contact.deadline().over() =>
@@ -273,9 +277,11 @@ impl Session {
             }
             (opened, _) => return opened,
         };
+
         // The server refused the login, so the other mode (with or without TLS) is tried, as libpq
         // does.
         let again = Self::open_by(contact, net, login, second.unwrap_or(first)).await;
+
         // If the first attempt failed only because `pg_hba.conf` does not allow its mode, the
         // second error says more.
         let by_way = failed.is(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION)
@@ -297,6 +303,7 @@ impl Session {
             },
             None => login.address.clone(),
         };
+
         let stream = contact.connect(net, &to, Close::Gracefully).await?;
         let peer = stream
             .peer_addr()
@@ -360,9 +367,11 @@ impl Session {
                 })
             })
         };
+
         if let Some(moment) = meter.first_at() {
             contact.heard_at(moment);
         }
+
         match opened {
             Err(_) => Err(contact.silence().into()),
             Ok(Err(error)) => Err(SqlFailure::of_login(&error, login, meter.heard())),
@@ -412,6 +421,7 @@ impl Session {
                 _ => {}
             }
         }
+
         Ok(rows)
     }
 
@@ -468,6 +478,7 @@ impl Session {
         if let Some(statement) = cache().get(sql) {
             return Ok(statement.clone());
         }
+
         let statement = self.client.prepare(sql).await?;
         cache().insert(sql.to_owned(), statement.clone());
         Ok(statement)
@@ -543,6 +554,7 @@ async fn tls(contact: &Contact, net: &Net, login: &Login<'_>) -> Result<Tls, Fai
         identity: login.identity.cloned(),
         ..TrustFiles::ca(login.ca)
     };
+
     // `ca` applies in every mode: like libpq, this verifies the issuer whenever a file of CA
     // certificates is configured.
     let verification = match login.tls {

@@ -60,11 +60,13 @@ impl Ended {
             Some((None, Some(signal))) => format!("`{}` was killed by signal {signal}", self.name),
             Some((None, None)) => format!("`{}` ended", self.name),
         };
+
         for (name, output) in [("stderr", &self.stderr), ("stdout", &self.stdout)] {
             if !output.is_empty() {
                 description.push_str(&format!("; {name}: {output}"));
             }
         }
+
         marked_lines(&description)
     }
 }
@@ -133,6 +135,7 @@ pub async fn run_for(
             None
         }
     };
+
     Ok(Ended {
         name: program.to_owned(),
         status,

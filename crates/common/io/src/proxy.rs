@@ -18,6 +18,7 @@ pub(crate) async fn for_client(
     let Some(proxy) = &net.proxy else {
         return Ok(None);
     };
+
     let own = net.clone();
     let custom =
         reqwest::Proxy::custom(move |url| Some(format!("http://{}", own.proxy_for(url)?.address)));
@@ -69,6 +70,7 @@ pub(crate) async fn tunnel(
         Some(status) => return Err(Failure::denied(format!("it answers {status} for {to}"))),
         None => return Err(Failure::rubbish("it does not answer like an HTTP proxy")),
     }
+
     while !wire.line(contact).await?.is_empty() {}
     Ok(())
 }

@@ -91,6 +91,7 @@ pub async fn ask(
         auth.push(password.reveal());
         write(&mut request, &auth);
     }
+
     commands
         .iter()
         .for_each(|command| write(&mut request, command));
@@ -111,6 +112,7 @@ pub async fn ask(
                 _ => return Err(invalid_response(peer)),
             }
         }
+
         let mut replies = Vec::with_capacity(commands.len());
         for _ in commands {
             let reply = read(&mut reader, peer, LIMITS).await?;
@@ -121,12 +123,15 @@ pub async fn ask(
             }
             replies.push(reply);
         }
+
         Ok(replies)
     };
+
     let asked = contact.deadline().bound(exchange).await;
     if let Some(moment) = meter.first_at() {
         contact.heard_at(moment);
     }
+
     asked.unwrap_or_else(|_| Err(contact.silence()))
 }
 
@@ -147,6 +152,7 @@ async fn connect(
     if let Some(trust) = &trust {
         wire = secured(contact, trust, peer, wire).await?;
     }
+
     Ok((wire, meter))
 }
 
@@ -199,6 +205,7 @@ fn read<'a>(reader: &'a mut BufReader<Wire>, peer: &'a HostPort, limits: Limits)
                 "{peer} closed the connection without an answer"
             )));
         }
+
         let line = line
             .strip_suffix(b"\r\n")
             .ok_or_else(|| invalid_response(peer))?;
@@ -216,6 +223,7 @@ fn read<'a>(reader: &'a mut BufReader<Wire>, peer: &'a HostPort, limits: Limits)
                 if length > limits.bulk_bytes {
                     return Err(invalid_response(peer));
                 }
+
                 let mut bytes = vec![0; length + 2];
                 reader
                     .read_exact(&mut bytes)
@@ -231,6 +239,7 @@ fn read<'a>(reader: &'a mut BufReader<Wire>, peer: &'a HostPort, limits: Limits)
                 if length > ARRAY_MAX || limits.depth == 0 {
                     return Err(invalid_response(peer));
                 }
+
                 let mut replies = Vec::with_capacity(length);
                 for _ in 0..length {
                     replies.push(
@@ -245,6 +254,7 @@ fn read<'a>(reader: &'a mut BufReader<Wire>, peer: &'a HostPort, limits: Limits)
                         .await?,
                     );
                 }
+
                 Ok(Reply::Array(replies))
             }
             _ => Err(invalid_response(peer)),
@@ -305,6 +315,7 @@ mod tests {
                 "{failure}"
             );
         }
+
         assert!(parse(b"").await.unwrap_err().description.contains("closed"));
     }
 

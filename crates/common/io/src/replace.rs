@@ -31,6 +31,7 @@ pub fn replace_file(
     let replaced = fill(&mut file)
         .and_then(|()| file.into_inner()?.sync_all())
         .and_then(|()| fs::rename(draft, path));
+
     // On a full disk the draft would take space from others.
     replaced.inspect_err(|_| drop(fs::remove_file(draft)))?;
     path::absolute(path)?

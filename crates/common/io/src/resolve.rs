@@ -134,6 +134,7 @@ impl Resolver {
         if let Ok(address) = host.parse::<IpAddr>() {
             return Ok(vec![SocketAddr::new(address, port)]);
         }
+
         let found = self.addresses(host, deadline).await;
         let class = match &found {
             Err(Unresolved::Gone) => classify(true),
@@ -149,6 +150,7 @@ impl Resolver {
             }
             _ => None,
         };
+
         let found = found.map_err(|why| Failure {
             class: class.unwrap_or(FailureClass::Unmeasured),
             ..Failure::unmeasured(format!("cannot resolve {host}: {why}"))
@@ -173,6 +175,7 @@ impl Resolver {
             // The target must keep most of its time to answer.
             Some(_) => REFRESH_WAIT_MAX.min(deadline.left() / 10),
         };
+
         let mut answer = self.look_up(host);
         let arrived = deadline
             .within(wait)
@@ -201,6 +204,7 @@ impl Resolver {
         if let Some(answer) = state.under_way.get(host) {
             return answer.clone();
         }
+
         let (sender, answer) = watch::channel(None);
         state.under_way.insert(host.to_owned(), answer.clone());
         drop(state);
@@ -245,6 +249,7 @@ fn ask_system(host: &str) -> Found {
             addresses.push(address);
         }
     }
+
     if addresses.is_empty() {
         Err(Unresolved::Gone)
     } else {
@@ -301,6 +306,7 @@ mod tests {
             }
             _ => ask_system("no-such-host..invalid"),
         };
+
         let resolver = Resolver {
             ask_system,
             ..Resolver::default()

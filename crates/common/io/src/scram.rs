@@ -122,16 +122,19 @@ impl Scram {
                 _ => {}
             }
         }
+
         let (Some(nonce), Some(salt), Some(rounds)) = (nonce, salt, rounds) else {
             return Err("its first message is not valid SCRAM");
         };
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
             return Err("it answers another login: the nonce is not ours");
         }
+
         let rounds = Some(rounds).filter(|rounds| (ROUNDS_MIN..=ROUNDS_MAX).contains(rounds));
         let Some(rounds) = rounds.and_then(NonZeroU32::new) else {
             return Err("it requests fewer than 4096 rounds, or more than 200000");
         };
+
         let salted = salted(self.hash, password, &salt, rounds);
         let salted = hmac::Key::new(self.hash.hmac(), &salted);
         let client_key = hmac::sign(&salted, b"Client Key");
@@ -185,12 +188,14 @@ fn salted(hash: Hash, password: &str, salt: &[u8], rounds: NonZeroU32) -> Vec<u8
     ] {
         made_of.update(part);
     }
+
     made_of.update(password.as_bytes());
     let made_of: [u8; 32] = made_of.finish().as_ref().try_into().unwrap_or_default();
     let kept = || KEPT.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some((_, salted)) = kept().iter().find(|(known, _)| *known == made_of) {
         return salted.clone();
     }
+
     let mut salted = vec![0; hash.digest().output_len()];
     pbkdf2::derive(
         hash.pbkdf2(),
@@ -203,6 +208,7 @@ fn salted(hash: Hash, password: &str, salt: &[u8], rounds: NonZeroU32) -> Vec<u8
     if kept.len() >= KEPT_MAX {
         kept.pop_front();
     }
+
     kept.push_back((made_of, salted.clone()));
     salted
 }
@@ -217,6 +223,7 @@ mod tests {
         assert_eq!(scram.first(), "n,,n=user,r=rOprNGfwEbeRWgbNEkqO");
         let nonce = "rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
         let first = format!("r={nonce},s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096");
+
         // The second round takes the salted password from the cache.
         for _ in 0..2 {
             let proof = scram.answer(&first, "pencil").unwrap();
@@ -224,6 +231,7 @@ mod tests {
             assert_eq!(proof.last, format!("c=biws,r={nonce},p={p}"));
             assert!(proof.is_answered_by("v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="));
         }
+
         let wrong = scram.answer(&first, "pencils").unwrap();
         assert!(!wrong.is_answered_by("v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="));
         assert!(!wrong.is_answered_by("e=other-error") && !wrong.is_answered_by(""));
@@ -279,6 +287,7 @@ mod tests {
                 "{invalid_response}"
             );
         }
+
         assert!(scram.answer("r=ours+theirs,s=AAAA,i=4096", "p").is_ok());
     }
 }

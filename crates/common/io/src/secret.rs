@@ -54,6 +54,7 @@ pub fn read_secret_now(place: &SecretRef) -> Result<Secret, Failure> {
         SecretRef::File(path) => read_file(path),
         SecretRef::Credential(name) => credential(name).and_then(|path| read_file(&path)),
     };
+
     match read {
         Ok(value) if value.is_empty() => fail("it is empty".to_owned()),
         Ok(value) => Ok(Secret::new(value)),
@@ -77,10 +78,12 @@ fn credential(name: &str) -> Result<PathBuf, String> {
 /// A file's text without one trailing line break.
 fn read_file(path: &Path) -> Result<String, String> {
     let metadata = std::fs::metadata(path).map_err(|why| why.to_string())?;
+
     // Opening a FIFO would block until another process writes to it.
     if !metadata.is_file() {
         return Err("it is not a regular file".to_owned());
     }
+
     let file = File::open(path).map_err(|why| why.to_string())?;
     let mut text = String::new();
     match file.take(SECRET_BYTES_MAX + 1).read_to_string(&mut text) {
@@ -134,6 +137,7 @@ mod tests {
             std::fs::write(&path, written).unwrap();
             assert_eq!(read(&place).await.unwrap().reveal(), read_back);
         }
+
         std::fs::remove_file(&path).unwrap();
     }
 

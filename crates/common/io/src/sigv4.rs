@@ -43,6 +43,7 @@ impl Signer<'_> {
         for (name, value) in request.headers {
             canonical += &format!("{name}:{}\n", value.trim());
         }
+
         let names: Vec<&str> = request.headers.iter().map(|(name, _)| *name).collect();
         let names = names.join(";");
         canonical += &format!(

@@ -34,12 +34,14 @@ pub async fn connect(
             stream: wire.into_stream(),
         }));
     }
+
     for command in ["", &format!("EHLO {own_name}\r\n"), "STARTTLS\r\n"] {
         wire.send(contact, command.as_bytes()).await?;
         let mut reply = wire.line(contact).await?;
         while reply.as_bytes().get(3) == Some(&b'-') {
             reply = wire.line(contact).await?;
         }
+
         if !reply.starts_with('2') {
             return Err(Failure::rubbish(format!(
                 "{server} does not allow STARTTLS: {:.200}",
@@ -47,6 +49,7 @@ pub async fn connect(
             )));
         }
     }
+
     // The server does not greet again.
     Ok(Box::new(Connection {
         greeting: b"220 ready\r\n",

@@ -88,6 +88,7 @@ impl Trust {
         let Some((leaf, intermediates)) = chain.split_first() else {
             return Err(CertificateError::BadEncoding);
         };
+
         let since_epoch = Duration::from_secs(u64::try_from(moment.as_second()).unwrap_or(0));
         let moment = UnixTime::since_unix_epoch(since_epoch);
         match self
@@ -127,6 +128,7 @@ impl Trust {
                 Some(own)
             }
         };
+
         Self::of(trusted, identity, verification).map_err(|why| match &files.ca {
             Some(ca) => format!("{}: {why}", ca.display()),
             None => why,
@@ -161,6 +163,7 @@ impl Trust {
                 Some(certified(all(certificate)?, key).map_err(|why| tls_errors::describe(&why))?)
             }
         };
+
         Self::of(trusted, identity, verification)
     }
 
@@ -179,6 +182,7 @@ impl Trust {
             Some(trusted) => Verifier::new(trusted, algorithms, verification),
             None => Verifier::new(system_roots()?, algorithms, Verification::Name),
         };
+
         let verifier = Arc::new(verifier.map_err(|why| tls_errors::describe(&why))?);
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
@@ -194,6 +198,7 @@ impl Trust {
             None => builder.with_no_client_auth(),
             Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
         };
+
         // A resumed session shows no certificate, but every check must see the one currently in
         // use.
         config.resumption = Resumption::disabled();
@@ -228,6 +233,7 @@ pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
             return Err(fail(&format!("more than {CERTIFICATES_MAX} certificates")));
         }
     }
+
     if found.is_empty() {
         Err(fail(&"no certificate in it"))
     } else {
@@ -273,6 +279,7 @@ pub(super) fn certified(
     let Some(expected) = first_version else {
         return CertifiedKey::from_der(chain, key, &provider);
     };
+
     let key = provider.key_provider.load_private_key(key)?;
     match key.public_key() {
         Some(public) if *public != *expected => Err(InconsistentKeys::KeyMismatch.into()),
@@ -342,12 +349,14 @@ impl Trusts {
                 return Ok(Arc::clone(&kept.trust));
             }
         }
+
         // Read without holding the lock, so that others do not wait for these files.
         let trust = Arc::new(Trust::new(files, verification)?);
         let mut kept = self.lock();
         if kept.len() >= KEPT_MAX {
             kept.clear();
         }
+
         kept.insert(
             key,
             Kept {
@@ -370,6 +379,7 @@ pub(super) fn stamp(path: &Path) -> Result<Stamp, String> {
     if !metadata.is_file() {
         return Err(format!("{}: not a regular file", path.display()));
     }
+
     Ok((
         metadata.mtime(),
         metadata.mtime_nsec(),
@@ -441,6 +451,7 @@ mod tests {
             &first,
             &trusts.get_now(&files, Verification::Name).unwrap()
         ));
+
         // Renewed by renaming, as cert-manager and certbot do.
         std::fs::write(directory.join("new"), certificate((2032, 1, 1)).0.pem()).unwrap();
         std::fs::rename(directory.join("new"), &path).unwrap();
@@ -465,6 +476,7 @@ mod tests {
             let why = trusts.get_now(&files, Verification::Name).unwrap_err();
             assert!(why.contains(description), "{why}");
         }
+
         std::fs::write(&path, "nothing").unwrap();
         assert!(
             trusts

@@ -148,6 +148,7 @@ pub(super) fn split_identifier(thing: &impl fmt::Debug) -> String {
         description.push(letter.to_ascii_lowercase());
         before = letter;
     }
+
     description
 }
 

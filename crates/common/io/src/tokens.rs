@@ -101,6 +101,7 @@ impl TokenPlace {
                 state: State::None,
             };
         }
+
         let now = Clock.mono();
         match &self.0.state {
             State::Good { token, until, .. } if until.is_none_or(|until| now < until) => {
@@ -183,6 +184,7 @@ mod tests {
             here.token(&secret("password")).unwrap(),
             Some(secret("one"))
         );
+
         // Another password requires another login.
         assert_eq!(here.token(&secret("rotated")).unwrap(), None);
         here.keep(secret("two"), Some(Duration::ZERO));
@@ -196,6 +198,7 @@ mod tests {
             here.token(&secret("rotated")).unwrap(),
             Some(secret("three"))
         );
+
         // A late refusal of an earlier token does not affect the current one.
         here.refused(&secret("two"), "x");
         assert_eq!(

@@ -76,6 +76,7 @@ impl Verifier {
         {
             return Err(error);
         }
+
         Ok(Self {
             trusted,
             roots,
@@ -93,6 +94,7 @@ impl Verifier {
         if self.trusted.contains(leaf) {
             return is_valid_at(&parse(leaf)?, now).map(|()| AcceptedBy::Pin);
         }
+
         let chained = ParsedCertificate::try_from(leaf).and_then(|parsed| {
             let algorithms = self.algorithms.all;
             verify_server_cert_signed_by_trust_anchor(
@@ -120,6 +122,7 @@ impl Verifier {
         if usage.is_some_and(|usage| !usage.value.server_auth && !usage.value.any) {
             return Err(CertificateError::InvalidPurpose.into());
         }
+
         let mut why = CertificateError::UnknownIssuer;
         for issuer in self
             .trusted
@@ -130,6 +133,7 @@ impl Verifier {
             if !may_sign || issuer.subject().as_raw() != leaf.issuer().as_raw() {
                 continue;
             }
+
             let key = SubjectPublicKeyInfoDer::from(issuer.public_key().raw);
             let signed = leaf.tbs_certificate.as_ref();
             let signature = &leaf.signature_value.data;
@@ -139,8 +143,10 @@ impl Verifier {
             if self.algorithms.all.iter().any(|algorithm| fits(*algorithm)) {
                 return Ok(());
             }
+
             why = CertificateError::BadSignature;
         }
+
         Err(why.into())
     }
 }
@@ -164,6 +170,7 @@ impl ServerCertVerifier for Verifier {
                 }
                 _ => unchecked_names(&parse(leaf)?, issuer),
             };
+
             if issuer != AcceptedBy::Pin {
                 for name in &unchecked {
                     name_constraints::verify(leaf, intermediates, &self.trusted, name)?;
@@ -182,6 +189,7 @@ impl ServerCertVerifier for Verifier {
         let Some(key) = key_of_first_version(leaf) else {
             return verify_tls12_signature(message, leaf, signed, &self.algorithms);
         };
+
         let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
         let schemes = self
             .algorithms
@@ -249,6 +257,7 @@ fn is_valid_at(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), E
         }
         .into());
     }
+
     if now > not_after {
         return Err(CertificateError::ExpiredContext {
             time: now,
@@ -256,6 +265,7 @@ fn is_valid_at(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), E
         }
         .into());
     }
+
     Ok(())
 }
 
@@ -268,6 +278,7 @@ fn is_named(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<Accepted
     {
         return Ok(AcceptedBy::WebPki);
     }
+
     let parsed = parse(leaf)?;
     let alternatives = parsed.subject_alternative_name().ok().flatten();
     let alternatives = alternatives
@@ -288,6 +299,7 @@ fn is_named(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<Accepted
             _ => {}
         }
     }
+
     if !has_alternative_name {
         let common = parsed
             .subject()
@@ -300,6 +312,7 @@ fn is_named(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<Accepted
             presented.push(common.to_owned());
         }
     }
+
     Err(CertificateError::NotValidForNameContext {
         expected: name.to_owned(),
         presented,
@@ -433,6 +446,7 @@ mod tests {
             judge(&own, &own, "db1.example", 2029)
                 .starts_with("it is not valid before 2030-01-01T00:00:00Z")
         );
+
         // Another certificate with the same name and a new key.
         let description = judge(&own, &made("db1.example"), "db1.example", 2030);
         assert!(

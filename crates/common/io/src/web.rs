@@ -85,6 +85,7 @@ pub async fn send_trusting(
 ) -> Result<Answer, NoAnswer> {
     let place = place(&request.url);
     let proxy = net.proxy_for(&request.url);
+
     // A direct request must not depend on the proxy's password.
     let through = if proxy.is_some() {
         net.proxy.as_ref()
@@ -108,6 +109,7 @@ pub async fn send_trusting(
     if let Some(body) = request.body {
         building = building.body(body);
     }
+
     // The client's own timeout distinguishes a slow connection from a slow answer.
     let sent = building.timeout(deadline.left()).send().await;
     let mut response = sent.map_err(|error| match no_answer(&error, &place) {
@@ -133,6 +135,7 @@ pub async fn send_trusting(
             _ => break,
         }
     }
+
     Ok(Answer {
         status: response.status(),
         headers: std::mem::take(response.headers_mut()),
@@ -164,6 +167,7 @@ pub async fn reach(net: &Net, url: &Url, deadline: Deadline) -> Result<(), Failu
     let Some(proxy) = net.proxy_for(url) else {
         return Wire::open(contact, net, &to, trust, 0).await.map(drop);
     };
+
     let reached = async {
         let mut wire = Wire::open(contact, net, &proxy.address, None, BODY_BYTES_MAX).await?;
         let Some(trust) = trust else { return Ok(()) };
@@ -173,6 +177,7 @@ pub async fn reach(net: &Net, url: &Url, deadline: Deadline) -> Result<(), Failu
             .await
             .map(drop)
     };
+
     reached
         .await
         .map_err(|failure| proxy::mention(Some(proxy), failure))
@@ -247,6 +252,7 @@ fn follow(attempt: Attempt<'_>, safe: bool) -> reqwest::redirect::Action {
             url.port_or_known_default(),
         )
     };
+
     let same = attempt
         .previous()
         .first()
@@ -266,14 +272,17 @@ fn no_answer(error: &reqwest::Error, place: &str) -> NoAnswer {
             "cannot make a request for {place}: {why}"
         )));
     }
+
     if error.is_connect() {
         return NoAnswer::NotSent(connect_failure(error, place));
     }
+
     if error.is_timeout() {
         return NoAnswer::Lost(Failure::silent(format!(
             "{place} accepted the request but did not answer in time"
         )));
     }
+
     let failed = Failure::of_talk(error, place, false);
     NoAnswer::Lost(Failure {
         description: format!("the request was sent, and then: {}", failed.description),
@@ -291,6 +300,7 @@ fn connect_failure(error: &reqwest::Error, place: &str) -> Failure {
     if let Some(tls) = causes::find::<rustls::Error>(error) {
         return Failure::of_tls(tls, place);
     }
+
     match causes::find::<std::io::Error>(error) {
         Some(io) => Failure::of_connect(io, place),
         None => Failure::unmeasured(format!(

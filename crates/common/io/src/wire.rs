@@ -42,6 +42,7 @@ impl<'a> Wire<'a> {
                 Box::new(contact.secure(&trust, name, to, stream).await?)
             }
         };
+
         Ok(Self {
             stream,
             to,
@@ -69,6 +70,7 @@ impl<'a> Wire<'a> {
                 self.to
             )));
         }
+
         let trust = net.trust(trust, contact.deadline()).await?;
         self.stream = secured(contact, &trust, self.to, self.stream).await?;
         Ok(self)
@@ -125,6 +127,7 @@ impl<'a> Wire<'a> {
                 self.taken += end + 1;
                 return Ok(line);
             }
+
             self.receive(contact).await?;
         }
     }
@@ -154,6 +157,7 @@ impl<'a> Wire<'a> {
         if room == 0 {
             return Err(self.too_much());
         }
+
         let before = self.heard.len();
         let limited = &mut (&mut self.stream).take(room as u64);
         let read = contact.bound(limited.read_buf(&mut self.heard)).await?;

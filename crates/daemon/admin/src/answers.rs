@@ -125,6 +125,7 @@ pub(super) async fn list(
     {
         return Err(Problem::NotFound(format!("there is no service `{name}`")));
     }
+
     if let Some(name) = selected
         .region
         .as_ref()
@@ -132,6 +133,7 @@ pub(super) async fn list(
     {
         return Err(Problem::NotFound(format!("there is no region `{name}`")));
     }
+
     let enabled = config.dns_options.count_answers.is_some();
     Ok(Json(
         json!({"enabled": enabled, "services": read(&handle, selected).await?}),

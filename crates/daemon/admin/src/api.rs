@@ -68,10 +68,12 @@ pub(super) async fn anycast(
     caller: Option<Extension<Caller>>,
 ) -> Response {
     let mut announcement = shared.handle.announcement();
+
     // The details name operators and addresses, and this route needs no login.
     if !matches!(caller, Some(Extension(Caller::Local { .. }))) {
         announcement.reason = format!("this site {}", announcement.cause.describe());
     }
+
     let status = match announcement.state {
         Advice::Announce | Advice::LastResort => StatusCode::OK,
         Advice::Withdraw => StatusCode::SERVICE_UNAVAILABLE,
@@ -83,6 +85,7 @@ pub(super) async fn readyz(State(shared): State<Shared>) -> Response {
     if shared.handle.is_stopping() {
         return (StatusCode::SERVICE_UNAVAILABLE, "stopping\n").into_response();
     }
+
     let obstacle = shared
         .handle
         .query(|daemon, running| match daemon.storage().knowledge() {

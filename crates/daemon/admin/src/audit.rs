@@ -180,6 +180,7 @@ impl Actor {
                     "`{action}` by {owner} is refused, or its outcome is unknown"
                 );
             }
+
             Response::from_parts(head, Body::from(content))
         });
         task.await

@@ -21,6 +21,7 @@ pub(crate) async fn record(
     next: Next,
 ) -> axum::response::Result<Response> {
     let (mut head, content) = request.into_parts();
+
     // The server drops this future, and with it the sender, when the client disconnects.
     let (_connected, client) = watch::channel(());
     head.extensions.insert(Client(client));
@@ -42,6 +43,7 @@ pub(crate) async fn record(
             )
         }
     };
+
     let owner = caller
         .owner(fields["owner"].as_str())
         .or_else(|_| caller.owner(None))?;

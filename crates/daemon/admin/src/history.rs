@@ -64,6 +64,7 @@ pub(super) async fn list(
             "limit: must be between 1 and {LIMIT_MAX}"
         )));
     }
+
     if let Some((since, until)) = filter
         .since
         .zip(filter.until)
@@ -75,6 +76,7 @@ pub(super) async fn list(
             "since ({since}) is later than until ({until}): swap them"
         )));
     }
+
     read(&shared, move |source| source.list(&filter)).await
 }
 
@@ -98,6 +100,7 @@ pub(super) async fn answer(
             "{at} is in the future: the daemon's clock shows {now}"
         )));
     }
+
     let question = Question {
         name,
         client: client.map(|text| parse("client", &text)).transpose()?,
@@ -140,6 +143,7 @@ async fn read<T: Send + 'static>(
     let Ok(Ok(turn)) = timeout(TURN_WAIT, READING.acquire()).await else {
         return Err(Problem::Busy);
     };
+
     let source = within(shared.handle.query(HistorySource::of)).await?;
     let read = spawn_blocking(move || {
         // The turn ends with the reading, even if the client has gone before.

@@ -76,6 +76,7 @@ impl IntoResponse for Refused {
             }
             _ => {}
         }
+
         response
     }
 }
@@ -123,6 +124,7 @@ pub(super) async fn alertmanager(
             Err(refused) => (refused, true),
         },
     };
+
     counter!("pointsman_push_refused_total", "to" => "alertmanager", "why" => refused.label)
         .increment(1);
     inbox.not_notified(&name, &refused.message, missed, Clock.mono());
@@ -152,10 +154,12 @@ pub(super) async fn authorize(
     let Some(shown) = bearer(headers) else {
         return denied("no token: send it as `Authorization: Bearer TOKEN`");
     };
+
     let wrong = "unknown name or wrong token";
     let Some(place) = place else {
         return denied(wrong);
     };
+
     let kept = read_secret(place, Clock.deadline(SECRET_WAIT)).await;
     let kept = kept.map_err(|why| {
         pointsman_log::error!(
@@ -205,14 +209,17 @@ pub(super) async fn body(request: Request<Body>, bytes_max: usize) -> Result<Byt
             "timed out reading the request body",
         )
     };
+
     let too_large = || {
         let message = format!("the body is cut off, or larger than {bytes_max} bytes");
         Refused::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message)
     };
+
     // The announced length is refused before the client has sent that much.
     if request.body().size_hint().lower() > bytes_max as u64 {
         return Err(too_large());
     }
+
     let read = tokio::time::timeout(BODY_WAIT, to_bytes(request.into_body(), bytes_max)).await;
     read.map_err(late)?.map_err(|_| too_large())
 }

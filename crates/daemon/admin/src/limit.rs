@@ -74,10 +74,12 @@ pub(super) async fn serve<L: Listener>(
                     task.abort();
                 }
             }
+
             if let Ok(Ok(permit)) = timeout(IDLE, Arc::clone(&permits).acquire_owned()).await {
                 break permit;
             }
         };
+
         let activity = Arc::new(Activity::new());
         let service = TowerToHyperService::new(router(&io));
         let answering = Arc::clone(&activity);
@@ -99,11 +101,13 @@ pub(super) async fn serve<L: Listener>(
             if let Some(bytes) = limits.header_bytes_max {
                 builder.max_buf_size(bytes);
             }
+
             let connection = builder
                 .timer(TokioTimer::new())
                 .header_read_timeout(limits.header_wait)
                 .serve_connection(TokioIo::new(io), service);
             let mut connection = pin!(connection);
+
             // An error only means that the client has closed the connection.
             tokio::select! {
                 _ = connection.as_mut() => {}
@@ -158,6 +162,7 @@ mod tests {
                 sleep(Duration::from_millis(100)).await;
             }
         });
+
         // All three are connected, and no slot is free.
         sleep(Duration::from_millis(50)).await;
         let all = async { [ask(address).await, ask(address).await, ask(address).await] };
@@ -170,6 +175,7 @@ mod tests {
                 "{message}"
             );
         }
+
         // The client that does not read has been disconnected too: three others are served at once.
         sleep(Duration::from_millis(1500)).await;
         let mut kept = Vec::new();
@@ -215,6 +221,7 @@ mod tests {
         {
             assert!(message.ends_with("here"), "{message}");
         }
+
         // A client that waits for its answer is not disconnected.
         let mut message = String::new();
         asks.read_to_string(&mut message).await.unwrap();

@@ -83,6 +83,7 @@ pub(super) async fn test_readiness(
     if let Err(denied) = caller.may(Action::TestReadiness, &reach) {
         return denied.into_response();
     }
+
     match tokio::time::timeout(TEST_WAIT, handle.test_readiness(test.workflow)).await {
         Ok(tested) => tested
             .map(|()| Json(true))
@@ -114,6 +115,7 @@ pub(super) async fn test_channels(
             &Vec::from_iter(config.channels.keys()),
         )));
     }
+
     let results = handle
         .test_channels(channel.as_deref())
         .await

@@ -59,9 +59,11 @@ impl FromRequest<Shared> for Authorised {
             }
             Caller::Remote(_) => read_with_optional_owner(request).await?,
         };
+
         if let Some(key) = key {
             add_key(&mut request, &key).map_err(IntoResponse::into_response)?;
         }
+
         request.order.owner = caller
             .owner(Some(&request.order.owner))
             .map_err(IntoResponse::into_response)?;
@@ -79,6 +81,7 @@ impl FromRequest<Shared> for Authorised {
             }
             authorise_shortening(&shared.handle, &caller, &request).await?;
         }
+
         Ok(Self(request))
     }
 }
@@ -119,10 +122,12 @@ async fn authorise(handle: &Handle, caller: &Caller, what: &OrderKind) -> Result
             .iter()
             .try_for_each(|action| caller.may(*action, reach))
     };
+
     // This site need not be able to plan an order that it only hands to the leader.
     if allows(&RequestReach::EVERYTHING).is_ok() {
         return Ok(());
     }
+
     actions
         .iter()
         .try_for_each(|action| caller.has(*action))
@@ -153,6 +158,7 @@ async fn authorise_parts(
         } => Action::Release,
         _ => Action::Run,
     };
+
     caller.has(main).map_err(IntoResponse::into_response)?;
     let order = request.order.clone();
     let parts = within(handle.query(move |daemon, running| {
@@ -177,9 +183,11 @@ async fn authorise_parts(
         )
         .await?;
     }
+
     if let OrderKind::Evacuate { authorised, .. } = &mut request.order.what {
         *authorised = Some(digest);
     }
+
     Ok(())
 }
 
@@ -196,6 +204,7 @@ async fn authorise_shortening(
     let Err(denied) = caller.may(Action::Release, &RequestReach::of_region(region)) else {
         return Ok(());
     };
+
     let request = request.clone();
     let query = handle
         .query(move |daemon, running| daemon.shortened_override(&request, running.now).cloned());

@@ -93,6 +93,7 @@ impl Ports {
                 routes::behind(&Arc::new(gate), shared.clone()),
             );
         }
+
         Ok(())
     }
 }
@@ -107,12 +108,14 @@ fn spawn(socket: UntilReplaced, limits: Limits, tls: Option<Arc<ApiTls>>, router
             certificates: certificates.into(),
         }))
     };
+
     let Some(tls) = tls else {
         tokio::spawn(limit::serve(socket, limits, move |stream| {
             for_client(stream, &[])
         }));
         return;
     };
+
     let secured = Secured::new(
         socket,
         HANDSHAKE_MAX,

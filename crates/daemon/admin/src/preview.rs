@@ -17,11 +17,13 @@ pub(super) async fn preview(
     if request.order.reason.trim().is_empty() {
         "…".clone_into(&mut request.order.reason);
     }
+
     let forecast =
         within(handle.query(move |daemon, running| daemon.forecast_order(&request, running.now)))
             .await?;
     let forecast =
         forecast.ok_or_else(|| Problem::Bad("this kind of order has no preview".to_owned()))?;
+
     // With many services the comparison would delay the control loop.
     tokio::task::spawn_blocking(|| Json(forecast.into()))
         .await

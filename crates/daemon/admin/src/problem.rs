@@ -94,10 +94,12 @@ pub(super) async fn in_documented_form(response: Response) -> Response {
         .headers()
         .get(header::CONTENT_TYPE)
         .is_some_and(|kind| kind.as_bytes().ends_with(b"json"));
+
     // `/readyz` answers 503 in plain text, which is a result.
     if is_json || status.as_u16() < 400 || status == StatusCode::SERVICE_UNAVAILABLE {
         return response;
     }
+
     let (mut head, body) = response.into_parts();
     let text = axum::body::to_bytes(body, usize::MAX)
         .await

@@ -41,6 +41,7 @@ impl Secured {
             while !send.is_closed() {
                 let (stream, from) = listener.accept().await;
                 make_room(&mut pending);
+
                 // Otherwise the response would wait for the acknowledgement of the session tickets.
                 let _ = stream.set_nodelay(true);
                 let config = configure();
@@ -64,10 +65,12 @@ fn make_room(pending: &mut Vec<(IpAddr, AbortHandle)>) {
     if pending.len() < HANDSHAKES_MAX {
         return;
     }
+
     let mut counts = HashMap::<IpAddr, usize>::new();
     for (address, _) in &*pending {
         *counts.entry(*address).or_default() += 1;
     }
+
     let most = counts.values().max();
     if let Some(oldest) = pending
         .iter()

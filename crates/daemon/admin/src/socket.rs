@@ -31,19 +31,23 @@ fn open(path: &Path) -> io::Result<UnixListener> {
     if let Some(directory) = path.parent() {
         std::fs::create_dir_all(directory)?;
     }
+
     if let Ok(there) = std::fs::symlink_metadata(path) {
         if !there.file_type().is_socket() {
             let why =
                 "the file exists and is not a socket: name another path as `listen: control:`";
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, why));
         }
+
         // A socket that nobody listens on was left behind by a process that was killed.
         if std::os::unix::net::UnixStream::connect(path).is_ok() {
             let why = format!("another daemon listens on {}", path.display());
             return Err(io::Error::new(io::ErrorKind::AddrInUse, why));
         }
+
         std::fs::remove_file(path)?;
     }
+
     let listener = UnixListener::bind(path)?;
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(MODE))?;
     Ok(listener)

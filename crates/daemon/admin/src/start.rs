@@ -54,12 +54,14 @@ pub(super) async fn run(
         }
         Err(refused) => refused,
     };
+
     counter!("pointsman_push_refused_total", "to" => "workflow", "why" => refused.label)
         .increment(1);
     if refused.status == StatusCode::UNAUTHORIZED {
         // Anybody can send this, so the gate logs it, at a limited rate.
         return (Extension(Denied::wrong_token(&refused.message)), refused).into_response();
     }
+
     let change = Change::new("run", &json!({"run": {"workflow": workflow}}), "");
     actor
         .record(change, async move { refused.into_response() })

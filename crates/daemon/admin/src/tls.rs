@@ -79,6 +79,7 @@ impl ApiTls {
                 server,
             };
         }
+
         current
     }
 }
@@ -89,10 +90,12 @@ async fn follow(handle: Handle, certificate: Arc<Certificate>) {
             gauge!("pointsman_api_certificate_expiry_timestamp_seconds")
                 .set(ends.as_second() as f64);
         }
+
         tokio::time::sleep(CHECK_EVERY).await;
         if let Some(files) = &handle.config().api.tls {
             certificate.follow(PemFiles::from(files));
         }
+
         pointsman_serve::renew(Arc::clone(&certificate)).await;
     }
 }

@@ -40,6 +40,7 @@ pub(super) async fn run(handle: Handle) {
         let Ok(((due, next), config)) = query.await else {
             return;
         };
+
         // Release the handle while resolvers are slow, or it would keep the channel open.
         drop(handle);
         in_flight.begin(&mut due.into_iter(), &config);
@@ -51,6 +52,7 @@ pub(super) async fn run(handle: Handle) {
         if handle.resolved(found).await.is_err() {
             return;
         }
+
         // During a handover the control loop ignores results, so the same targets stay due.
         tokio::time::sleep(PAUSE_MIN).await;
     }
@@ -93,6 +95,7 @@ impl Lookups {
             if servers.is_empty() {
                 servers = dns::system_resolvers();
             }
+
             let servers = servers.clone();
             let config = Arc::clone(config);
             let net = self.net.clone();
@@ -110,14 +113,17 @@ impl Lookups {
     async fn ended(&mut self) -> Option<Vec<Lookup>> {
         let first = self.lookups.join_next().await?;
         let more = std::iter::from_fn(|| self.lookups.try_join_next());
+
         // A lookup that panicked returns nothing, and is restarted once no other is under way.
         let found: Vec<Lookup> = std::iter::once(first).chain(more).flatten().collect();
         for lookup in &found {
             self.names.remove(&lookup.target);
         }
+
         if self.lookups.is_empty() {
             self.names.clear();
         }
+
         Some(found)
     }
 }

@@ -54,6 +54,7 @@ impl Beacon {
         {
             return;
         }
+
         let state = new.state.as_str();
         if new.state == Advice::Announce
             || matches!(new.cause, AdviceCause::Settling | AdviceCause::Stopping)
@@ -93,12 +94,14 @@ impl Beacon {
                 });
             }
         };
+
         if let Err(why) = thread::Builder::new()
             .name("self-query".to_owned())
             .spawn(test)
         {
             warn!(%why, "the DNS sockets are not tested, because no thread can be started");
         }
+
         SocketTests(held)
     }
 }

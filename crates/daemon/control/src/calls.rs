@@ -151,6 +151,7 @@ impl Calls {
                 (broken.id(), Outcome::Unknown { reason, shut: None })
             }
         };
+
         let UnderWay { call, began, .. } = self.under_way.remove(&id)?;
         let (kind, description) = outcome.kind_and_text();
         let took = Clock.mono().since(began);

@@ -64,6 +64,7 @@ fn write(directory: &Path, owed: &Owed) -> bool {
             return false;
         }
     };
+
     let mut batch = Batch::default();
     let puts = owed
         .iter()
@@ -72,6 +73,7 @@ fn write(directory: &Path, owed: &Owed) -> bool {
     if store.append(batch).is_err() {
         return false;
     }
+
     loop {
         match events.recv_timeout(WRITE_WAIT) {
             Ok(WriterEvent::Stored { .. }) => return true,

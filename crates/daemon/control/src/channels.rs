@@ -44,6 +44,7 @@ pub(super) async fn connect(agents: &Agents, config: &Config) -> ChannelResults 
             });
         }
     }
+
     join_all(each).await.into_iter().collect()
 }
 
@@ -88,6 +89,7 @@ impl Handle {
                 }
             });
         }
+
         let results: ChannelResults = join_all(each).await.into_iter().collect();
         self.channels_tested(ChannelTest::Message, results.clone())
             .await?;

@@ -51,6 +51,7 @@ async fn places(object: &Exposed, config: &Config, net: &Net) -> Result<Vec<Stri
     let Some(cluster) = &config.regions[*region].kubernetes else {
         return Err(unknown("its region has no Kubernetes cluster".to_owned()));
     };
+
     let (group, kinds) = match kind {
         ExposedKind::Gateway => ("apis/gateway.networking.k8s.io/v1", "gateways"),
         ExposedKind::Ingress => ("apis/networking.k8s.io/v1", "ingresses"),
@@ -108,6 +109,7 @@ async fn families(places: Vec<String>, resolvers: &[SocketAddr]) -> ([Resolved; 
                 let Ok(name) = Name::parse(&place) else {
                     continue;
                 };
+
                 for (family, rtype) in families.iter_mut().zip([RecordType::A, RecordType::AAAA]) {
                     match ask(&name, rtype, resolvers).await.0 {
                         Resolved::Addresses(addresses, valid) => {
@@ -118,10 +120,12 @@ async fn families(places: Vec<String>, resolvers: &[SocketAddr]) -> ([Resolved; 
                         Resolved::Unknown(why) => trouble = Some(why),
                     }
                 }
+
                 via.push(name);
             }
         }
     }
+
     let families = families.map(|addresses| match (addresses.is_empty(), &trouble) {
         (false, _) => Resolved::Addresses(addresses, ttl),
         (true, Some(why)) => Resolved::Unknown(why.clone()),

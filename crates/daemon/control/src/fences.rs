@@ -58,6 +58,7 @@ impl Fences {
         let now = Clock.now();
         let setup = daemon.setup();
         self.last = Some(now.mono);
+
         // While role changes are armed, a promotion may be changing the bars.
         let rebuilds = setup.config.store.etcd.is_some()
             && (daemon.wants_fences() || daemon.arming().disarmed().is_some());
@@ -69,6 +70,7 @@ impl Fences {
                 .get(&op.cluster)
                 .map(|it| it.schedule.timeout)
                 .unwrap_or_default();
+
             // No guard runs for a cluster that chooses its writer itself.
             let history = (rebuilds && op.spanning_patroni().is_none()).then(|| {
                 daemon
@@ -82,6 +84,7 @@ impl Fences {
                 setup.config.site.name.clone(),
             ));
         }
+
         let term = self.term;
         self.tasks.spawn(async move {
             let mut found = Vec::new();
@@ -96,6 +99,7 @@ impl Fences {
                     Err(broken) => error!(%broken, "reading a database's fencing state panicked"),
                 }
             }
+
             found.sort_by(|one: &NodeMemory, other| {
                 (&one.cluster, &one.region).cmp(&(&other.cluster, &other.region))
             });
@@ -142,6 +146,7 @@ impl Fences {
                     why
                 }
             };
+
             if let Some((_, reply)) = asked {
                 let _ = reply.send(Err(RefusedKind::Unavailable
                     .because(format!("nothing was adopted: {why}. Run the command again"))));
@@ -161,12 +166,14 @@ async fn read_database(
     let Some(history) = history else {
         return Ok(agents.remembered(&op, ANSWER_WAIT).await);
     };
+
     let failed = |why| {
         format!(
             "the bars of `{}` cannot be rebuilt in etcd: {why}",
             op.cluster
         )
     };
+
     // Before the servers are asked, so that a bar that is set meanwhile is not judged by an older
     // observation.
     let bars = agents
@@ -205,6 +212,7 @@ mod tests {
             if loses_lead {
                 fences.leadership_lost();
             }
+
             assert_eq!(fences.found().await.is_some(), is_handed_over);
         }
     }

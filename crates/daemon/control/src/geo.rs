@@ -32,9 +32,11 @@ impl Reloader {
                 .check_every
                 .checked_sub(Clock.mono().since(began))
         };
+
         while let Some(left) = left() {
             sleep(left.min(INTERVAL_READ_EVERY)).await;
         }
+
         // A reload reads the same files: wait until it is done.
         let _turn = self.turn.lock().await;
         let base = self
@@ -42,11 +44,13 @@ impl Reloader {
             .query(|daemon, _| Arc::clone(daemon.setup()))
             .await?;
         let config = Arc::clone(&base.config);
+
         // The files may be on a slow network mount.
         let Ok(seen) = tokio::task::spawn_blocking(move || sys::geo_stamps(&config.geo)).await
         else {
             return Ok(());
         };
+
         match state.poll(&seen, &base.world.stamps()) {
             FileAction::Wait => Ok(()),
             FileAction::Recovered => self.handle.geo_trouble(None).await,

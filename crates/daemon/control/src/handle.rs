@@ -316,6 +316,7 @@ impl Handle {
         if message.is_ok() {
             self.config.send_replace(config);
         }
+
         Ok(message)
     }
 
@@ -336,6 +337,7 @@ impl Handle {
         if is_applied {
             self.config.send_replace(config);
         }
+
         Ok(is_applied)
     }
 

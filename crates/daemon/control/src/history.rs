@@ -71,6 +71,7 @@ impl HistorySource {
                 "{count} records cannot be read; a later release may have written them"
             ));
         }
+
         Ok(history)
     }
 
@@ -107,6 +108,7 @@ impl HistorySource {
                 .caveats
                 .extend(located.is_repeated.then_some(Caveat::TimeRepeated));
         }
+
         let (answer, last_known) = if located.gap.is_none() {
             (answer, None)
         } else {

@@ -111,6 +111,7 @@ impl KeyMaintenance {
                         .sites_without_keys(daemon.setup(), keys.zone(), keys.digest()),
                 )
             });
+
             // A site that is cut off cannot tell what the others serve.
             let is_informed = setup.config.store.shares_keys() && !daemon.storage().is_alone();
             let lagging: HashMap<_, _> = if is_informed {
@@ -128,8 +129,10 @@ impl KeyMaintenance {
             )
         });
         let (setup, in_force, serving, leads, mut shared, mut lagging) = query.await.ok()?;
+
         // Release the handle while parents and disks are slow, or it would keep the channel open.
         drop(handle);
+
         // Kubernetes objects may change every second, which is no reason to ask the parents again.
         let has_other_objects = |known: &Setup| {
             Arc::ptr_eq(known.file_config(), setup.file_config())
@@ -143,13 +146,16 @@ impl KeyMaintenance {
             self.read.clear();
             self.asked.clear();
         }
+
         self.setup = Some(Arc::clone(&setup));
         if sys::signed_zones(&setup.config).next().is_none() || setup.config.mode == Mode::Observe {
             return Some(EVERY);
         }
+
         self.ask_parents(&setup.config);
         let now = Clock.now();
         let mut zones = Vec::new();
+
         // Keys of a zone that is not served cannot come into force; if they were lost, no new ones
         // are made.
         let served = |zone: &ZoneFile| !setup.image.is_vacant(zone.name.as_wire());
@@ -189,6 +195,7 @@ impl KeyMaintenance {
             {
                 self.served.insert(zone.name.clone(), keys.digest());
             }
+
             if let Some(offer) = result.offer.take() {
                 let mark = offer.keys.mark.clone();
                 let what = OrderKind::ShareKeys {
@@ -209,11 +216,14 @@ impl KeyMaintenance {
                     let _ = spawn_blocking(move || KeyDirectory::lock(&directory)?.set_mark(&mark))
                         .await;
                 }
+
                 self.offered(&mut result.view, taken);
             }
+
             self.note_lagging(&mut result.view, lagging, now.mono);
             zones.push(self.log_changes(result));
         }
+
         let wanted: Vec<_> = zones
             .iter()
             .filter_map(|result| result.keys.clone())
@@ -253,6 +263,7 @@ impl KeyMaintenance {
             self.blocked.remove(zone);
             return;
         }
+
         let since = earlier.map_or(now, |(_, since)| since);
         self.waiting
             .insert(zone.clone(), (view.keys.clone(), since));
@@ -276,6 +287,7 @@ impl KeyMaintenance {
             self.refused.remove(&view.zone);
             return;
         };
+
         let refused = self.refused.entry(view.zone.clone()).or_default();
         *refused += 1;
         if *refused > REFUSALS_MAX {
@@ -293,6 +305,7 @@ impl KeyMaintenance {
             let Ok((zone, says)) = answered else { continue };
             self.parents.insert(zone, (says, now.wall));
         }
+
         for (zone, dnssec) in sys::signed_zones(config) {
             let due = self
                 .asked
@@ -324,6 +337,7 @@ impl KeyMaintenance {
                 "{zone} has a new key: {role} {tag}"
             );
         }
+
         for KeyTransition { tag, role, to } in &result.turns {
             let state = to.map_or("forgotten", |state| state.as_str());
             info!(
@@ -335,9 +349,11 @@ impl KeyMaintenance {
                 "{role} {tag} of {zone} is {state} now"
             );
         }
+
         if let (Some(ring), Some(keys)) = (result.ring.take(), &result.keys) {
             self.read.insert(zone.clone(), (ring, Arc::clone(keys)));
         }
+
         let differs = match &result.view.parent {
             ParentView::Differs { why, .. } => Some(why.clone()),
             _ => None,
@@ -357,10 +373,12 @@ impl KeyMaintenance {
             }
             _ => {}
         }
+
         match trouble {
             Some(why) => drop(self.troubles.insert(zone, why)),
             None => drop(self.troubles.remove(&zone)),
         }
+
         result
     }
 }
@@ -403,6 +421,7 @@ impl ZoneTask {
                         keys.key_signers().iter().map(AsRef::as_ref).collect();
                     view.parent = says.compare(&self.zone, &ring, &entries, *at);
                 }
+
                 ZoneResult {
                     view,
                     keys: Some(keys),
@@ -456,6 +475,7 @@ impl ZoneTask {
                 ));
             }
         }
+
         let directory = KeyDirectory::lock(&self.dnssec.directory)?;
         let before = directory.ring()?;
         let mut ring = before.clone();
@@ -465,6 +485,7 @@ impl ZoneTask {
         if !ring.in_force && is_shared && self.is_everywhere && is_served(&*self.keys(&ring)?) {
             ring.put_in_force(wall);
         }
+
         // Only answers from all servers of the parent (`all`) prove that a DS record is seen or
         // gone everywhere; one resolver's answer does not.
         if let Some((says, _)) = self.says.as_ref().filter(|(says, _)| says.all) {
@@ -476,14 +497,17 @@ impl ZoneTask {
                         .map_err(|why| why.to_string())?;
                 }
             }
+
             let waits = ring.unsign.is_some_and(|unsign| unsign.ds_gone.is_none());
             if waits && says.all_are_without() {
                 ring.ds_gone(wall).map_err(|why| why.to_string())?;
             }
         }
+
         if ring != before {
             directory.save(&ring)?;
         }
+
         let mut moved = sys::step_keys(&directory, &self.dnssec.policy, wall)?;
         turns.append(&mut moved.turns);
         Ok(SteppedKeys { turns, ..moved })

@@ -38,6 +38,7 @@ impl Listeners {
                     .chain(listen.agent_check),
             );
         }
+
         addresses.sort();
         addresses.dedup();
         Self {
@@ -107,6 +108,7 @@ impl Listeners {
                     listener, "`{listener}` serves no clients: {why}"
                 );
             }
+
             for ListenerFault { listener, .. } in logged {
                 if down.iter().all(|it| it.listener != listener) {
                     info!(
@@ -115,6 +117,7 @@ impl Listeners {
                     );
                 }
             }
+
             logged = down;
             tokio::time::sleep(CHECK_EVERY).await;
         }

@@ -26,6 +26,7 @@ impl Notices {
         if let Op::Notify(op) = &mut call.op {
             op.message = with_options(&op.message, &options(config));
         }
+
         let agents = self.agents.with_proxy_of(config);
         self.tasks.spawn(async move {
             let sent = tokio::time::timeout(call.aborted_after(), agents.perform(&call)).await;

@@ -41,10 +41,12 @@ pub(super) async fn ask_parent(
             all: false,
         };
     };
+
     let mut asked = tokio::task::JoinSet::new();
     for server in servers {
         asked.spawn(ask_authority(*server, zone.clone(), deadline));
     }
+
     let mut sets = Vec::new();
     while let Some(answer) = asked.join_next().await {
         match answer {
@@ -53,6 +55,7 @@ pub(super) async fn ask_parent(
             Err(why) => pointsman_log::warn!(event = "dnssec.parent_silent", %zone, "{why}"),
         }
     }
+
     let all = sets.len() == servers.len();
     ParentDsSets { sets, all }
 }

@@ -98,6 +98,7 @@ impl fmt::Display for UpgradeObstacle {
         let Self::Stages(stages) = self else {
             return f.write_str("the store to record the progress of open executions");
         };
+
         let named: Vec<_> = stages
             .iter()
             .take(NAMED_MAX)
@@ -166,6 +167,7 @@ mod tests {
     fn a_successor_takes_over_only_when_nothing_is_in_the_way() {
         let at = |seconds| Mono(Duration::from_secs(seconds));
         let write = || Some(UpgradeObstacle::UnfinishedWrite);
+
         // The successor was prepared at second 10. Obstacle, deadline, outdated, now → action.
         let table = [
             (stages(0), 100, false, 10, Action::HandOver),

@@ -32,6 +32,7 @@ impl Handle {
                 let Ok(()) = handle.query(|_, _| ()).await else {
                     return;
                 };
+
                 let why =
                     ended.map_or_else(|why| why.to_string(), |()| "it has returned".to_owned());
                 error!(

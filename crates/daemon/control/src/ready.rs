@@ -52,6 +52,7 @@ pub(super) async fn run(handle: Handle, requests: Arc<Mutex<mpsc::Receiver<TestR
             } else {
                 POLL_EVERY
             };
+
             // All requests that arrived during a test share the next one.
             let _ = tokio::time::timeout(
                 pause,
@@ -61,6 +62,7 @@ pub(super) async fn run(handle: Handle, requests: Arc<Mutex<mpsc::Receiver<TestR
             tester.requests.retain(|request| !request.done.is_closed());
         }
     };
+
     tokio::select! {
         () = test => {}
         _ = rehearsals::run(&weak, tested) => {}
@@ -115,6 +117,7 @@ impl Tester {
                 daemon.senses().first_round_over(),
             )
         };
+
         let (setup, basis, has_measured) = weak.upgrade()?.query(query).await.ok()?;
         let all = self
             .requests
@@ -127,6 +130,7 @@ impl Tester {
         if !has_measured || (!all && self.requests.is_empty()) {
             return Some(());
         }
+
         let is_asked = |at: &usize| {
             self.requests
                 .iter()
@@ -134,6 +138,7 @@ impl Tester {
         };
         let wanted = Vec::from_iter((0..setup.workflows.len()).filter(|at| all || is_asked(at)));
         let config = Arc::clone(setup.file_config());
+
         // Slow targets must not keep replaced zones in memory.
         let setup = Arc::downgrade(&{ setup });
 
@@ -149,6 +154,7 @@ impl Tester {
         if all {
             self.stages = StageTests::default();
         }
+
         let stages = async {
             let readiness = test_workflows(weak, agents, &wanted, &mut self.stages).await?;
             weak.upgrade()?
@@ -157,6 +163,7 @@ impl Tester {
                 .ok()
                 .map(|()| readiness)
         };
+
         // Kubernetes objects can cause a test every second, which a provider of a channel would
         // take for abuse.
         let is_due = !self.requests.is_empty()
@@ -173,6 +180,7 @@ impl Tester {
                 None
             }
         };
+
         let (readiness, others) = tokio::join!(stages, others);
         let readiness = readiness?;
         if let Some((channels, store_doubt)) = others {
@@ -183,6 +191,7 @@ impl Tester {
                 .await
                 .ok()?;
         }
+
         self.log_changes(&readiness);
         let now = Clock.mono();
         if all {
@@ -200,6 +209,7 @@ impl Tester {
                 latest: now + pause,
             });
         }
+
         let tested = Tested {
             config: Arc::downgrade(&config),
             stages: Arc::new(self.stages.clone()),
@@ -224,6 +234,7 @@ impl Tester {
                 }
                 continue;
             }
+
             let description = of.describe_obstacles();
             if before.as_ref() != Some(&description) {
                 warn!(
@@ -232,6 +243,7 @@ impl Tester {
                     "{workflow} could not be carried out now: {description}"
                 );
             }
+
             self.logged.insert(workflow.clone(), description);
         }
     }
@@ -250,6 +262,7 @@ async fn doubt_about_store(config: &Config) -> Option<String> {
     if (2 * (failures.len() + 1) < store.endpoints.len()) {
         return None;
     }
+
     Some(format!(
         "etcd has no member to spare, and one may be in that region: {first}"
     ))
@@ -274,6 +287,7 @@ async fn test_workflows(
             readiness.push(test_workflow(agents, prospect, &mut known, tests).await);
         }
     }
+
     Some(readiness)
 }
 
@@ -323,6 +337,7 @@ async fn test_workflow(
             }
         }
     }
+
     tests.obstacles.insert(prospect.workflow.clone(), obstacles);
     Readiness::new(
         prospect.workflow,

@@ -92,6 +92,7 @@ pub(super) async fn run(weak: &WeakHandle, mut tests: mpsc::Receiver<Tested>) ->
             // The operator may have stopped waiting.
             let _ = request.done.send(());
         }
+
         if let Ok(next) = tokio::time::timeout(POLL_EVERY, tests.recv()).await {
             tested = next?;
             rehearser.facts = None;
@@ -130,6 +131,7 @@ impl Rehearser {
         if self.facts.as_ref() == Some(&facts) || !is_tested(&setup, tested) {
             return Some(());
         }
+
         self.facts = Some(facts.clone());
         let own = self.own.as_ref().map(|it| Arc::clone(&it.rehearsals));
         let doubt = tested.store_doubt.clone();
@@ -140,9 +142,11 @@ impl Rehearser {
                 doubt.as_deref(),
             ))
         };
+
         let Some(rehearsed) = in_background(combine).await else {
             return Some(());
         };
+
         log_changes(
             self.reported.as_ref().map(|it| &it.rehearsals),
             &rehearsed.rehearsals,
@@ -153,6 +157,7 @@ impl Rehearser {
             .send(ControlMessage::Rehearsed(Arc::clone(&rehearsed)))
             .await
             .ok()?;
+
         // Waits until the loop has let go of the previous result.
         handle.query(|_, _| ()).await.ok()?;
         self.reported = Some(rehearsed);
@@ -167,6 +172,7 @@ impl Rehearser {
         else {
             return true;
         };
+
         let now = Clock.mono();
         let has_changed = own.basis != *basis || own.stages != tested.stages;
         if !tested.requests.is_empty() {
@@ -186,10 +192,12 @@ impl Rehearser {
                 daemon.situation().busy_workflows(),
             )
         };
+
         let (setup, state, busy) = weak.upgrade()?.query(query).await.ok()?;
         if !is_tested(&setup, tested) {
             return Some(());
         }
+
         let began = Clock.mono();
         let stages = Arc::clone(&tested.stages);
         let work = move || {
@@ -202,6 +210,7 @@ impl Rehearser {
                 }),
             )
         };
+
         // A missing result counts as unknown.
         let rehearsals = Arc::new(in_background(work).await.unwrap_or_default());
         let ended = Clock.mono();
@@ -251,6 +260,7 @@ fn log_changes(before: Option<&Rehearsals>, after: &Rehearsals) {
             alike.entry(worst).or_default().insert(workflow);
         }
     }
+
     for (rehearsal, workflows) in alike {
         let workflows = listed(&Vec::from_iter(workflows));
         let result = rehearsal.label();

@@ -72,6 +72,7 @@ fn since(
 ) -> Result<Vec<store::StoredRecord>, store::StoreError> {
     let mut from = journal.head()?.next;
     let mut chunks = Vec::new();
+
     // Backwards, because most reports are about the newest execution.
     while from > 0 && chunks.len() * CHUNK < RECORDS_MAX {
         let most = CHUNK.min(usize::try_from(from).unwrap_or(CHUNK));
@@ -83,5 +84,6 @@ fn since(
             break;
         }
     }
+
     Ok(chunks.into_iter().rev().flatten().collect())
 }

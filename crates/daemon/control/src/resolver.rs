@@ -31,6 +31,7 @@ pub(super) async fn ask(
             Err(trouble) => why = trouble,
         }
     }
+
     (Resolved::Unknown(why), Vec::new())
 }
 
@@ -53,6 +54,7 @@ async fn follow(
         if !matches!(rcode, Rcode::NOERROR | Rcode::NXDOMAIN) {
             return Err(format!("{resolver} answers {rcode} for {asked} {rtype}"));
         }
+
         let addresses = chain.read(&message, rtype)?;
         let end = chain.end();
         let reported = if !addresses.is_empty() {
@@ -64,8 +66,10 @@ async fn follow(
         } else {
             continue;
         };
+
         return Ok((reported, chain.names.split_off(1)));
     }
+
     Err(format!(
         "the CNAME chain of {name} is too long at {resolver}"
     ))
@@ -105,6 +109,7 @@ impl Chain {
             let Some(cname) = here().find(|record| record.rtype == RecordType::CNAME) else {
                 return Ok(Vec::new());
             };
+
             let next = Name::from_wire(&cname.rdata)
                 .map_err(|why| format!("a CNAME record has an invalid target: {why}"))?;
             self.ttl = self.ttl.min(cname.ttl);
@@ -114,6 +119,7 @@ impl Chain {
                     self.names[0]
                 ));
             }
+
             self.names.push(next);
         }
     }
@@ -136,6 +142,7 @@ mod tests {
                     Name::parse(data).unwrap().as_wire().to_vec(),
                 ),
             };
+
             let owner = Name::parse(owner).unwrap().as_wire().to_ascii_uppercase();
             MessageRecord {
                 owner,
@@ -145,6 +152,7 @@ mod tests {
                 rdata,
             }
         };
+
         let sections = [records.iter().map(record).collect(), Vec::new(), Vec::new()];
         Message {
             id: 0,

@@ -69,6 +69,7 @@ pub(super) fn open(
             if let Ok(Some(kind)) = &converted {
                 log_conversion(kind);
             }
+
             let epoch = opened.store.epoch();
             let head = opened.store.reader().head();
             let kept = head.map(|head| Kept {
@@ -88,6 +89,7 @@ pub(super) fn open(
             (Err(why.to_string()), kept.map_err(|why| why.to_string()))
         }
     };
+
     let kept = match (kept, &store) {
         (Ok(kept), _) => kept,
         (Err(why), Ok(_)) => {
@@ -98,6 +100,7 @@ pub(super) fn open(
             return Ok(Opened::nothing(store, new, is_retryable));
         }
     };
+
     let (mut restored, alive, validity) = kept.parse(now);
     if let Ok(Some(ConversionKind::Export(journal))) = &converted {
         // The site's own records now follow the shared ones. A database that remembers a token with
@@ -105,6 +108,7 @@ pub(super) fn open(
         // role changes.
         restored.head = journal.next.saturating_sub(1);
     }
+
     let validity = validity.and(converted.map(drop));
     let instance = restored
         .state
@@ -143,6 +147,7 @@ fn plan_import(
             return None;
         }
     };
+
     let journal = match &kind {
         ConversionKind::Export(journal) => Some(imported(journal)),
         ConversionKind::Bookkeeping | ConversionKind::DiscardStale => None,
@@ -237,6 +242,7 @@ fn read(directory: &Path, mode: StoreMode, converted: &mut Converted) -> Result<
     let replay = reader.replay()?;
     let state = reader.state()?;
     *converted = Ok(None);
+
     // A full disk must not hide the dynamic updates and quarantines that only the copy has.
     if let Some(import) = plan_import(
         mode,
@@ -256,7 +262,9 @@ fn read(directory: &Path, mode: StoreMode, converted: &mut Converted) -> Result<
             state,
         });
     }
+
     let head = reader.head()?;
+
     // Nothing is written under this epoch, so the next process that can write may take the same
     // one.
     Ok(Kept {

@@ -116,6 +116,7 @@ pub fn start(options: DaemonOptions) -> (Handle, JoinHandle<DaemonEnd>) {
         feed: feed.clone(),
     };
     let (updates, requests) = UpdateQueue::open();
+
     // The queues outlive a task that panics.
     let test_requests = Arc::new(Mutex::new(test_requests));
     let requests = Arc::new(Mutex::new(requests));
@@ -149,6 +150,7 @@ pub fn start(options: DaemonOptions) -> (Handle, JoinHandle<DaemonEnd>) {
                     return DaemonEnd::Stopped;
                 }
             };
+
             match control {
                 Ended::For(end) => return end,
                 Ended::Again(options, service) => next = (*options, service),
@@ -265,6 +267,7 @@ impl Control {
             self.systemd.ready();
             self.show_status();
         }
+
         self.open_if_due();
         self.notify_if_due();
         loop {
@@ -276,10 +279,12 @@ impl Control {
                     if count == 0 {
                         self.give_up("probing stopped unexpectedly");
                     }
+
                     let now = Clock.now();
                     for report in reports.drain(..) {
                         self.report(report, now);
                     }
+
                     if !self.daemon.has_news() {
                         continue;
                     }
@@ -346,6 +351,7 @@ impl Control {
                 }
             }
         }
+
         match self.successor.take() {
             Some((successor, reply)) => {
                 self.hand_over(successor, reply, messages, &mut inputs.reports)

@@ -13,6 +13,7 @@ const EVERY: Duration = Duration::from_secs(1);
 /// Gives the orders that are due, until the daemon ends.
 pub(super) async fn run(handle: Handle) {
     let weak = WeakHandle::of(handle);
+
     // Runs that were missed while the daemon was down are skipped.
     let mut seen = Clock.now().wall;
     loop {
@@ -25,6 +26,7 @@ pub(super) async fn run(handle: Handle) {
         else {
             return;
         };
+
         seen = seen.max(now);
         for (workflow, order) in due {
             let reason = order.reason.clone();

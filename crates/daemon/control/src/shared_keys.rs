@@ -62,6 +62,7 @@ impl Sharing {
             // The versions of different histories cannot be compared.
             sync = KeySync::Take;
         }
+
         match (sync, shared, ours) {
             (KeySync::Take, Some(shared), ours) => {
                 let mut theirs = cipher.open(zone, shared)?;
@@ -70,6 +71,7 @@ impl Sharing {
                         if !self.is_from_copy {
                             return Ok(None);
                         }
+
                         let aside = directory.copy_aside(Clock.now().wall)?;
                         warn!(
                             %zone,
@@ -88,6 +90,7 @@ impl Sharing {
                     }
                     _ => {}
                 }
+
                 take(&directory, zone, &theirs, &shared.mark).map(|()| None)
             }
             (KeySync::Offer, _, Some(ours)) => {
@@ -143,18 +146,21 @@ pub async fn fetch_keys(config: &Config) -> Result<(), String> {
     else {
         return Ok(());
     };
+
     let zones: Vec<_> = sys::signed_zones(config)
         .map(|(zone, dnssec)| (zone.name.clone(), dnssec.clone()))
         .collect();
     if zones.is_empty() || config.mode == Mode::Observe {
         return Ok(());
     }
+
     let found = read_in_time(etcd, config).await;
     let found = found.map_err(|why| format!("the DNSSEC keys in etcd cannot be read: {why}"))?;
     let fetch = move |(zone, dnssec): &(Name, Dnssec)| {
         let Some(text) = found.get(&zone.to_string()) else {
             return Ok(());
         };
+
         let newest = serde_json::from_str(text)
             .map_err(|why| format!("the keys of {zone} in etcd: {why}"))?;
         Sharing {
@@ -165,6 +171,7 @@ pub async fn fetch_keys(config: &Config) -> Result<(), String> {
         .sync(zone, dnssec)
         .map(drop)
     };
+
     let taken = spawn_blocking(move || zones.iter().map(fetch).collect::<Vec<_>>());
     taken
         .await

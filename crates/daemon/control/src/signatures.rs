@@ -45,6 +45,7 @@ pub(super) async fn with_updates(
     else {
         return signed;
     };
+
     let setup = Arc::clone(setup);
     let image = Arc::clone(image);
     let keys = Vec::from_iter(old.keys().cloned());
@@ -85,6 +86,7 @@ fn sign_with_threads(
     if !signing.has_work() {
         return Some(Arc::new(signing.finish(Vec::new())));
     }
+
     let file = setup.config.store.kept_signatures();
     let kept = Arc::new(SignatureCache::read(
         &std::fs::read(&file).unwrap_or_default(),
@@ -109,12 +111,15 @@ fn sign_with_threads(
             ..
         },
     ) = signing.accounted(parts);
+
     // The file keeps the signatures of the zones that were skipped, until all zones are signed
     // again.
     if earlier.is_some_and(|earlier| earlier.keys().count() > 1) {
         made = kept.with(made);
     }
+
     let signed = Arc::new(signed);
+
     // Before the first start there is no state directory to keep signatures in, which is no problem
     // to report.
     if newly_made > 0
@@ -127,6 +132,7 @@ fn sign_with_threads(
             file.display()
         );
     }
+
     let count = signed.len();
     let took = Clock.mono().since(began);
     telemetry::signed(count, took, signed.renew_at());
@@ -218,6 +224,7 @@ impl Signatures {
         if self.keys == keys {
             return;
         }
+
         self.keys = keys;
         match self.work {
             None => self.begin(Arc::clone(setup), Arc::clone(image)),
@@ -228,6 +235,7 @@ impl Signatures {
     fn begin(&mut self, setup: Arc<Setup>, image: Arc<Image>) {
         let keys = self.keys.clone();
         self.outdated = false;
+
         // The other processors are left to queries.
         let threads = processors().div_ceil(2);
         self.work = Some(spawn_blocking(move || {
@@ -249,6 +257,7 @@ impl Signatures {
             let Some(work) = &mut self.work else {
                 return std::future::pending().await;
             };
+
             let ended = work.await;
             self.work = None;
             match ended {
@@ -267,6 +276,7 @@ impl Signatures {
                         }));
                         continue;
                     }
+
                     self.due = signed.as_ref().map(|signed| signed.renew_at());
                     self.made = signed.as_ref().map(|signed| signed.made_at());
                     return signed;

@@ -38,6 +38,7 @@ impl StaleLoad {
                 }
                 _ => {}
             }
+
             self.0.extend(is_stale.then(|| region.to_owned()));
         }
     }

@@ -32,6 +32,7 @@ impl Unmeasured {
             .iter()
             .filter(|(_, check)| check.pool.is_none());
         let checks = checks.map(|(id, _)| (id, Cow::from(&**config.checks.name(id))));
+
         // A pool counts as one check: that of the address that has been unknown for the longest
         // time.
         let pools = config.pools.iter().filter_map(|(id, pool)| {
@@ -78,6 +79,7 @@ impl Unmeasured {
                 _ => {}
             }
         }
+
         if begun > NAMED_MAX {
             warn!(
                 event = "check.unmeasured",
@@ -85,6 +87,7 @@ impl Unmeasured {
                 begun - NAMED_MAX
             );
         }
+
         if over > NAMED_MAX {
             info!(
                 event = "check.measured",

@@ -130,6 +130,7 @@ pub(super) async fn run(handle: Handle, queue: Arc<Mutex<UpdateQueue>>) {
             logged.insert(cause, Instant::now());
         }
     };
+
     loop {
         tokio::select! {
             Some(answered) = pending.join_next() => log_refusal(answered.ok().flatten()),
@@ -142,6 +143,7 @@ pub(super) async fn run(handle: Handle, queue: Arc<Mutex<UpdateQueue>>) {
                 else {
                     return;
                 };
+
                 if let dropped @ 1.. = queue.take_dropped() {
                     let text = format!(
                         "overload: {dropped} updates were dropped without an answer"
@@ -153,6 +155,7 @@ pub(super) async fn run(handle: Handle, queue: Arc<Mutex<UpdateQueue>>) {
                         client: String::new(),
                     }));
                 }
+
                 for request in requests.drain(..) {
                     match admit(request, &setup, pending.len()) {
                         Err(refused) => log_refusal(refused),
@@ -211,9 +214,11 @@ fn admit(
             ));
         }
     };
+
     let key = signer
         .as_ref()
         .and_then(|signer| Name::from_wire(signer.key().name()).ok());
+
     // The source address of a datagram can be forged, unless the datagram is signed.
     let address = if key.is_some() || request.is_over_connection() {
         Some(request.client)
@@ -246,6 +251,7 @@ fn admit(
         let why = format!("there is no such zone here{}", hint.unwrap_or_default());
         return Err(admitted.answer(Rcode::NOTAUTH, Some((Cause::UnknownZone, why))));
     };
+
     if zone.updates.is_empty() {
         let why = "the zone has no `updates: {allow: …}`".to_owned();
         return Err(admitted.answer(
@@ -253,6 +259,7 @@ fn admit(
             Some((Cause::Decided(Rcode::REFUSED.0), why)),
         ));
     }
+
     // An order may be written to etcd, which strangers must not be able to cause.
     if sender.key.is_none() && !zone.updates.iter().any(|rule| sender.is_subject_of(rule)) {
         let why = if !zone.updates.iter().any(|rule| rule.key.is_none()) {
@@ -264,10 +271,12 @@ fn admit(
         };
         return Err(admitted.answer(Rcode::REFUSED, Some((Cause::Unsigned, why.to_owned()))));
     }
+
     if pending >= PENDING_MAX {
         let why = format!("overload: {PENDING_MAX} updates are waiting for their answers");
         return Err(admitted.answer(Rcode::SERVFAIL, Some((Cause::Overload, why))));
     }
+
     let what = OrderKind::Update {
         zone: apex.to_string(),
         message: base64(&message),

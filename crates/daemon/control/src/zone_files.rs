@@ -83,6 +83,7 @@ impl ZoneFiles {
                 .entry(zone.name.clone())
                 .or_insert_with(|| Followed::new(zone));
         }
+
         let files: Vec<PathBuf> = self
             .zones
             .values()
@@ -100,6 +101,7 @@ impl ZoneFiles {
             let Some(followed) = self.zones.get_mut(&zone.name) else {
                 continue;
             };
+
             // Half of a zone file can be a valid zone.
             if let Some(file) = followed
                 .files
@@ -119,6 +121,7 @@ impl ZoneFiles {
                 }
                 continue;
             }
+
             followed.warn_at = None;
             if followed
                 .change
@@ -131,6 +134,7 @@ impl ZoneFiles {
                 due.push((zone.name.clone(), sys::stamps(&followed.files)));
             }
         }
+
         due
     }
 
@@ -165,7 +169,9 @@ impl Reloader {
         if !config.zones.iter().any(|zone| zone.follow) {
             return Ok(());
         }
+
         let mut polling = std::mem::take(files);
+
         // The files may be on a slow network mount.
         let polled = spawn_blocking(move || {
             let due = polling.poll(&config);
@@ -174,6 +180,7 @@ impl Reloader {
         let Ok((polled, due)) = polled.await else {
             return Ok(());
         };
+
         *files = polled;
         for (zone, seen) in due {
             let is_applied = self
@@ -181,6 +188,7 @@ impl Reloader {
                 .await;
             files.read(&zone, seen, is_applied);
         }
+
         Ok(())
     }
 }

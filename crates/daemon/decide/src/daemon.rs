@@ -288,6 +288,7 @@ impl Daemon {
                 )
             }
         };
+
         state.retain(|key, _| {
             !StateKey::parse(key).is_update() && !pointsman_store_protocol::is_copy_key(key)
         });
@@ -326,6 +327,7 @@ impl Daemon {
                 traffic.set_drain(&target, value(&state, key));
             }
         }
+
         let balancer = Balancer::restored(&state);
         traffic.set_allowances(balancer.allowances(config));
         let nodes = Nodes::new(&state);
@@ -348,6 +350,7 @@ impl Daemon {
         for (key, version) in sites.iter().flat_map(Sites::versions) {
             publisher.zones.share(key, version);
         }
+
         let shared = sites.as_ref().map_or_else(|| state.clone(), Sites::state);
         let oversight = Oversight::new(&setup, &shared, &state);
         let aliases = Aliases::new(&setup, &publisher.image, &state);
@@ -416,6 +419,7 @@ impl Daemon {
         daemon.events.extend(daemon.publisher.conflicts());
         edit_traffic!(daemon, inherit_dials(&dials));
         apply_readiness(&daemon.setup, &mut daemon.traffic, &daemon.objects);
+
         // Until the shared store is reached, its last known content applies: a region may be
         // quarantined.
         let start = Now {
@@ -480,6 +484,7 @@ impl Daemon {
         for pool in old.pools.names().chain(new.pools.names()) {
             self.storage.keep_pool(&new, &self.senses, pool);
         }
+
         self.balancer.reconfigured();
         self.homes.reconfigured();
         self.outside.staying.clear();
@@ -511,6 +516,7 @@ impl Daemon {
         if let Some(sites) = self.storage.sites_mut() {
             sites.reconfigured(&setup);
         }
+
         self.setup = setup;
         edit_traffic!(self, inherit_dials(&dials));
         apply_readiness(&self.setup, &mut self.traffic, &self.objects);
@@ -550,6 +556,7 @@ impl Daemon {
         self.parked
             .retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
         self.aliases.reconfigured(&setup, &image);
+
         // Otherwise every service with an alias target would be reported as changed.
         self.aliases.take_changed();
         self.events.extend(self.publisher.reconfigured(
@@ -561,6 +568,7 @@ impl Daemon {
         if let Some(sites) = self.storage.sites_mut() {
             sites.redeclared();
         }
+
         self.setup = setup;
         edit_traffic!(self, inherit_dials(&dials));
         apply_readiness(&self.setup, &mut self.traffic, &self.objects);

@@ -426,9 +426,11 @@ impl Event {
         ) {
             return Vec::new();
         }
+
         let Self::Answers { table, services } = self else {
             return vec![self.clone()];
         };
+
         let mut records: Vec<Vec<ServiceAnswer>> = Vec::new();
         let mut octets = ANSWERS_OCTETS_MAX;
         for answer in services.iter().filter(|answer| !answer.only_ttl) {
@@ -441,6 +443,7 @@ impl Event {
                 }
             }
         }
+
         records
             .into_iter()
             .map(|services| Self::Answers {
@@ -542,6 +545,7 @@ mod tests {
             ttl: 60,
             only_ttl: nth % 2 == 1,
         };
+
         let event = Event::Answers {
             table: Generation(7),
             services: (0..10_000).map(answer).collect(),

@@ -197,6 +197,7 @@ impl Notices {
             if setup.config.channels.is_empty() {
                 return;
             }
+
             self.announced.insert(incident.clone());
             let announcement = Announcement {
                 state: state.clone(),
@@ -205,6 +206,7 @@ impl Notices {
             };
             storage.remember(format!("{ANNOUNCED}{incident}"), Some(&announcement));
         }
+
         self.messages.retain(|(of, _), _| *of != incident);
         self.messages.insert((incident, state), (message, settled));
         self.stale = true;
@@ -235,6 +237,7 @@ impl Notices {
         if told.is_some_and(|channels| channels.contains(channel)) {
             return;
         }
+
         let which = (execution.to_owned(), about.to_owned(), channel.to_owned());
         let fresh = || Pending {
             until: now,

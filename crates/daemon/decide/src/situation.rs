@@ -60,9 +60,11 @@ impl Situation<'_> {
                 why: "it is stopping".to_owned(),
             });
         }
+
         if let Some(why) = self.sites.and_then(Sites::passive) {
             return Gate::Elsewhere(why);
         }
+
         let store_failure = match self.sites {
             Some(sites) => sites.outbox().failing(),
             None => self.storage.store_trouble(),
@@ -70,6 +72,7 @@ impl Situation<'_> {
         if let Some(why) = store_failure {
             return Gate::StoreFailing(why.to_owned());
         }
+
         match (
             self.setup.config.mode,
             self.senses.self_check.blind(),

@@ -64,6 +64,7 @@ impl Storage {
             head,
             revocations,
         };
+
         // Orders that are given before the store is reached need tokens above those of the stored
         // dials.
         storage.follow_head();

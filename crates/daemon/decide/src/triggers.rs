@@ -65,9 +65,11 @@ impl Triggers {
                 moved.insert(*before, position);
             }
         }
+
         self.watches = watches;
         self.returns.reconfigure(new);
         self.followers = Default::default();
+
         // Starts that are not written yet keep their trigger, whose position may have changed.
         for (watch, _) in self.asked.values_mut() {
             *watch = moved.get(watch).copied().unwrap_or(usize::MAX);
@@ -87,6 +89,7 @@ impl Triggers {
         let Some((position, occasion)) = self.asked.remove(&receipt) else {
             return self.returns.asked.remove(&receipt);
         };
+
         if let Some(watch) = self.watches.get_mut(position) {
             watch.starting = None;
             match result {
@@ -94,6 +97,7 @@ impl Triggers {
                 Err(refusal) => watch.state.block(refusal.to_string()),
             }
         }
+
         true
     }
 
@@ -134,9 +138,11 @@ impl Triggers {
             else {
                 continue;
             };
+
             if occasion == 0 || arming.has_seen_serving(trigger.region) {
                 continue;
             }
+
             let workflow = &workflow.name;
             let region = setup.config.regions.name(trigger.region);
             self.get_mut(position).skip_turn(setup, engine, storage);
@@ -145,6 +151,7 @@ impl Triggers {
                  have run already. If it has not, start it with `pointsman workflow run`"
             ));
         }
+
         lines
     }
 }
@@ -228,6 +235,7 @@ impl Watch {
             notified_as: None,
             outage: None,
         };
+
         triggers.map(new).collect()
     }
 
@@ -257,6 +265,7 @@ impl Watch {
         else {
             return;
         };
+
         storage.set_mark(
             engine,
             Mark {

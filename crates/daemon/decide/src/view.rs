@@ -577,6 +577,7 @@ pub fn elsewhere(config: &Config, choice: Option<&Choice>, class: u16) -> Vec<El
     let Some(choice) = choice else {
         return Vec::new();
     };
+
     let here = choice.outcome(class);
     let others = choice
         .outcomes
@@ -591,6 +592,7 @@ pub fn elsewhere(config: &Config, choice: Option<&Choice>, class: u16) -> Vec<El
             .filter(|other| usize::from(**other) == position)
             .count(),
     };
+
     others.map(view).collect()
 }
 
@@ -665,6 +667,7 @@ impl Situation<'_> {
                 because: elsewhere,
             };
         }
+
         let because: Vec<String> = self
             .gate()
             .reason()

@@ -49,12 +49,14 @@ impl OrderKind {
             }],
             Self::EndDrill { .. } | Self::Update { .. } | Self::ShareKeys { .. } => return None,
         };
+
         if OrderGuard::ALL
             .into_iter()
             .any(|guard| self.overrides(guard))
         {
             actions.push(Action::OverrideGuards);
         }
+
         Some(actions)
     }
 }

@@ -85,6 +85,7 @@ impl KeyClaim {
             } => Some(std::mem::take(expires)),
             _ => None,
         };
+
         let fingerprint = Fingerprint {
             digest: format!(
                 "{:016x}",
@@ -112,6 +113,7 @@ impl KeyClaim {
         if self.fingerprint.digest == first.digest && ends_alike {
             return Ok(());
         }
+
         let key = self.key.rsplit('/').next().unwrap_or_default();
         Err(RefusedKind::KeyReused.because(format!(
             "the idempotency key `{key}` was used for a different order: use a new key for each \

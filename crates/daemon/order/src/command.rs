@@ -185,6 +185,7 @@ fn without_reason(what: &OrderKind, now: Timestamp) -> String {
             format!("workflow {verb} {of}{outcome}{question}")
         }
     };
+
     let given = OrderGuard::ALL
         .into_iter()
         .filter(|guard| what.overrides(*guard));
@@ -242,6 +243,7 @@ mod tests {
             parameters: Default::default(),
             even_if: EvenIf::default(),
         };
+
         assert_eq!(
             shown(&run(Some("ams"))),
             r"pointsman workflow run failover --from fra --to ams --reason 'it'\''s time'"
@@ -281,6 +283,7 @@ mod tests {
                 even_if: EvenIf::default(),
             })
         };
+
         let execution = ExecutionId("failover-7-abcd".into());
         let stage = Subject::Stage {
             execution,

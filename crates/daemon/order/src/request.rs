@@ -63,6 +63,7 @@ impl TryFrom<String> for IdempotencyKey {
         if is_plain && (1..=KEY_LENGTH_MAX).contains(&key.len()) {
             return Ok(Self(key));
         }
+
         Err(format!(
             "an idempotency key has 1 to {KEY_LENGTH_MAX} characters: letters, digits, `-`, `_`, \
              `.` and `:`"

@@ -215,6 +215,7 @@ impl Revocations {
             }
             _ => {}
         }
+
         let is_unlinked = |oidc: &Oidc| {
             !oidc
                 .persons
@@ -228,6 +229,7 @@ impl Revocations {
                     .to_owned(),
             );
         }
+
         caveats
     }
 
@@ -308,12 +310,14 @@ impl Revocations {
             return Err(RefusedKind::Invalid
                 .because(format!("a name has 1 to {NAME_BYTES_MAX} characters")));
         }
+
         if self.records.len() >= RECORDS_MAX {
             return Err(Refused::conflict(format!(
                 "{RECORDS_MAX} revocations are stored: remove {target} from the configuration \
                  instead"
             )));
         }
+
         let key = target.key();
         let mut bars: BTreeSet<_> = holders(api)
             .into_iter()
@@ -348,6 +352,7 @@ impl Revocations {
                 "{target} is not revoked; `pointsman api revoked` lists what is"
             )));
         }
+
         Ok(AccessRecord {
             lifts,
             ..AccessRecord::new(target, owner, reason, at)
@@ -393,11 +398,13 @@ mod tests {
                     }
                     _ => rng.choice(&log).cloned(),
                 };
+
                 if let Some((id, record)) = record {
                     site.insert(&id, record.clone());
                     log.push((id, record));
                 }
             }
+
             for site in &mut sites {
                 rng.shuffle(&mut log);
                 log.iter()
@@ -410,6 +417,7 @@ mod tests {
                     );
                 }
             }
+
             assert!(sites.iter().all(|site| *site == sites[0]), "seed {seed}");
         }
     }

@@ -107,6 +107,7 @@ pub fn report<'a>(
             }
         }
     }
+
     if !timeline.has_stages {
         // Each site's journal has only its own checks, and none if it was down.
         if execution.incident.is_some() {
@@ -114,6 +115,7 @@ pub fn report<'a>(
         }
         timeline.stages();
     }
+
     for loss in &execution.losses {
         timeline.add_entry(
             loss.at,
@@ -121,6 +123,7 @@ pub fn report<'a>(
             format!("{}: {}", loss.summary(), loss.detail),
         );
     }
+
     let Timeline {
         broke,
         known,
@@ -142,6 +145,7 @@ pub fn report<'a>(
         .and_then(|done| done.into_iter().max());
     let ttl = if moved.is_some() { ttl } else { None };
     steps.sort_by_key(|step| step.at);
+
     // The timeline begins with the first failure that persisted. Earlier, transient failures are
     // left out.
     let begins = broke.map_or(execution.started, |broke| broke.min(execution.started));
@@ -158,6 +162,7 @@ pub fn report<'a>(
     let mut measured: BTreeMap<_, _> = measured
         .map(|(key, value)| (key.clone(), value.clone()))
         .collect();
+
     // Replaced servers may have the same transactions, so their counts cannot be added up.
     let counted = execution.losses.iter().map(|loss| loss.transactions).max();
     let counted =
@@ -236,6 +241,7 @@ impl<'e> Timeline<'e> {
         ] {
             at.inspect(|at| self.add_entry(*at, &execution.deactivate, what.to_owned()));
         }
+
         for turn in &execution.turns {
             let about = turn.stage.as_ref().unwrap_or(&execution.id.0);
             match &turn.order {
@@ -245,6 +251,7 @@ impl<'e> Timeline<'e> {
                 None => self.add_entry(turn.at, about, turn.what.clone()),
             }
         }
+
         for stage in &execution.stages {
             if let Some(began) = stage.began {
                 self.add_entry(began, &stage.name, "begins".to_owned());
@@ -324,6 +331,7 @@ impl<'e> Timeline<'e> {
                 if region_of(group).is_none() && !self.clusters.contains(cluster) {
                     return;
                 }
+
                 self.fails(
                     at,
                     group,
@@ -388,6 +396,7 @@ impl<'e> Timeline<'e> {
                     if regions == [self.execution.activate.as_str()] {
                         self.ttl = self.ttl.max(Some(answer.ttl));
                     }
+
                     let rule = &answer.rule;
                     self.steps.push(TimelineEntry {
                         at,
@@ -443,6 +452,7 @@ impl<'e> Timeline<'e> {
                 let Some(stage) = stage(&intent.of) else {
                     return;
                 };
+
                 self.has_stages = true;
                 let what = match intent.act {
                     Act::Apply => format!("attempt {} begins", intent.attempt),
@@ -454,6 +464,7 @@ impl<'e> Timeline<'e> {
                 let Some(stage) = stage(&answer.of) else {
                     return;
                 };
+
                 let (kind, description) = answer.outcome.kind_and_text();
                 let then = match &answer.then {
                     Then::Done | Then::Ask => String::new(),
@@ -463,6 +474,7 @@ impl<'e> Timeline<'e> {
                     Then::Fail { .. } => "; it will not be retried".to_owned(),
                     Then::Defer(_) => "; it becomes an obligation".to_owned(),
                 };
+
                 self.add_entry(
                     at,
                     &stage,
@@ -522,6 +534,7 @@ mod tests {
             generation,
             why: why("refused"),
         };
+
         let execution = ExecutionView {
             id: ExecutionId("move-7-abcd".to_owned()),
             workflow: "move".to_owned(),

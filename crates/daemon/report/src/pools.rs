@@ -62,6 +62,7 @@ pub(crate) fn of_service(
                     _ => {}
                 }
             }
+
             shown
         });
     pools.collect()
@@ -111,6 +112,7 @@ fn drained_regions(config: &Config, traffic: &Traffic, target: &DrainTarget) -> 
             .map(|pool| pool.region)
             .collect();
     }
+
     let place = target
         .place()
         .and_then(|(service, region)| config.services.id(service).zip(config.regions.id(region)));
@@ -165,6 +167,7 @@ impl<'a> Builder<'a> {
                 });
             }
         }
+
         PoolView {
             name: config.pools.name(pool.id).to_string(),
             region: config.regions.name(pool.region).to_string(),
@@ -214,6 +217,7 @@ impl<'a> Builder<'a> {
         } else {
             check.reason().to_owned()
         };
+
         match self.drains.get(&member.address) {
             Some(order) if health.failed.contains(&member.address) => {
                 format!("{order}; its check fails: {found}")

@@ -40,6 +40,7 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
         here.map(|obligation| format!("{} (obligation {})", obligation.what, obligation.id))
             .collect()
     };
+
     let mut regions = views::regions(config, daemon.senses(), daemon.traffic(), obligations, now);
     let mut steering = daemon
         .balancer()
@@ -68,6 +69,7 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
             region.duty_why = Some(format!("{reason}; still there: {}", listed(&stays)));
         }
     }
+
     let situation = daemon.situation();
     let drilled = situation.drilled(now.wall);
     let disk_trouble = if daemon.storage().is_shared() {
@@ -135,6 +137,7 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
                         moment(*until)
                     );
                 }
+
                 let use_ = &config.workflows[position];
                 let triggers = use_.when.iter().map(|trigger| {
                     let region = config.regions.name(trigger.region);
@@ -203,6 +206,7 @@ fn teams(
             .services
             .insert(config.services.name(id).to_string());
     }
+
     for (id, team) in config
         .clusters
         .iter()
@@ -214,6 +218,7 @@ fn teams(
             .clusters
             .insert(config.clusters.name(id).to_string());
     }
+
     for (at, team) in config
         .workflows
         .iter()
@@ -229,6 +234,7 @@ fn teams(
                 .map(|id| config.clusters.name(*id).to_string()),
         );
     }
+
     teams
 }
 
@@ -260,6 +266,7 @@ fn service_view(
         shown.branch.push(rank);
         shown.scope = shown.scope.max(StickyPrefix::default().bits(client));
     }
+
     view::ServiceView {
         ttl: daemon
             .aliases()
@@ -273,6 +280,7 @@ pub fn zones(daemon: &Daemon) -> Vec<view::ServedZone> {
     let Some(table) = daemon.table() else {
         return Vec::new();
     };
+
     let image = table.image();
     let views = table.zones().iter().map(|zone| view::ServedZone {
         name: zone.name.to_string(),
@@ -316,6 +324,7 @@ fn decided_by(daemon: &Daemon, id: ServiceId) -> Option<String> {
     if config.sites.len() < 2 {
         return None;
     }
+
     let dial = daemon
         .traffic()
         .dial(id)
@@ -353,12 +362,14 @@ pub fn explain(
     {
         return Some(view);
     }
+
     let by_name = parsed
         .as_ref()
         .and_then(|name| daemon.setup().service_of(name));
     let Some(id) = by_name.or_else(|| daemon.setup().config.services.id(name)) else {
         return explain_alias(daemon, &parsed?);
     };
+
     Some(explain_service(daemon, id, client, now))
 }
 
@@ -419,6 +430,7 @@ fn explain_view(daemon: &Daemon, name: &Name, client: &Prefix) -> Option<view::S
         let rule = format!("the view `{view}` answers this client with its own records");
         return Some(without_regions(name, rule, node.map_or(0, ttl)));
     }
+
     let target = image.alias_target_in_view(labels, &node?)?;
     let rule = format!(
         "its ALIAS record leads to {}, as defined in this client's view",

@@ -48,6 +48,7 @@ pub(crate) fn stranded(daemon: &Daemon, now: Now) -> Vec<Stranded> {
             by_region.entry(*region).or_default().insert(id, None);
         }
     }
+
     let mut found = Vec::new();
     for (region, mut services) in by_region {
         for (position, workflow) in setup.workflows.iter().enumerate() {
@@ -64,6 +65,7 @@ pub(crate) fn stranded(daemon: &Daemon, now: Now) -> Vec<Stranded> {
                     .and_modify(|best| *best = best.take().max(outlook.clone()));
             }
         }
+
         let mut groups: BTreeMap<Option<Outlook>, Vec<ServiceId>> = BTreeMap::new();
         services
             .into_iter()
@@ -88,6 +90,7 @@ pub(crate) fn stranded(daemon: &Daemon, now: Now) -> Vec<Stranded> {
             }
         }));
     }
+
     found
 }
 
@@ -133,6 +136,7 @@ fn outlook(daemon: &Daemon, position: usize, region: RegionId, now: Now) -> Opti
             is_paused: is_paused || !situation.automation().enabled,
         });
     }
+
     let situation = situation.for_triggers_of(&workflow);
     let health = situation.seen_here(region).known_health()?;
     let trigger = config.workflows[position]
@@ -165,6 +169,7 @@ fn outlook(daemon: &Daemon, position: usize, region: RegionId, now: Now) -> Opti
         }
         _ => return None,
     };
+
     Some(Outlook::Coming { workflow, when })
 }
 
@@ -188,6 +193,7 @@ pub(crate) fn way_out(
     }) {
         return None;
     }
+
     let by_workflow = moving
         .iter()
         .find_map(|(_, workflow)| situation.way_by(workflow, region, now).ok());
@@ -202,6 +208,7 @@ pub(crate) fn way_out(
 /// Regions that are healthy again, and that some service uses only after `region release`.
 pub(crate) fn awaiting_release(daemon: &Daemon, regions: &[RegionView]) -> Vec<String> {
     let config = &daemon.setup().config;
+
     // A release does not move a service that workflows switch.
     let is_manual = |id: ServiceId| {
         config.services[id].failback == Failback::Manual

@@ -35,6 +35,7 @@ pub(crate) fn regions(
                     .collect::<Vec<_>>(),
             )
         };
+
         let duty_why = match duty {
             Duty::Active => traffic.override_of(region).map(ToString::to_string),
             Duty::Held => Some(format!("healthy again; held out of {}", held())),
@@ -65,6 +66,7 @@ pub(crate) fn regions(
             checks: check_views(config, senses, &config.regions[region].layers, now),
         }
     };
+
     config.regions.ids().map(view).collect()
 }
 

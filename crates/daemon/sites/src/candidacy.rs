@@ -26,6 +26,7 @@ impl Sites {
                 || (recovery.alarm().is_some() && !facts.is_successor);
             return recovery.fill.is_some() || (may && self.should_fill(config, now));
         }
+
         let own = self.handicap(config, facts);
         let here = Candidate {
             offers: &self.offers,
@@ -40,8 +41,10 @@ impl Sites {
                 due: &report.due,
             })
         });
+
         // A change of leader would leave a running stage in doubt.
         let is_busy = || self.leads() && config.mode == Mode::Act && is_running();
+
         // A leader's own fence can make its region unhealthy in the middle of a move.
         let may_finish = self.is_unbeaten(own.map(|own| Handicap {
             is_in_lost_region: false,

@@ -94,6 +94,7 @@ impl Clocks {
         let is_new_skew = has_moved && offset.abs() > TOLERATED;
         self.changed |= has_moved;
         self.is_asked |= reading.asks;
+
         // The reading may only have been delivered late.
         self.asks |= is_new_skew;
         is_new_skew
@@ -218,6 +219,7 @@ mod tests {
                 .iter()
                 .count();
         }
+
         assert_eq!(one.skew("other"), Some(SignedDuration::from_secs(500)));
         assert!(readings <= 6, "{readings}");
     }

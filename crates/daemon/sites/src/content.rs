@@ -78,6 +78,7 @@ impl Content {
             };
             content.0.insert(key.shared(), value.to_string());
         }
+
         content.set(StateKey::Ahead, &Ahead::past(head.epoch));
         content.apply(&Journal::import(replayed, head.next));
         content

@@ -72,6 +72,7 @@ impl Counters {
             else {
                 continue;
             };
+
             let own = value[field].as_u64().unwrap_or(*floor);
             let serial = |number: u64| Serial(u32::try_from(number).unwrap_or_default());
             value[field] = match key {

@@ -78,6 +78,7 @@ impl Sites {
         if !self.leads() && self.other_leader().is_none() {
             return self.passive();
         }
+
         let name = setup.config.regions.name(trigger.region);
         let scope = setup.fleet.get(workflow).and_then(|it| it.trigger_scope());
         let agreed = assess(&setup.config, scope, trigger.region, &self.peers.reports);
@@ -87,7 +88,9 @@ impl Sites {
                 agreed.health, agreed.why
             ));
         }
+
         let (leader, report) = self.other_leader()?;
+
         // Leaders of release 0.1 do not say what they can run.
         let is_idle = report.config != self.digest && !report.triggers.contains_key(workflow);
         (is_idle || self.leader_lacks(&trigger_name(workflow, name))).then(|| {
@@ -123,6 +126,7 @@ impl Sites {
         if self.cut_off().is_some() {
             return None;
         }
+
         let outside = config
             .sites
             .iter()
@@ -188,12 +192,14 @@ impl Sites {
             if !same_config {
                 differs.push("it has a different configuration".to_owned());
             }
+
             for (service, regions) in report.iter().flat_map(|report| &report.unable) {
                 differs.push(format!(
                     "it cannot follow the dial of {service} to {}",
                     listed(regions)
                 ));
             }
+
             if report.is_some_and(|it| !it.reads_part_drains)
                 && self.stored_drains().next().is_some()
             {
@@ -201,6 +207,7 @@ impl Sites {
                     "its release ignores the drains of addresses and single services".to_owned(),
                 );
             }
+
             if !here && let Some(report) = report {
                 for (service, answers) in &report.answers {
                     if own.answers.get(service).is_some_and(|here| here != answers) {
@@ -222,6 +229,7 @@ impl Sites {
                     }
                 }
             }
+
             SiteView {
                 name: name.clone(),
                 here,
@@ -249,6 +257,7 @@ impl Sites {
                 differs,
             }
         };
+
         config.sites.iter().map(view).collect()
     }
 }

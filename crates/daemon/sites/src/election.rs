@@ -23,6 +23,7 @@ impl Offers {
         if config.mode != Mode::Act {
             return Self::default();
         }
+
         let workflows =
             setup
                 .workflows
@@ -33,12 +34,14 @@ impl Offers {
                     let regions = regions.chain(use_.returns.iter().map(|when| when.region));
                     let triggers = regions
                         .map(|region| trigger_name(&workflow.name, config.regions.name(region)));
+
                     // A site whose configuration lacks the scope would miss its failures, and so
                     // must yield.
                     let scope = (use_.scope == ScopeKind::Own)
                         .then(|| trigger_name(&workflow.name, "own scope"));
                     triggers.chain([workflow.name.clone()]).chain(scope)
                 });
+
         // The empty name stands for executions that are open, which continue even without their
         // file.
         Self(workflows.chain([String::new()]).collect())

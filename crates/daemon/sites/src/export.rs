@@ -106,6 +106,7 @@ pub fn convert(
     if needs_nothing {
         return Ok(None);
     }
+
     let local: Values = state.iter().cloned().collect();
     let last_write = last_single_write(&local, records);
     if mode == StoreMode::Shared {
@@ -123,6 +124,7 @@ pub fn convert(
         .filter(|key| is_shared(key))
         .map(|key| (key.clone(), None))
         .collect();
+
     // Without a head no leader has written, so the site has kept using its embedded state.
     let mut kind = ConversionKind::Bookkeeping;
     if has_copy {
@@ -138,6 +140,7 @@ pub fn convert(
             ConversionKind::Export(copy.export(&local, epoch, &mut changes)?)
         };
     }
+
     Ok(Some(Conversion {
         state: changes.into_iter().collect(),
         kind,
@@ -172,6 +175,7 @@ impl SharedCopy {
                 content.insert(shared_key.to_owned(), parse(key, value)?);
             }
         }
+
         let head = get(&content, Key::HEAD)?.unwrap_or_default();
         let records = replay(&content, BTreeMap::new())?;
         let state = content
@@ -221,6 +225,7 @@ impl SharedCopy {
         let shared: Offset = get(&self.state, &StateKey::Ahead.to_string())?.unwrap_or_default();
         let ahead = json!({ "by": 0, "adopted": own.adopted.max(shared.adopted) });
         changes.insert(StateKey::Ahead.to_string(), Some(ahead.to_string()));
+
         // A leader that was stopped before its first write has used an epoch that the head does not
         // show.
         let dials = below::<ServiceMemory>(local, "service/").filter_map(|service| service.dial);
@@ -301,6 +306,7 @@ fn renumbered(shared: Known, own: Option<Known>) -> Known {
     if own.health == shared.health {
         return Known { armed, ..shared };
     }
+
     let generation = shared.generation + 1;
     let episode = match (shared.health.serves(), own.health.serves()) {
         (_, true) => None,
@@ -323,10 +329,12 @@ fn serial_above(key: &str, text: &str, local: &Values) -> Result<Option<String>,
         serial: Serial,
         digest: u64,
     }
+
     #[derive(Deserialize)]
     struct Reserved {
         ceiling: Serial,
     }
+
     let Published { serial, digest } = parse(key, text)?;
     let is_newer = get::<Reserved>(local, key)?.is_none_or(|own| serial.is_newer_than(own.ceiling));
     let raised = json!({ "serial": serial, "ceiling": serial, "digest": digest, "sealed": false });
@@ -406,12 +414,14 @@ mod tests {
         let Some(conversion) = convert(mode, &stored, &[], 5)? else {
             return Ok(None);
         };
+
         for (key, value) in conversion.state {
             match value {
                 Some(value) => state.insert(key, serde_json::from_str(&value).unwrap()),
                 None => state.remove(&key),
             };
         }
+
         Ok(Some(conversion.kind))
     }
 
@@ -420,6 +430,7 @@ mod tests {
         let Ok(Some(ConversionKind::Export(journal))) = kind else {
             panic!("{kind:?}")
         };
+
         assert_eq!(
             start(StoreMode::Single, &mut state),
             Ok(None),
@@ -601,6 +612,7 @@ mod tests {
             update(20),
             "it has joined sites that were idle"
         );
+
         // The leader's clock was ahead. Then the first release ran alone, and an attempt to share a
         // store again failed.
         let mut state = joined(7200);

@@ -119,6 +119,7 @@ impl Sites {
                 local.push(SitesChange::Steered(at, order));
             }
         }
+
         self.keep(changes);
         local
     }
@@ -162,6 +163,7 @@ impl Sites {
         if self.holds_back(StateKey::Dial(name)) {
             return None;
         }
+
         let stored = self
             .dials
             .applying_to(config, id)
@@ -175,6 +177,7 @@ impl Sites {
             Some(missing) => self.unable.insert(name.to_string(), missing),
             None => self.unable.remove(&**name),
         };
+
         // Without any usable share the service would return to the first region of its policy.
         stored
             .dial
@@ -201,6 +204,7 @@ impl Sites {
             if let StateKey::Access(_) = key {
                 self.unshared_access = None;
             }
+
             if let Some(Err(why)) = text.as_deref().map(|text| (self.check_value)(key, text)) {
                 let fix = "upgrade this site, or correct or delete that key in etcd";
                 self.unreadable.insert(
@@ -209,6 +213,7 @@ impl Sites {
                 );
                 continue;
             }
+
             self.unreadable.remove(full);
             if let (StateKey::Dial(service), false) = (key, self.leads()) {
                 self.dials.set(service, text.as_deref().and_then(read));
@@ -245,6 +250,7 @@ impl Sites {
             self.peers.away.entry(site.to_owned()).or_insert(now);
             return Vec::new();
         };
+
         let before = if site == self.name {
             None
         } else {
@@ -308,6 +314,7 @@ impl Sites {
             .into_iter()
             .partition(|(key, _)| Key::parse(key).is_durable());
         self.compare_with(Content::of(durable), now.mono);
+
         // Readings of clocks that were in the store already are of unknown age.
         let rest = rest
             .into_iter()
@@ -333,6 +340,7 @@ impl Sites {
             Some(recovery) => recovery.store.apply(&durable),
             None => return (durable, rest),
         }
+
         (Changes::new(), rest)
     }
 }

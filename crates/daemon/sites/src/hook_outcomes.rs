@@ -74,6 +74,7 @@ impl Outcomes {
         if !std::mem::take(&mut self.has_rejoined) && wanted.keys().eq(&self.published) {
             return None;
         }
+
         let before = std::mem::replace(&mut self.published, wanted.keys().cloned().collect());
         let gone = before
             .difference(&self.published)

@@ -176,6 +176,7 @@ pub(super) fn precedence(
     {
         return Precedence::Repeated;
     }
+
     let is_operators = stored
         .stamp
         .as_ref()
@@ -183,6 +184,7 @@ pub(super) fn precedence(
     if base.is_some_and(|base| stored.token > base.token) && !is_operators {
         return Precedence::Loses(Defeat::Workflow);
     }
+
     let rival = stored
         .stamp
         .clone()
@@ -205,6 +207,7 @@ pub(super) fn precedence(
             UNCERTAINTY,
         ),
     };
+
     match times.map(|(late, stored)| late.duration_since(stored)) {
         Some(lead) if lead > margin => {
             Precedence::Wins(rival.filter(|rival| base.is_some() && rival.site != late.site))
@@ -255,6 +258,7 @@ mod tests {
                 offset,
             )
         };
+
         let other = || Some(rival.clone());
         assert_eq!(of("b", 102), Precedence::Wins(other()));
         assert_eq!(of("b", 98), Precedence::Loses(Defeat::Later(other())));

@@ -52,6 +52,7 @@ impl Journal {
                 None => {}
             }
         }
+
         journal
     }
 
@@ -91,6 +92,7 @@ impl Journal {
                 kind: record.kind().to_owned(),
                 body: record.body(),
             };
+
             // The first records of a thread that was closed are not read back, only the one that
             // closed it.
             for thread in &threads {
@@ -98,9 +100,11 @@ impl Journal {
                     journal.threads.entry(*thread).or_default().insert(*thread);
                 }
             }
+
             journal.next = index;
             changes.extend(journal.add(std::iter::once((row, threads.as_slice()))));
         }
+
         journal.next = next;
         changes
     }
@@ -145,12 +149,14 @@ impl Journal {
                 }
             }
         }
+
         while self.ended.len() > ENDED_MAX {
             let Some(oldest) = self.ended.pop_first() else {
                 break;
             };
             changes.insert(format!("{ENDED}{oldest:020}"), None);
         }
+
         changes.into_iter().collect()
     }
 
@@ -222,6 +228,7 @@ pub(super) fn replay(
     mut parsed: BTreeMap<u64, Replayed>,
 ) -> Result<Vec<Replayed>, String> {
     let mut rows: BTreeMap<u64, (&String, bool)> = BTreeMap::new();
+
     // The state sorts after the journal, and can have very many keys.
     for (key, text) in content.range(..STATE.to_owned()) {
         let Some((thread, index)) = place(key) else {
@@ -229,12 +236,14 @@ pub(super) fn replay(
         };
         rows.entry(index).or_insert((text, false)).1 |= thread == Some(index);
     }
+
     let mut replayed = Vec::with_capacity(rows.len());
     for (index, (text, open)) in rows {
         if let Some(known) = parsed.remove(&index) {
             replayed.push(Replayed { open, ..known });
             continue;
         }
+
         let broken =
             |why: String| format!("record {index} of the shared journal cannot be read: {why}");
         let row: Row = serde_json::from_str(text).map_err(|why| broken(why.to_string()))?;
@@ -253,6 +262,7 @@ pub(super) fn replay(
             open,
         });
     }
+
     Ok(replayed)
 }
 
@@ -330,15 +340,19 @@ mod tests {
                             }
                         }
                     }
+
                     if threads.is_empty() || rng.u8(0..4) == 0 {
                         threads.push(Thread::Opens);
                         whole.insert(index, BTreeSet::from([index]));
                     }
+
                     batch.push(entry(&threads));
                 }
+
                 apply(&mut content, journal.append(3, &batch));
                 assert_eq!(Journal::of(content.keys(), journal.next), journal);
             }
+
             assert_eq!((&journal.threads, &journal.ended), (&whole, &closed));
         }
     }

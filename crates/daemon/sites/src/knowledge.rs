@@ -206,6 +206,7 @@ impl Assessment {
 
     fn gap_in_copy(&self, facts: &Facts<'_>) -> Option<Gap> {
         let copy = facts.copy;
+
         // The other site's copy still exists after that site has disconnected.
         let is_elsewhere =
             facts.has_foreign_copy || self.knowledge.gap() == Some(&Gap::CopyElsewhere);

@@ -89,6 +89,7 @@ impl Sites {
                 self.share(key, Some(&known));
             }
         }
+
         flips
     }
 
@@ -98,6 +99,7 @@ impl Sites {
         let term = self.term?;
         let version = self.copy.version()?;
         let state = self.state();
+
         // A store that was restored or replaced has lower revisions, and tokens must stay above all
         // earlier ones.
         let ahead = Ahead::read(&state).above(term, version.head.epoch);
@@ -117,6 +119,7 @@ impl Sites {
             Some(&version.continued(epoch, rng.u64(..))),
         );
         self.share(StateKey::Ahead, Some(&ahead));
+
         // Other sites must find these two with the first head of this term.
         self.outbox.end_round();
         let engine = self
@@ -162,6 +165,7 @@ impl Sites {
         if leads {
             self.review_exemptions(&setup.config.sites);
         }
+
         self.own
             .extend(self.outcomes.settle(&self.name, engine, leads)?);
         Some(local_write(
@@ -188,6 +192,7 @@ impl Sites {
                 traffic.override_of(region),
             );
         }
+
         for target in self
             .stored_drains()
             .chain(traffic.drains().keys().cloned())
@@ -198,6 +203,7 @@ impl Sites {
                 traffic.drains().get(&target),
             );
         }
+
         for service in config.services.ids() {
             let name = config.services.name(service);
             let (dial, left) = traffic.ordered(service);
@@ -205,10 +211,12 @@ impl Sites {
             let token = stored
                 .and_then(|stored| stored.dial.as_ref())
                 .map(|dial| dial.token);
+
             // A site that cannot follow a dial has kept an older one.
             let Some(dial) = dial.filter(|dial| Some(dial.token) >= token) else {
                 continue;
             };
+
             let at = if Some(dial.token) == token {
                 stored.and_then(|stored| stored.at)
             } else {
@@ -277,6 +285,7 @@ impl Sites {
                 Some(mark.generation.to_string()),
             );
         }
+
         changes.extend(
             write
                 .state

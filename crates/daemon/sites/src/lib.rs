@@ -251,6 +251,7 @@ impl Sites {
         if copy.head().is_none() {
             copy = Content::from_embedded(state, replayed, embedded);
         }
+
         let local = |key: &str| state.get(key).map(Value::to_string).unwrap_or_default();
         let mut sites = Self {
             name: setup.config.site.name.clone(),
@@ -410,6 +411,7 @@ impl Sites {
             StateKey::Drain(_) => self.current().text(key).is_none(),
             _ => false,
         };
+
         let keys = self.current().states().map(|(key, _)| key);
         keys.filter(|key| {
             is_unused(if let StateKey::Ordered(of) = key {

@@ -48,6 +48,7 @@ impl Version {
         let Some(own) = &self.lineage else {
             return other.lineage.is_none() && other.head <= self.head;
         };
+
         let skips = |term: &Term| term.from < other.head && other.head.epoch < term.epoch;
         let is_related = other.lineage.as_ref().is_none_or(|other| {
             let clashes = |term: &Term| {
@@ -112,6 +113,7 @@ impl Version {
                 lineage.replaced.push(other.origin);
             }
         }
+
         lineage.restores += 1;
         lineage
     }
@@ -129,6 +131,7 @@ mod tests {
     fn a_version_includes_exactly_its_ancestors() {
         for seed in 0..300 {
             let mut rng = fastrand::Rng::with_seed(seed);
+
             // Each version, the writes that led to it, and whether its leader can write again.
             let mut all = vec![(Version::default(), BTreeSet::new(), false)];
             for write in 0..20 {
@@ -150,9 +153,11 @@ mod tests {
                         next: 1,
                     };
                 }
+
                 writes.insert(write);
                 all.push((version, writes, true));
             }
+
             for (one, ours, _) in &all {
                 for (other, theirs, _) in &all {
                     assert_eq!(
@@ -175,6 +180,7 @@ mod tests {
             },
             lineage: Some(Version::default().continued(5, id)),
         };
+
         let chosen = begun(1);
         let rejected = begun(2);
         let foreign = begun(3);

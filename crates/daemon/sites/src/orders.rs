@@ -277,6 +277,7 @@ impl Orders {
                 *expires = shifted(*expires, step);
             }
         }
+
         !self.owed.is_empty()
     }
 

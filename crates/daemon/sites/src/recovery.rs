@@ -73,6 +73,7 @@ fn verdict<'a>(
     if let Some(choice) = copies.values().find_map(|copy| copy.choice.as_ref()) {
         return Verdict::From(&choice.site);
     }
+
     let missing: Vec<&str> = sites
         .iter()
         .map(String::as_str)
@@ -81,6 +82,7 @@ fn verdict<'a>(
     if !missing.is_empty() {
         return Verdict::Missing(missing);
     }
+
     let versions = || {
         copies
             .values()

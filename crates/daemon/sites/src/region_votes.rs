@@ -131,6 +131,7 @@ pub(super) fn assess(
         if (agreed.0.len() < needed) {
             continue;
         }
+
         let description = match config.sites.len() {
             1 => sighting.why.description.clone(),
             _ => format!("{} (seen by {})", sighting.why.description, agreed.names()),
@@ -148,6 +149,7 @@ pub(super) fn assess(
             },
         };
     }
+
     let has_voted = |site: &str| {
         lost.0
             .iter()
@@ -164,6 +166,7 @@ pub(super) fn assess(
     if !silent.is_empty() {
         description.push_str(&format!("; no report from {}", listed(&silent)));
     }
+
     Assessment {
         health: Health::Unknown,
         why: Why {

@@ -125,6 +125,7 @@ impl Sites {
         if step.is_some_and(|step| self.orders.shift(step)) {
             writes.push(self.keep_owed());
         }
+
         writes
     }
 
@@ -178,6 +179,7 @@ impl Sites {
         if self.alone().is_some() {
             return Changes::new();
         }
+
         let mut own = std::mem::take(&mut self.own);
         let mut put =
             |kind: &str, value: String| own.push((format!("{kind}/{}", self.name), Some(value)));
@@ -185,6 +187,7 @@ impl Sites {
             put("offers", text(&self.offers));
             put("signing", text(&self.served_keys));
         }
+
         if let Some(tests) = self.tests.as_ref().filter(|own| {
             self.peers
                 .tests
@@ -196,9 +199,11 @@ impl Sites {
                 .tests
                 .insert(self.name.clone(), Arc::clone(tests));
         }
+
         if let Some(reading) = self.clocks.publish(now) {
             put("clocks", text(&reading));
         }
+
         let is_news = self.last_report.as_ref().is_none_or(|(last_report, at)| {
             last_report.facts() != report.facts()
                 || (*last_report != report && now.mono.since(*at) >= DETAILS_EVERY)
@@ -207,6 +212,7 @@ impl Sites {
             put("sites", text(&report));
             self.last_report = Some((report, now.mono));
         }
+
         let head = served.unwrap_or_default();
         if !self.leads()
             && self.recovery.is_none()
@@ -214,6 +220,7 @@ impl Sites {
         {
             put("applied", text(&head));
         }
+
         own
     }
 }

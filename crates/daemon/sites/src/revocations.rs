@@ -36,6 +36,7 @@ impl Sites {
                 .iter()
                 .for_each(|(id, record)| self.share(StateKey::Access(id), Some(record)));
         }
+
         self.unshared_access = Some(unshared);
     }
 
@@ -62,6 +63,7 @@ impl Sites {
                     .filter_map(|(id, text)| Some((id.to_owned(), read(text)?))),
             );
         }
+
         found
     }
 

@@ -70,11 +70,13 @@ impl ScopeSightings {
                             .insert(config.scopes.all.name(scope).to_string());
                     }
                 }
+
                 if !groups.is_empty() {
                     all.insert(name.to_owned(), groups.into_values().collect());
                 }
             }
         }
+
         Self(Arc::new(all))
     }
 
@@ -108,6 +110,7 @@ impl SiteReport {
                 .iter()
                 .find(|it| it.scopes.contains(scope))
         };
+
         deviation().map_or_else(|| self.regions.get(region), |it| it.sighting.as_ref())
     }
 }
@@ -131,6 +134,7 @@ impl Sites {
         if self.ballots.as_ref() == Some(&ballots) {
             return;
         }
+
         self.ballots = Some(ballots);
         for scope in config.scopes.all.ids() {
             for region in config.regions.ids() {
@@ -147,6 +151,7 @@ impl Sites {
                         format!("{}, {}", own.why.description, agreed.why.description);
                     agreed.why.check.clone_from(&own.why.check);
                 }
+
                 if let Some(known) = self.scopes.take(scope, region, agreed, now) {
                     self.share(
                         StateKey::Health(&config.health_key(Some(scope), region)),

@@ -81,6 +81,7 @@ impl Fill {
         if is_lost(&stored) {
             Counters::of(store).raise(&mut target);
         }
+
         let is_restore = !others.is_empty();
         let lineage = if is_restore {
             own.restored(&versions, epoch, id)
@@ -118,6 +119,7 @@ impl Fill {
                 .get_or_insert_with(|| batches(store, &self.target, self.is_restore))
                 .pop_front()?,
         };
+
         self.head.write += 1;
         changes.push(head_change(self.head, now.wall));
         Some(changes)
@@ -150,6 +152,7 @@ fn batches(store: &Content, target: &Content, is_restore: bool) -> VecDeque<Chan
             }
         }
     }
+
     // A snapshot can bring back orders that were carried out after it was taken.
     let mail: &[&str] = if is_restore {
         &["orders/", "answers/"]
@@ -165,6 +168,7 @@ fn batches(store: &Content, target: &Content, is_restore: bool) -> VecDeque<Chan
                 .map(|key| (key, None)),
         );
     }
+
     batches.into()
 }
 
@@ -173,6 +177,7 @@ pub(super) fn summary(content: &Content, now: Now) -> String {
     let Some(head) = content.head() else {
         return "no shared state".to_owned();
     };
+
     let at = content
         .written_at()
         .map_or_else(String::new, |at| format!(" at {}", moment(at)));
@@ -186,6 +191,7 @@ pub(super) fn summary(content: &Content, now: Now) -> String {
                 .map(|view| format!("{} {}", view.id, view.state.describe())),
         );
     }
+
     facts.extend(content.states().filter_map(|(key, text)| match key {
         StateKey::Dial(service) => {
             let dial = read::<StoredDial>(text)?
@@ -285,6 +291,7 @@ mod tests {
                 fill.batches.as_ref().is_some_and(VecDeque::is_empty)
             );
         }
+
         store
     }
 

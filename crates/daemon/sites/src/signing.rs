@@ -96,6 +96,7 @@ impl Sites {
             if self.served_keys.is_empty() {
                 continue;
             }
+
             let exemption = match report.mode {
                 Mode::Observe => Some(Exemption::Observes),
                 _ => self

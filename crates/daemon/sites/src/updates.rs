@@ -40,6 +40,7 @@ impl Sites {
         {
             self.spread_done = self.spread.pop_front().map_or(0, |write| write.commits);
         }
+
         let write = if commits > self.spread_done {
             self.spread.iter().find(|write| write.commits >= commits)
         } else {

@@ -199,8 +199,10 @@ impl Feed {
             if result.is_err() {
                 break;
             }
+
             for change in revision {
                 self.note(change);
+
                 // The header of a watch response names the store's newest revision, which it may
                 // not have delivered.
                 self.position = Some(change.revision);
@@ -209,9 +211,11 @@ impl Feed {
                     Key::Leader => term = self.is_own_key().then_some(change.revision),
                     _ => {}
                 }
+
                 shown.push((change.key.clone(), change.text.clone()));
             }
         }
+
         self.displaced |= result == Err(Interruption::Displaced);
         if before.is_some() && term != before {
             self.lead = None;
@@ -219,9 +223,11 @@ impl Feed {
                 "this site's lease has ended, or it has resigned".to_owned(),
             ));
         }
+
         if !shown.is_empty() {
             events.push(SharedEvent::Changed(shown));
         }
+
         if term != before
             && result.is_ok()
             && let Some(term) = term
@@ -236,6 +242,7 @@ impl Feed {
                 resumed: std::mem::take(&mut self.resumes),
             });
         }
+
         result
     }
 
@@ -249,6 +256,7 @@ impl Feed {
         {
             return Err(Interruption::Rewound);
         }
+
         let (claimed, lease) = self.claim;
         let is_name = change.revision > claimed && change.key == Key::name_of(&self.own.site);
         match &change.text {
@@ -277,6 +285,7 @@ impl Feed {
             }
             _ => {}
         }
+
         let is_newer = self
             .newest
             .as_ref()
@@ -353,6 +362,7 @@ impl Feed {
             .lead
             .as_mut()
             .filter(|lead| lead.writing.as_ref() == Some(attempt))?;
+
         // An earlier attempt may have succeeded although its answer was lost.
         lead.accepted = head == attempt.new_head();
         self.lead

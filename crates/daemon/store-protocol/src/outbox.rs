@@ -161,6 +161,7 @@ impl Outbox {
         if self.frames_octets <= FRAMES_OCTETS_MAX {
             return false;
         }
+
         // The oldest frame stays, because it shows since when nothing is stored.
         let kept = self
             .under_way
@@ -168,6 +169,7 @@ impl Outbox {
             .map_or(0, |write| write.frames)
             .max(1);
         let waiting = self.frames[kept..].iter().map(octets);
+
         // The frame that starts the new recording may be of any size, and must not be dropped at
         // once.
         let all = waiting.clone().sum::<usize>();
@@ -177,6 +179,7 @@ impl Outbox {
             self.frames.truncate(kept);
             self.frames_octets -= all;
         }
+
         is_excess
     }
 
@@ -256,6 +259,7 @@ impl Outbox {
                 self.engine.take(),
             );
         };
+
         // A record can say that a dial was set, so it must not be written before the dial. Later
         // values wait for it.
         let last = if self.engine.is_some() {
@@ -272,6 +276,7 @@ impl Outbox {
             if !self.rounds.contains_key(key) {
                 continue;
             }
+
             let tie = self.ties.iter().position(|tie| tie.contains(key));
             let keys: Vec<String> = tie.map_or_else(
                 || vec![key.clone()],
@@ -289,14 +294,17 @@ impl Outbox {
             {
                 return (values, None);
             }
+
             if let Some(at) = tie {
                 self.ties.swap_remove(at);
             }
+
             for key in keys {
                 self.rounds.remove(&key);
                 values.extend(self.state.remove_entry(&key));
             }
         }
+
         let has_room = values.len() <= limit.values && octets <= limit.octets;
         (values, self.engine.take_if(|_| has_room))
     }
@@ -317,6 +325,7 @@ impl Outbox {
         if self.is_settled() && !has_more && self.failing.is_none() {
             return None;
         }
+
         let (mut state, engine) = self.take_batch();
         let facts: Vec<_> = self.facts.drain(..).collect();
         let mut entries = engine.clone().unwrap_or_default();
@@ -349,6 +358,7 @@ impl Outbox {
         if engine.is_some() {
             state.append(&mut self.engine_values);
         }
+
         Some(Write {
             entries,
             state,
@@ -366,6 +376,7 @@ impl Outbox {
         if state.is_empty() && self.failing.is_none() {
             return None;
         }
+
         // It completes no round, because it holds none of the orders that wait for a write.
         self.under_way = Some(UnderWay {
             state: state.clone(),
@@ -405,13 +416,16 @@ impl Outbox {
                 self.queue(key, value);
             }
         }
+
         for fact in lost.facts.into_iter().rev() {
             self.facts.push_front(fact);
         }
+
         while self.facts.len() > WAITING_MAX {
             self.facts.pop_front();
             self.given_up += 1;
         }
+
         Some(Written {
             engine: lost.engine,
             entries: lost.entries,
@@ -506,6 +520,7 @@ mod tests {
         outbox.stored();
         assert!(!outbox.has_written(ticket), "that was the one before");
         assert!(outbox.next(NOW, false).is_some());
+
         // The write fails, and its values go out with the next one.
         outbox.failed("disk full", NOW);
         assert!(!outbox.has_written(ticket));
@@ -593,6 +608,7 @@ mod tests {
                     stored.extend(state.into_iter().map(|(key, _)| key));
                     outbox.stored();
                 }
+
                 for (ticket, keys) in tickets
                     .iter()
                     .filter(|(ticket, _)| outbox.has_written(*ticket))
@@ -603,6 +619,7 @@ mod tests {
                     );
                 }
             }
+
             assert!(outbox.has_written(tickets[0].0));
         }
     }
@@ -624,6 +641,7 @@ mod tests {
                 .unwrap()
                 .engine
         };
+
         assert!(!with_engine(&mut outbox));
         outbox.put("a later one", &1);
         assert!(with_engine(&mut outbox));

@@ -179,6 +179,7 @@ mod tests {
             assert!(!matches!(key, StateKey::Other(_)), "{text}");
             assert_eq!(key.to_string(), text);
         }
+
         assert_eq!(StateKey::parse("told/move-1").to_string(), "told/move-1");
     }
 }

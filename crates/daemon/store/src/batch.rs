@@ -57,6 +57,7 @@ impl Batch {
             if let Some(mark) = entry.mark {
                 self.put(mark.key(), &mark.generation);
             }
+
             let at = entry.at;
             let body = entry.body;
             let threads = entry.threads;
@@ -121,6 +122,7 @@ pub fn workflow_records(
         let Some(read) = workflow::Record::read(&record.kind, &record.body) else {
             continue;
         };
+
         let read = read.map_err(|why| (record.index, why))?;
         let stamp = Stamp {
             token: Token {
@@ -135,6 +137,7 @@ pub fn workflow_records(
             open: *open,
         });
     }
+
     Ok(records)
 }
 

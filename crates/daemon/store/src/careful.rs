@@ -50,12 +50,14 @@ impl RecoverableFile {
         if !unsynced.suspect {
             return Ok(());
         }
+
         for change in &unsynced.changes {
             match change {
                 Change::Write(offset, data) => self.inner.write(*offset, data)?,
                 Change::SetLen(len) => self.inner.set_len(*len)?,
             }
         }
+
         self.inner.sync_data()?;
         *unsynced = Unsynced::default();
         Ok(())

@@ -33,6 +33,7 @@ impl Link<'_> {
             context.update(&(text.len() as u64).to_be_bytes());
             context.update(text.as_bytes());
         }
+
         finish(context)
     }
 }
@@ -97,6 +98,7 @@ mod tests {
         for (n, hash) in all.iter().enumerate() {
             assert!(all[..n].iter().all(|earlier| earlier != hash), "{n}");
         }
+
         assert_eq!(base.hash(), base.hash());
         assert_ne!(state_hash("a", "bc"), state_hash("ab", "c"));
     }

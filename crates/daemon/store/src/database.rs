@@ -30,6 +30,7 @@ impl Base {
         let Some(database) = database else {
             return Err(DAMAGED.to_owned());
         };
+
         guarded(|| work(database)).inspect_err(|_| self.panicked.store(true, Ordering::Release))
     }
 

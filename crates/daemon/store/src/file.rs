@@ -60,6 +60,7 @@ impl Disk {
         let lock_path = directory.join(LOCK);
         let mut lock = writable(&lock_path)?;
         own(&lock, after_readers(&lock), directory)?;
+
         // Only a hint for operators, so a failure does not matter.
         let _ = lock
             .set_len(0)
@@ -73,16 +74,19 @@ impl Disk {
                 }
                 _ => {}
             }
+
             make(Self {
                 file: writable(&new)?,
                 path: new.clone(),
             })?;
             std::fs::rename(&new, &path).map_err(io("rename", &new))?;
+
             // The new name must survive a power cut as well.
             File::open(directory)
                 .and_then(|directory| directory.sync_all())
                 .map_err(io("sync", directory))?;
         }
+
         Ok((
             Self {
                 file: writable(&path)?,
@@ -100,11 +104,13 @@ impl Disk {
             Err(why) if why.kind() == ErrorKind::NotFound => return Err(StoreError::Missing(path)),
             Err(why) => return Err(io("open", &path)(why)),
         };
+
         // A copy of a store has no lock file, and needs none.
         let lock = File::open(directory.join(LOCK)).ok();
         if let Some(lock) = &lock {
             own(lock, retry_lock(|| lock.try_lock_shared()), directory)?;
         }
+
         Ok((Self { file, path }, lock.map(Lock)))
     }
 

@@ -50,10 +50,12 @@ pub(super) fn append(
     if frames.is_empty() {
         return Ok(());
     }
+
     let mut table = transaction.open_table(FRAMES)?;
     for frame in frames {
         let position = table.last()?.map_or(0, |(position, row)| {
             let (written_by, _, kind, body, _) = row.value();
+
             // A later frame of the same process proves as much, unless it follows a gap.
             let is_replaced = kind == FrameKind::Alive.as_str()
                 && written_by == epoch
@@ -82,6 +84,7 @@ pub(super) fn append(
             table.retain_in(..position.saturating_sub(octets_max), |_, _| false)?;
         }
     }
+
     Ok(())
 }
 
@@ -99,11 +102,13 @@ pub(super) fn heads(transaction: &ReadTransaction) -> Result<Vec<FrameHead>, Fau
     let Some(table) = open(transaction)? else {
         return Ok(Vec::new());
     };
+
     let mut heads = Vec::new();
     for row in table.iter()? {
         let (position, row) = row?;
         heads.push(head(position.value(), row.value())?);
     }
+
     Ok(heads)
 }
 
@@ -115,6 +120,7 @@ pub(super) fn read(
     let Some(table) = open(transaction)? else {
         return Ok(Vec::new());
     };
+
     let mut frames = Vec::new();
     for row in table.range(positions)? {
         let (position, row) = row?;
@@ -122,6 +128,7 @@ pub(super) fn read(
         if hash(position.value(), epoch, at, kind, body) != *stored {
             return Err(Fault::Unreadable("a recorded answer is damaged".to_owned()));
         }
+
         let FrameHead { at, kind, .. } = head(position.value(), row.value())?;
         frames.push(Frame {
             at,
@@ -129,6 +136,7 @@ pub(super) fn read(
             body: body.to_owned(),
         });
     }
+
     Ok(frames)
 }
 
@@ -180,6 +188,7 @@ mod tests {
                 .collect::<Vec<_>>()
                 .join(" ")
         };
+
         assert_eq!(
             add(1, &[FrameKind::Start, FrameKind::Alive, FrameKind::Alive]),
             "start alive"

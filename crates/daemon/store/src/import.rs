@@ -36,11 +36,13 @@ pub(super) fn apply(database: &Database, limits: Limits, import: Import) -> Resu
         if let Some(journal) = &import.journal {
             tables.import(journal)?;
         }
+
         tables.batch(&Batch {
             puts: import.puts,
             ..Batch::default()
         })?;
         tables.finish(0)?;
     }
+
     Ok(transaction.commit()?)
 }

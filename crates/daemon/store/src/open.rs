@@ -94,11 +94,13 @@ impl EmbeddedStore {
             file: path.to_owned(),
             why,
         };
+
         // The database would fill an empty file as a new one, and the store would seem to have no
         // history.
         if medium.len().is_ok_and(|len| len == 0) {
             return Err(unreadable("it is empty".to_owned()));
         }
+
         let reader = Reader {
             shared: Arc::default(),
             path: path.to_owned(),
@@ -126,6 +128,7 @@ impl EmbeddedStore {
                 Err(why) => return Err(refused(unreadable(why))),
             }
         };
+
         let mut replay = reader.replay()?;
         let mut state = reader.state()?;
         if let Some(import) = plan(Contents {
@@ -138,6 +141,7 @@ impl EmbeddedStore {
             replay = reader.replay()?;
             state = reader.state()?;
         }
+
         let (jobs, queue) = mpsc::sync_channel(QUEUE_MAX);
         let thread = std::thread::Builder::new()
             .name("store".to_owned())

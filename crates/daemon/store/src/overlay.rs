@@ -84,10 +84,12 @@ impl<B: StorageBackend> StorageBackend for Overlay<B> {
         {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
+
         for (number, inside, at, len) in parts(offset, out.len()) {
             let chunk = self.chunk(&above, number)?;
             out[at..at + len].copy_from_slice(&chunk[inside..inside + len]);
         }
+
         Ok(())
     }
 
@@ -102,6 +104,7 @@ impl<B: StorageBackend> StorageBackend for Overlay<B> {
                 chunk[(len % CHUNK) as usize..].fill(0);
             }
         }
+
         above.len = len;
         Ok(())
     }
@@ -140,6 +143,7 @@ mod tests {
         let mut below = [0; 40];
         overlay.below.read(4080, &mut below).unwrap();
         assert_eq!(below, [1; 40]);
+
         // Truncated and extended again: zeros, whether the bytes came from memory or from the file.
         overlay.set_len(4095).unwrap();
         overlay.set_len(9000).unwrap();

@@ -81,6 +81,7 @@ impl Reader {
         if redb::StorageBackend::len(&overlay).unwrap_or_default() == 0 {
             return Err(unreadable("it is empty".to_owned()));
         }
+
         let database = database::database(overlay).map_err(&unreadable)?;
         Ok(Self {
             shared: Arc::new(RwLock::new(Some(database))),
@@ -212,6 +213,7 @@ impl Reader {
         let Some(base) = guard.as_ref() else {
             return Err(self.unreadable("it is being reopened after a failure".to_owned()));
         };
+
         match base.with(work) {
             Ok(Ok(value)) => Ok(value),
             Ok(Err(fault)) => Err(self.error(fault)),

@@ -32,6 +32,7 @@ pub(super) fn write(source: &ReadTransaction, file: File) -> Result<(), Fault> {
             "it has tables of a later release, which this one cannot copy".to_owned(),
         ));
     }
+
     Ok(target.commit()?)
 }
 
@@ -49,5 +50,6 @@ fn copy<K: Key + 'static, V: Value + 'static>(
         let (key, value) = row?;
         copy.insert(key.value(), value.value())?;
     }
+
     Ok(())
 }

@@ -107,6 +107,7 @@ impl Meta {
         if plain_hash(bytes) != *hash {
             return Err(wrong("its metadata is damaged"));
         }
+
         let number = |n: usize| -> Option<u64> {
             Some(u64::from_be_bytes(
                 bytes.get(n * 8..n * 8 + 8)?.try_into().ok()?,
@@ -123,6 +124,7 @@ impl Meta {
             }
             None => return Err(wrong("its metadata is too short")),
         }
+
         let meta = (|| {
             let epoch = number(1)?;
             let next = number(2)?;
@@ -184,6 +186,7 @@ impl<'t> Tables<'t> {
             Some(octets) => octets,
             None => estimate(&journal, &meta)?,
         };
+
         Ok(Self {
             journal,
             threads: transaction.open_table(THREADS)?,
@@ -204,6 +207,7 @@ impl<'t> Tables<'t> {
         for entry in &batch.entries {
             self.entry(entry)?;
         }
+
         for (key, value) in &batch.puts {
             match value {
                 Some(value) => {
@@ -213,6 +217,7 @@ impl<'t> Tables<'t> {
                 None => drop(self.state.remove(key.as_str())?),
             }
         }
+
         Ok(first)
     }
 
@@ -318,6 +323,7 @@ impl<'t> Tables<'t> {
                 })?;
             }
         }
+
         imported
             .records
             .iter()
@@ -349,6 +355,7 @@ impl<'t> Tables<'t> {
                 self.hold(index)?;
             }
         }
+
         self.link(index, threads)
     }
 
@@ -360,6 +367,7 @@ impl<'t> Tables<'t> {
             let Some(oldest) = oldest else { break };
             self.release(oldest)?;
         }
+
         self.prune(added.saturating_add(PRUNE_EXTRA))?;
         self.meta.commits += 1;
         let bytes = self.meta.bytes();
@@ -380,6 +388,7 @@ impl<'t> Tables<'t> {
             {
                 break;
             }
+
             let row = self.journal.get(index)?;
             let row = row.map(|row| (row_octets(row.value().2, row.value().3), *row.value().5));
             let Some((octets, hash)) = row else {
@@ -388,10 +397,12 @@ impl<'t> Tables<'t> {
                     why: "it is missing".to_owned(),
                 });
             };
+
             self.octets = self.octets.saturating_sub(octets);
             if self.held.get(index)?.is_none() {
                 self.journal.remove(index)?;
             }
+
             self.meta.pruned = index + 1;
             self.meta.anchor = hash;
         }
@@ -434,10 +445,12 @@ impl<'t> Tables<'t> {
             self.held.insert(index, held - 1)?;
             return Ok(());
         }
+
         self.held.remove(index)?;
         if index < self.meta.pruned {
             self.journal.remove(index)?;
         }
+
         Ok(())
     }
 }
@@ -463,6 +476,7 @@ fn estimate(journal: &redb::Table<'_, u64, Row<'static>>, meta: &Meta) -> Result
             octets += row_octets(row.value().2, row.value().3);
         }
     }
+
     Ok((octets * records).checked_div(samples).unwrap_or_default())
 }
 
@@ -519,10 +533,12 @@ impl View {
         for row in self.transaction.open_table(CLOSED)?.iter()? {
             indices.insert(row?.0.value(), false);
         }
+
         for row in self.transaction.open_table(THREADS)?.iter()? {
             let (thread, index) = row?.0.value();
             *indices.entry(index).or_default() |= thread == index;
         }
+
         let mut replayed = Vec::with_capacity(indices.len());
         for (index, open) in indices {
             let Some(row) = journal.get(index)? else {
@@ -536,6 +552,7 @@ impl View {
                 open,
             });
         }
+
         Ok(replayed)
     }
 
@@ -551,8 +568,10 @@ impl View {
                     key.value()
                 )));
             }
+
             state.push((key.value().to_owned(), value.to_owned()));
         }
+
         Ok(state)
     }
 
@@ -587,20 +606,25 @@ impl View {
                 expected = index + 1;
                 previous = *row.5;
             }
+
             if row.0 < epoch || row.0 > meta.epoch {
                 return broken(index, &format!("its epoch {} is out of order", row.0));
             }
+
             epoch = row.0;
         }
+
         if expected != meta.next {
             return broken(expected, "it is missing");
         }
+
         if previous != meta.head {
             return broken(
                 meta.next.saturating_sub(1),
                 "it is not the record that was written last",
             );
         }
+
         Ok(count)
     }
 }
@@ -624,6 +648,7 @@ fn record(index: u64, row: Row<'_>) -> Result<StoredRecord, Fault> {
             why: "its hash does not match its content".to_owned(),
         });
     }
+
     let at = Timestamp::from_microsecond(at).map_err(|why| Fault::Broken {
         index,
         why: format!("its timestamp is invalid: {why}"),

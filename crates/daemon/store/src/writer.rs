@@ -104,6 +104,7 @@ impl Writer {
                 epoch = tables.meta.epoch;
                 tables.finish(0)?;
             }
+
             transaction.commit()?;
             Ok(epoch)
         })
@@ -127,6 +128,7 @@ impl Writer {
                 }
                 continue;
             };
+
             // All batches that have arrived meanwhile share one sync.
             let mut records = batch.entries.len();
             let mut group = vec![(ticket, batch)];
@@ -140,8 +142,10 @@ impl Writer {
                     Err(TryRecvError::Empty | TryRecvError::Disconnected) => break,
                 }
             }
+
             self.group(group);
         }
+
         *self.shared.write().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
@@ -159,6 +163,7 @@ impl Writer {
         } else {
             self.refuse(group.into_iter().map(|(ticket, _)| ticket));
         }
+
         if let Some((_, batch)) = rest.first() {
             self.refusing = self.refusing.take().or(too_large(batch));
             self.refuse(rest.into_iter().map(|(ticket, _)| ticket));
@@ -194,9 +199,11 @@ impl Writer {
                         frames::OCTETS_MAX,
                     )?;
                 }
+
                 tables.finish(tables.meta.next - start)?;
                 aim = Some((tables.meta.commits, firsts.clone()));
             }
+
             transaction.commit()?;
             Ok(firsts)
         });
@@ -263,6 +270,7 @@ impl Writer {
                 }
                 Err(why) => (self.notify)(WriterEvent::Trouble { why }),
             }
+
             has_reported_trouble = true;
             if self.closing.load(Ordering::Acquire) {
                 tries_after_close += 1;
@@ -270,6 +278,7 @@ impl Writer {
                     return None;
                 }
             }
+
             // The owner wakes this thread when it drops the store.
             std::thread::park_timeout(wait);
             wait = (wait * 2).min(TROUBLE_WAIT_MAX);

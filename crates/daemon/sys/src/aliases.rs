@@ -18,12 +18,14 @@ pub(super) fn check_aliases(zones: &[Zone], config: &Config, diagnostics: &mut D
         let Some(zone) = zones.iter().find(|zone| *zone.apex() == file.name) else {
             continue;
         };
+
         let mut aliases = zone
             .owners()
             .filter_map(|owner| Some((owner.name(), owner.set(RecordType::ALIAS)?)));
         let Some((name, alias)) = aliases.next() else {
             continue;
         };
+
         let more = match aliases.count() {
             0 => String::new(),
             more => format!(" and of {more} more"),
@@ -38,6 +40,7 @@ pub(super) fn check_aliases(zones: &[Zone], config: &Config, diagnostics: &mut D
                  current addresses"
             }
         };
+
         diagnostics
             .warn(
                 &alias.place(0),

@@ -131,6 +131,7 @@ impl ConfigFile {
         if !new.refused.is_empty() {
             return Err(all_of(new.refused.clone()).sorted());
         }
+
         let setup = new.armed(Arc::default(), Some(old));
         let changes = compare(old, &setup, conditions);
         guard.admit_config([old, &setup], &changes, conditions)?;

@@ -46,10 +46,12 @@ impl ConfigFiles {
                 };
                 files.extend(files_of(zone));
             }
+
             found
                 .followed
                 .extend(config.geo.files().map(|file| file.path.clone()));
         }
+
         found
     }
 

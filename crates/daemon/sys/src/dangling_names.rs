@@ -38,10 +38,12 @@ pub(super) fn check_targets(zones: &[Zone], config: &Config, diagnostics: &mut D
             for (nth, rdata) in set.rdatas().enumerate() {
                 let missing = target(set.rtype(), rdata)
                     .filter(|target| reported < REPORTED_MAX && known.lacks(target));
+
                 // For a target that ends in the zone's name twice, the cause was already reported.
                 let Some(missing) = missing.filter(|target| !is_at_or_under(target, &twice)) else {
                     continue;
                 };
+
                 reported += 1;
                 let message = format!(
                     "this {} record leads to {}, which does not exist",
@@ -54,6 +56,7 @@ pub(super) fn check_targets(zones: &[Zone], config: &Config, diagnostics: &mut D
             }
         }
     }
+
     for service in config.services.values() {
         let mut reported: HashSet<&[u8]> = HashSet::new();
         for (rtype, rdatas) in service.answers.values().flat_map(|records| records.sets()) {
@@ -65,6 +68,7 @@ pub(super) fn check_targets(zones: &[Zone], config: &Config, diagnostics: &mut D
                 if !reported.insert(missing) {
                     continue;
                 }
+
                 let message = format!(
                     "its {rtype} record leads to {}, which does not exist",
                     ShowName(missing)
@@ -132,6 +136,7 @@ impl<'z> Known<'z> {
         let Some(zone) = above.max_by_key(|zone| zone.apex().as_wire().len()) else {
             return false;
         };
+
         if zone.is_empty()
             || zone.find(name).is_some()
             || self.services.contains(name)
@@ -139,6 +144,7 @@ impl<'z> Known<'z> {
         {
             return false;
         }
+
         let apex = zone.apex().as_wire();
         let above = suffixes(name)
             .skip(1)
@@ -149,6 +155,7 @@ impl<'z> Known<'z> {
                     || (above != apex && owner.set(RecordType::NS).is_some())
             }) || zone.find(&[b"\x01*", above].concat()).is_some()
         };
+
         // A name exists without records if there is a name below it.
         let has_below = || {
             zone.owners().any(|owner| {
@@ -157,6 +164,7 @@ impl<'z> Known<'z> {
                     && is_at_or_under(owner.name(), name)
             })
         };
+
         !above.clone().any(leads_away) && !has_below()
     }
 }
@@ -201,6 +209,7 @@ services: {{web: {{names: [web.shop.test], policy: {{failover: [eu]}}, answers: 
             read.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)))
                 .0
         };
+
         let mut diagnostics = Diagnostics::default();
         let zones = [
             zone("shop.test", records),
@@ -232,10 +241,12 @@ services: {{web: {{names: [web.shop.test], policy: {{failover: [eu]}}, answers: 
                 "{text}"
             );
         }
+
         let messages = messages("", "{cname: shop.cdn.example.net}");
         let [(Severity::Warning, text)] = &messages[..] else {
             panic!("{messages:?}")
         };
+
         assert!(
             text.contains("shop.cdn.example.net.shop.test.")
                 && text.contains("`shop.cdn.example.net.`"),

@@ -27,6 +27,7 @@ pub(super) fn check_cuts(zones: &[Zone], config: &Config, diagnostics: &mut Diag
         let Some(file) = config.zones.iter().find(|file| file.name == *apex) else {
             continue;
         };
+
         let upper = parent.apex();
         let is_signed = config
             .zones
@@ -45,6 +46,7 @@ pub(super) fn check_cuts(zones: &[Zone], config: &Config, diagnostics: &mut Diag
         } else {
             diagnostics.warn(&file.place, message)
         };
+
         diagnostic.help(format!(
             "delegate it in the file of {upper}, with the NS records of {apex}'s own file"
         ));
@@ -64,6 +66,7 @@ fn warn_occluded(parent: &Zone, apex: &Name, diagnostics: &mut Diagnostics) {
     else {
         return;
     };
+
     // One warning is enough: the other records are next to this one.
     let message = format!(
         "this record is in the zone {apex}, which is served from its own file, so it is never \
@@ -112,6 +115,7 @@ zones:
             read.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)))
                 .0
         };
+
         let mut diagnostics = Diagnostics::default();
         check_cuts(
             &[zone("x.test", records), zone("sub.x.test", "")],
@@ -138,6 +142,7 @@ zones:
             let [(found, text)] = &messages[..] else {
                 panic!("{messages:?}")
             };
+
             assert_eq!(*found, severity);
             assert!(text.starts_with("c.yaml:7:"), "{text}");
             assert!(
@@ -160,6 +165,7 @@ zones:
         let [(Severity::Warning, text)] = &lost[..] else {
             panic!("{messages:?}")
         };
+
         assert!(text.starts_with("x.test:6:"), "{text}");
     }
 }

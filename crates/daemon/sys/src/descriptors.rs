@@ -15,6 +15,7 @@ const BESIDE: u64 = 200;
 /// and checks of a configuration.
 pub fn raise_descriptor_limit(config: &Config) {
     let limit = getrlimit(Resource::Nofile);
+
     // An error is ignored: the limit stays, and the warning below reports the consequence.
     let _ = setrlimit(
         Resource::Nofile,

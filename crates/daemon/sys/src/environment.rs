@@ -26,6 +26,7 @@ pub(super) fn environment(path: &Path) -> Environment {
             .filter(|path| !path.is_empty())
             .map(PathBuf::from)
     };
+
     // The systemd unit's configuration implies the unit's directories, even for a command that is
     // run from a shell.
     let the_units =

@@ -55,6 +55,7 @@ fn with_included(zone: &Path) -> Vec<PathBuf> {
         }
         next += 1;
     }
+
     files
 }
 
@@ -88,6 +89,7 @@ mod tests {
                     www TXT $INCLUDE\n";
         std::fs::write(home.join("zone"), zone).unwrap();
         std::fs::write(home.join("more"), "$INCLUDE zone\n$INCLUDE deeper\n").unwrap();
+
         // Reading a pipe that nobody writes to would never end.
         assert!(
             std::process::Command::new("mkfifo")

@@ -149,6 +149,7 @@ impl<'a> Files<'a> {
                 .map(|it| self.text(Path::new(it.name()), || Ok(Arc::clone(&it))))
                 .collect();
         };
+
         let key = self.key(directory);
         let names = texts
             .keys()
@@ -210,6 +211,7 @@ impl<'a> Files<'a> {
         if path == config {
             return PathBuf::new();
         }
+
         let relative = config
             .parent()
             .and_then(|directory| path.strip_prefix(directory).ok());
@@ -231,5 +233,6 @@ pub(super) fn absolute(path: &Path) -> PathBuf {
             part => normal.push(part),
         }
     }
+
     normal
 }

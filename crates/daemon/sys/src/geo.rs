@@ -48,6 +48,7 @@ pub(super) fn read_world(
             Err(more) => diagnostics.extend(more),
         }
     }
+
     for file in &geo.networks {
         match list(file, files) {
             Ok((layer, warnings)) => {
@@ -57,9 +58,11 @@ pub(super) fn read_world(
             Err(more) => diagnostics.extend(more),
         }
     }
+
     if diagnostics.fatal() {
         return Err(diagnostics.sorted());
     }
+
     match GeoWorld::build(layers) {
         Ok(mut world) => {
             if let Some(file) = &geo.latency {
@@ -110,6 +113,7 @@ fn bytes(file: &GeoFile) -> Result<(Vec<u8>, FileStamp), Diagnostics> {
             .help("a relative path starts at the directory of the file that names it");
         diagnostics
     };
+
     let before = stamp(&file.path).map_err(unreadable)?;
     if before.size > SIZE_MAX {
         return Err(diagnostic(
@@ -117,6 +121,7 @@ fn bytes(file: &GeoFile) -> Result<(Vec<u8>, FileStamp), Diagnostics> {
             &format!("{} bytes are more than {SIZE_MAX}", before.size),
         ));
     }
+
     let bytes = std::fs::read(&file.path).map_err(unreadable)?;
     let after = stamp(&file.path).map_err(unreadable)?;
     if before != after || after.size != bytes.len() as u64 {
@@ -125,6 +130,7 @@ fn bytes(file: &GeoFile) -> Result<(Vec<u8>, FileStamp), Diagnostics> {
             "the file changed while it was read: write a new file and rename it into place",
         ));
     }
+
     Ok((bytes, after))
 }
 

@@ -119,6 +119,7 @@ impl Succession {
                 ) => {}
             sent => sent?,
         }
+
         Ok(successor)
     }
 }
@@ -137,6 +138,7 @@ fn path_as_started(running: &Path) -> Option<PathBuf> {
     let mut paths = candidates
         .into_iter()
         .filter_map(|path| std::path::absolute(path).ok());
+
     // A link in /proc keeps pointing at the old file after that was replaced.
     paths.find(|path| {
         !path.starts_with("/proc") && path.canonicalize().is_ok_and(|target| target == running)
@@ -256,6 +258,7 @@ impl Predecessor {
         if !Self::is_there() {
             return Ok(None);
         }
+
         let received = std::io::stdin()
             .as_fd()
             .try_clone_to_owned()
@@ -312,6 +315,7 @@ fn expect_message(mut line: &UnixStream, expected: &str, timeout: Duration) -> i
                 format!("not within {timeout:?}"),
             ));
         }
+
         line.set_read_timeout(Some(left))?;
         let mut octet = [0];
         match line.read(&mut octet) {
@@ -329,6 +333,7 @@ fn expect_message(mut line: &UnixStream, expected: &str, timeout: Duration) -> i
             Err(why) => return Err(why),
         }
     }
+
     if message == expected.as_bytes() {
         Ok(())
     } else {
@@ -352,6 +357,7 @@ fn send_sockets(line: &UnixStream, sockets: &[BorrowedFd<'_>]) -> io::Result<()>
         if !chunk.is_empty() && !control.push(SendAncillaryMessage::ScmRights(chunk)) {
             return Err(io::Error::other("too many sockets for one message"));
         }
+
         let more = [u8::from(!rest.is_empty())];
         sendmsg(
             line,
@@ -376,11 +382,13 @@ fn receive_sockets(line: &UnixStream) -> io::Result<Vec<OwnedFd>> {
         if received.bytes == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
+
         for message in control.drain() {
             if let RecvAncillaryMessage::ScmRights(descriptors) = message {
                 sockets.extend(descriptors);
             }
         }
+
         if more == [0] {
             return Ok(sockets);
         }

@@ -26,6 +26,7 @@ pub(super) fn read_directory(directory: &Path) -> Result<Vec<Arc<SourceText>>, S
         }
         before = now;
     }
+
     Err("its files keep changing; try again when they are complete".to_owned())
 }
 
@@ -48,6 +49,7 @@ pub(super) fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
         if !is_included(&name) {
             continue;
         }
+
         // File names appear in messages and logs.
         if name.contains(|c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER) {
             return Err(format!(
@@ -55,6 +57,7 @@ pub(super) fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
                 name.escape_debug()
             ));
         }
+
         let path = entry.path();
         let about = std::fs::metadata(&path)
             .map_err(|why| format!("cannot read {}: {why}", path.display()))?;
@@ -65,8 +68,10 @@ pub(super) fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
         if files.len() == FILES_MAX {
             return Err(format!("it has more than {FILES_MAX} files"));
         }
+
         files.push(path);
     }
+
     files.sort();
     Ok(files)
 }

@@ -86,6 +86,7 @@ impl Kept {
             site: setup.config.site.name.clone(),
             state: absolute(setup.config.state_directory()),
         };
+
         // The directory may be read-only if the configuration names another one. No note is better
         // than an old one.
         if default.is_dir() && Self::at(&default).write(LOCATION, &location).is_err() {
@@ -109,6 +110,7 @@ impl Kept {
         if self.is_current() {
             return Ok(());
         }
+
         let marker = &self.marker;
         let draft = self.marker.with_file_name(DRAFT);
         let directory = std::fs::DirBuilder::new()

@@ -64,12 +64,14 @@ pub(super) fn load(
     warnings: &mut Diagnostics,
 ) -> Latency {
     let name = file.path.display().to_string();
+
     // The stamp is taken first, so that a change during the read is noticed at the next poll.
     let stamp = stamp(&file.path).ok();
     let served = served.filter(|served| served.file == name);
     if let Some(same) = served.filter(|served| served.stamp == stamp && served.trouble.is_none()) {
         return same.clone();
     }
+
     let why = match read_latency_map(&file.path) {
         Ok(map) => {
             return Latency {
@@ -82,6 +84,7 @@ pub(super) fn load(
         Err(MapUnusable::Unreadable(why)) => format!("cannot read {name}: {why}"),
         Err(MapUnusable::Invalid(why)) => format!("{name}: {why}"),
     };
+
     let map = served.and_then(|served| served.map.clone());
     let trouble = match map {
         Some(_) => format!("{why}; `fastest` keeps the previous latency map"),

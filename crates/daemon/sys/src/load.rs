@@ -90,6 +90,7 @@ pub(super) fn serve_with(
         }
         cookie_secrets(config, diagnostics)
     };
+
     let (setup, warnings) = load_with(files, Purpose::Use, guard, secrets)?;
     Ok((setup.armed(transfer_keys, guard.older().served()), warnings))
 }
@@ -135,6 +136,7 @@ pub fn make_keys(
     if keyless.is_empty() {
         return Ok((setup, warnings));
     }
+
     if keyless.keys().all(|name| older.may_vacate(name)) {
         Ok((vacate(&setup, keyless, before)?, warnings))
     } else {
@@ -163,12 +165,14 @@ fn vacate(
         diagnostics.extend(all_of(setup.refused.clone()));
         return Err(diagnostics.sorted());
     }
+
     // Warnings about the other zones were reported when their files were read.
     let (image, _) = Image::build(&contents, config).map_err(Diagnostics::sorted)?;
     let mut setup = setup.with_image(image);
     for (name, why) in zones {
         setup.refused.entry(name).or_default().extend(why);
     }
+
     Ok(setup.armed(Arc::clone(&setup.tsig), before))
 }
 
@@ -201,9 +205,11 @@ pub(super) fn load_with(
                 &mut diagnostics,
             );
         }
+
         super::api::check_client_ca(&config.api, &mut diagnostics);
         check_dropped(&config, older, Clock.now().wall, &mut diagnostics);
     }
+
     let cookie_secrets = secrets(&config, &mut diagnostics);
     let read = |file: &ZoneFile| {
         let copy = match purpose {
@@ -219,6 +225,7 @@ pub(super) fn load_with(
             None => guard.admit_zone(&config, file, read_zone(file)?),
         }
     };
+
     let image = load_image(&config, older, read, &mut diagnostics);
     let workflows = load_workflows(&mut config, files, &mut diagnostics);
     let world = read_world(
@@ -245,6 +252,7 @@ pub(super) fn load_with(
             } else {
                 Default::default()
             };
+
             // Zones that may become vacant are left to `make_keys`, which finds the same errors and
             // acts on them.
             let is_awaited = |name: &Name| {
@@ -260,6 +268,7 @@ pub(super) fn load_with(
                 diagnostics.extend(all_of(keyless));
                 return Err(diagnostics.sorted());
             }
+
             let dns_runtime = DnsRuntime::new(&config, cookie_secrets);
             diagnostics.extend(idle_rules(&config, &world));
             diagnostics.extend(idle_fastest(&config, &world));
@@ -310,6 +319,7 @@ pub(super) fn parse_config(
         if !files.stand_in_for_invalid() {
             return config::parse_with(&source, environment, read_directory);
         }
+
         let disk = Files::on_disk(files.path());
         let current = CurrentFiles::read(&disk.config_or_empty(), environment, &mut |it| {
             disk.directory(it)
@@ -319,11 +329,13 @@ pub(super) fn parse_config(
         suspend_unusable_keys(&mut config);
         Ok((config, warnings))
     };
+
     let mut environment = environment(files.path());
     environment.site = files.site().map(str::to_owned).or(environment.site);
     if purpose != Purpose::Analyse {
         return parse(&environment);
     }
+
     let environment = Environment {
         state: None,
         runtime: None,
@@ -435,6 +447,7 @@ pub(super) fn load_workflows(
                         )
                         .help("a workflow is named by its `name:`, or by its file");
                 }
+
                 workflows.push(workflow);
             }
             Err(more) if more.fatal() => {
@@ -465,10 +478,12 @@ pub(super) fn load_workflows(
             }
         }
     }
+
     // A workflow whose file has errors has no name yet.
     if workflows.len() == config.workflows.len() {
         super::api::check_roles(&config.api, &workflows, diagnostics);
     }
+
     // Otherwise their triggers would belong to the next workflow.
     incomplete
         .into_iter()

@@ -46,6 +46,7 @@ fn abandoned(files: &Files<'_>, config: &Config) -> Option<Config> {
     if noted.state == absolute(config.state_directory()) || names_directory() {
         return None;
     }
+
     saved_config(files, false)
         .filter(|saved| saved.reload_guard.enforce && saved.reload_guard.strict)
 }
@@ -62,6 +63,7 @@ pub fn control_socket(path: &Path) -> Result<PathBuf, Diagnostics> {
     if named.as_ref().is_ok_and(|socket| socket.exists()) {
         return named;
     }
+
     let saved = saved_config(&files, false).map(|config| config.listen.control);
     saved.filter(|socket| socket.exists()).map_or(named, Ok)
 }
@@ -87,6 +89,7 @@ fn saved_config(files: &Files<'_>, is_main_valid: bool) -> Option<Config> {
             .map(|it| it.state)
             .or(named.directory)?
     };
+
     let kept = Kept::at(&state);
     let saved = kept
         .served()

@@ -49,6 +49,7 @@ impl OpenFiles {
             files.iter().filter_map(|(_, real)| real.parent()).collect();
         let events =
             WatchFlags::MODIFY | WatchFlags::CLOSE_WRITE | WatchFlags::DELETE | WatchFlags::MOVE;
+
         // Adding a watch again costs little, and follows a directory that was replaced.
         let watches = directories.into_iter().filter_map(|directory| {
             let watch =
@@ -61,6 +62,7 @@ impl OpenFiles {
             // The kernel has removed the watch of a deleted directory already.
             let _ = inotify::remove_watch(&self.inotify, *old);
         }
+
         self.watches = watches;
         self.read_events();
         self.open.retain(|(watch, _)| kept.contains(watch));

@@ -116,6 +116,7 @@ fn has_lines_of(path: &Path, zone: &Zone) -> bool {
     let Ok(mut file) = File::open(path).map(BufReader::new) else {
         return false;
     };
+
     let mut sum = 0u64;
     zone.each_line(|line| sum = sum.wrapping_add(stable_hash(line.as_bytes())));
     let mut line = Vec::new();
@@ -123,6 +124,7 @@ fn has_lines_of(path: &Path, zone: &Zone) -> bool {
         sum = sum.wrapping_sub(stable_hash(line.strip_suffix(b"\n").unwrap_or(&line)));
         line.clear();
     }
+
     sum == 0
 }
 
@@ -134,6 +136,7 @@ pub(super) fn parse_kept(
     read: impl Fn(Option<&str>) -> Option<Arc<SourceText>>,
 ) -> Option<Zone> {
     let mut no_files = |_: &Path| Err("a version that was kept is one file".to_owned());
+
     // Its warnings were reported when it was first served.
     let (zone, _) = zone::parse(&read(None)?, name, &mut no_files).ok()?;
     let views = views.iter().filter_map(|view| {

@@ -31,12 +31,14 @@ pub(super) fn regular(path: &Path) -> io::Result<Vec<u8>> {
     if !about.is_file() {
         return Err(io::Error::other("it is not a regular file"));
     }
+
     if about.len() > ZONE_BYTES_MAX {
         return Err(io::Error::other(format!(
             "it has {} bytes; at most {ZONE_BYTES_MAX} are read",
             about.len()
         )));
     }
+
     std::fs::read(path)
 }
 

@@ -104,6 +104,7 @@ fn reload_zone(
     let Some(file) = config.zones.iter().find(|zone| zone.name == *name) else {
         return Ok((Arc::new(setup.clone()), Diagnostics::default()));
     };
+
     let (zone, mut diagnostics) = read_zone(file)
         .and_then(|read| guard.admit_zone(config, file, read))
         .map_err(Diagnostics::sorted)?;
@@ -116,6 +117,7 @@ fn reload_zone(
     if diagnostics.fatal() {
         return Err(diagnostics.sorted());
     }
+
     // The file may take a name from an object, or release one.
     let bare = setup.with_declared(Arc::default(), None);
     let (image, more) = bare
@@ -140,6 +142,7 @@ pub fn reload_world(served: &Setup) -> Result<Loaded, Diagnostics> {
     let files = Files::on_disk(&served.sources.path);
     let mut guard = ReloadReview::after(served, &[]);
     let (world, mut warnings) = read_world(&served.config.geo, &files, Some(&served.world))?;
+
     // An unusable latency map must not hold back the other files. If those are unchanged, there is
     // nothing to apply.
     if let Some((file, why)) = served
@@ -154,6 +157,7 @@ pub fn reload_world(served: &Setup) -> Result<Loaded, Diagnostics> {
         errors.error(&file.place, why);
         return Err(errors);
     }
+
     warnings.extend(guard.admit_world(served, &world)?);
     let mut setup = guard.mark(served.with_world(world)?);
     Arc::make_mut(&mut Arc::make_mut(&mut setup).sources)
@@ -194,6 +198,7 @@ fn outlines(image: &Image, apex: &Name) -> Vec<Zone> {
         });
         Some(zone::restore(zone, records))
     };
+
     related
         .iter()
         .filter(|zone| *zone != apex)

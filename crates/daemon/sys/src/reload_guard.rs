@@ -231,6 +231,7 @@ impl<'a> ReloadReview<'a> {
             } else {
                 HazardVerdict::Warned
             };
+
             if verdict == HazardVerdict::Refused && !is_accepted(&hazard) {
                 // Part of the message, because `status` shows no hints.
                 diagnostics.error(
@@ -248,8 +249,10 @@ impl<'a> ReloadReview<'a> {
                     _ => self.unguarded.config = Some(Clock.now().wall),
                 }
             }
+
             self.findings.push(HazardFinding { hazard, verdict });
         }
+
         if is_refused {
             Err(diagnostics)
         } else {

@@ -221,6 +221,7 @@ impl SavedText {
                 });
             }
         }
+
         text.push_str(&whole[copied..]);
         Self { text, gaps }
     }
@@ -241,6 +242,7 @@ impl SavedText {
             let secret = secrets.get(&gap.checksum).copied().or(placeholder);
             whole.push_str(secret.ok_or_else(|| whole.split('\n').count())?);
         }
+
         Ok(whole + self.text.get(copied..).unwrap_or_default())
     }
 }

@@ -18,6 +18,7 @@ pub(super) fn cookie_secrets(config: &Config, diagnostics: &mut Diagnostics) -> 
     if cookies.secrets.is_empty() {
         return random_secret().into_iter().collect();
     }
+
     let mut secrets = Vec::new();
     for (place, location) in &cookies.secrets {
         match read_secret_now(place) {
@@ -37,6 +38,7 @@ pub(super) fn cookie_secrets(config: &Config, diagnostics: &mut Diagnostics) -> 
             }
         }
     }
+
     secrets
 }
 
@@ -46,9 +48,11 @@ fn parse(secret: &Secret) -> Option<CookieSecret> {
     if digits.len() != octets.len() * 2 || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return None;
     }
+
     for (octet, two) in octets.iter_mut().zip(digits.as_bytes().chunks_exact(2)) {
         *octet = u8::from_str_radix(std::str::from_utf8(two).ok()?, 16).ok()?;
     }
+
     Some(CookieSecret(octets))
 }
 

@@ -40,6 +40,7 @@ fn check_records(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics)
         let Some(set) = sets.find(|set| is_odd(set.rtype())) else {
             continue;
         };
+
         let rtype = set.rtype();
         let keys = format!(
             "if the parent has a DS record for the zone's keys, import them first: `pointsman keys \
@@ -66,6 +67,7 @@ fn check_records(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics)
                 ),
             )
         };
+
         diagnostics.error(&set.place(0), message).help(help);
     }
 }
@@ -82,6 +84,7 @@ fn check_ttls(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics) {
             .dnssec
             .as_ref()
     };
+
     let too_long = |ttl: Duration, dnssec: &Dnssec| ttl > dnssec.policy.timing.max_ttl;
     let seconds = |ttl: u32| Duration::from_secs(ttl.into());
     let help =
@@ -90,7 +93,9 @@ fn check_ttls(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics) {
         let Some(dnssec) = signed(zone.apex()) else {
             continue;
         };
+
         let sets = zone.owners().flat_map(|owner| owner.sets());
+
         // One report is enough: the others are as easily found.
         if let Some(set) = sets
             .into_iter()
@@ -108,12 +113,14 @@ fn check_ttls(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics) {
                 .help(help);
         }
     }
+
     for service in config.services.values() {
         for (name, place) in &service.names {
             let Some(dnssec) = signed(name).filter(|dnssec| too_long(service.ttl.max, dnssec))
             else {
                 continue;
             };
+
             let max = show_span(dnssec.policy.timing.max_ttl);
             diagnostics
                 .error(

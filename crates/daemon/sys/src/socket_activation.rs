@@ -47,6 +47,7 @@ impl PassedSockets {
                 ));
             }
         }
+
         Ok(passed)
     }
 
@@ -68,6 +69,7 @@ impl PassedSockets {
                 }
             }
         }
+
         Ok(passed)
     }
 

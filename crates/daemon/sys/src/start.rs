@@ -90,6 +90,7 @@ pub fn load_at_start(
     if notes.iter().next().is_some() {
         Arc::make_mut(&mut loaded.0).unguarded.config = Some(Clock.now().wall);
     }
+
     if let Some(refusal) = &mut start.refusal
         && !loaded.0.config.suspended.is_empty()
     {
@@ -103,6 +104,7 @@ pub fn load_at_start(
         );
         refusal.extend(errors);
     }
+
     loaded.1.extend(notes);
     Ok((loaded, start))
 }
@@ -162,6 +164,7 @@ impl Loader<'_> {
             .err();
         let is_valid = refusal.is_none();
         let now = Clock.now().wall;
+
         // Otherwise the running daemon rolls back, or says why it cannot.
         if trial.rolled_back.is_none()
             && now >= trial.until
@@ -189,6 +192,7 @@ impl Loader<'_> {
                 },
             ));
         }
+
         let (loaded, change) = self
             .load_copy(served, is_valid)
             .map_err(|errors| explained(errors, self.disk.path(), &trial))?;
@@ -242,6 +246,7 @@ impl Loader<'_> {
                 }
             },
         };
+
         let mut report = Diagnostics::default();
         report.error(&place, outcome);
         report.extend(errors);
@@ -257,6 +262,7 @@ impl Loader<'_> {
         let mut on_disk = self.disk.sources();
         let saved = served.each_text(&on_disk, LostSecret::Fail);
         let mut replaced = Replaced::new();
+
         // Each round replaces at least one more file, so the loop ends.
         loop {
             let culprits = Some(culprits(&errors, &on_disk, served, &replaced, |key| {
@@ -267,6 +273,7 @@ impl Loader<'_> {
                 let text = saved.get(&key).cloned().transpose().ok()?;
                 replaced.insert(key, text);
             }
+
             let files = Files::on_disk(self.disk.path()).replacing(replaced.clone());
             match self.load(&files) {
                 Ok(changed) => {
@@ -280,6 +287,7 @@ impl Loader<'_> {
                 Err(Failure::Invalid(more)) => errors = more,
                 Err(Failure::Refused(_)) => return None,
             }
+
             // Workflows are read only once the configuration is valid.
             for (key, text) in files.sources().texts {
                 on_disk.texts.entry(key).or_insert(text);
@@ -321,6 +329,7 @@ impl Loader<'_> {
                 self.state.display()
             )));
         }
+
         let mut diff = Some(Diff::default());
         let is_new = |served: &&Saved| {
             files.copy().is_none() && !served.has_files_of(&Saved::without_zones(&setup))
@@ -344,6 +353,7 @@ impl Loader<'_> {
             };
             warnings.extend(verdict.map_err(Failure::Refused)?);
         }
+
         let zones = guard
             .compared_zones()
             .iter()
@@ -393,6 +403,7 @@ fn loses_moved_service(served: &Saved, setup: &Setup, invalid: &[&str]) -> bool 
     let Ok(old) = outline(served, setup) else {
         return true;
     };
+
     let services = old
         .file_config()
         .services
@@ -418,6 +429,7 @@ fn loses_moved_service(served: &Saved, setup: &Setup, invalid: &[&str]) -> bool 
 fn outline(saved: &Saved, new: &Setup) -> Result<Arc<Setup>, Diagnostics> {
     let files = Files::of_copy(saved, &new.sources, LostSecret::UsePlaceholder)?;
     let (mut config, _) = parse_config(&files, Purpose::Use)?;
+
     // A database that was replaced may be gone. Then only the lists tell clients apart.
     config
         .geo
@@ -435,6 +447,7 @@ fn outline(saved: &Saved, new: &Setup) -> Result<Arc<Setup>, Diagnostics> {
             .collect::<Vec<_>>(),
         &config,
     )?;
+
     // The new files may no longer allow the names of Kubernetes objects.
     let objects = pointsman_kube_services::services(&config, &new.image, &new.declared.ledger);
     let objects: Vec<_> = objects
@@ -466,6 +479,7 @@ fn unserved(mut refusal: Diagnostics, errors: Diagnostics) -> Diagnostics {
             )
             .help("restore the files, or start with `pointsman serve --accept HASH`");
     }
+
     refusal.extend(errors);
     refusal
 }

@@ -22,6 +22,7 @@ pub(super) fn load_transfer_keys(config: &Config) -> Result<Arc<TsigKeys>, Diagn
                 continue;
             }
         };
+
         let octets = from_base64(secret.reveal());
         let is_base64 = octets.is_some();
         let octets = octets.unwrap_or_default();
@@ -53,6 +54,7 @@ pub(super) fn load_transfer_keys(config: &Config) -> Result<Arc<TsigKeys>, Diagn
             keys.push(NamedSecret::new(key.name.clone(), key.algorithm, &octets));
         }
     }
+
     diagnostics
         .unless_fatal(Some(Arc::new(TsigKeys::new(keys))))
         .map(|(ring, _)| ring)

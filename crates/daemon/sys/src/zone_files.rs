@@ -27,6 +27,7 @@ pub(super) fn check_zones(zones: &[Zone], config: &Config, diagnostics: &mut Dia
 pub(super) fn read_zone(zone: &config::ZoneFile) -> Result<(Zone, Diagnostics), Diagnostics> {
     let source = named(&zone.file, &zone.place)?;
     let (mut read, mut warnings) = parse_zone(&source, &zone.file, &zone.name)?;
+
     // The digest (RFC 8976) no longer matches once the serial is changed, and a secondary that
     // verifies it would refuse the zone.
     if zone.serial != SerialPolicy::Keep
@@ -38,6 +39,7 @@ pub(super) fn read_zone(zone: &config::ZoneFile) -> Result<(Zone, Diagnostics), 
             .warn(&place, message)
             .help("`serial: keep` transfers the zone unchanged, with its digest");
     }
+
     let mut views = Vec::new();
     let mut wrong = Diagnostics::default();
     for view in &zone.views {
@@ -57,9 +59,11 @@ pub(super) fn read_zone(zone: &config::ZoneFile) -> Result<(Zone, Diagnostics), 
             Err(more) => wrong.extend(more),
         }
     }
+
     if wrong.fatal() {
         return Err(wrong);
     }
+
     Ok((read.with_views(views), warnings))
 }
 
@@ -80,6 +84,7 @@ fn included(path: &Path, include: &Path) -> Result<Arc<SourceText>, String> {
         .parent()
         .filter(|home| !home.as_os_str().is_empty())
         .unwrap_or(Path::new("."));
+
     // The zone parser rejects absolute paths and `..`, but a symbolic link may still lead out of
     // the directory.
     let file = home.join(include);
@@ -92,6 +97,7 @@ fn included(path: &Path, include: &Path) -> Result<Arc<SourceText>, String> {
             home.display()
         ));
     }
+
     let octets = regular(&real).map_err(|why| why.to_string())?;
     Ok(SourceText::from_octets(file.display().to_string(), octets))
 }

@@ -64,6 +64,7 @@ pub(super) fn load_image(
     let mut zones = Vec::new();
     let mut refused = Refused::new();
     let mut found = Diagnostics::default();
+
     // Errors of the files themselves, without those of the versions that take their place.
     let mut wrong = Diagnostics::default();
     for file in &config.zones {
@@ -85,10 +86,12 @@ pub(super) fn load_image(
             },
         }
     }
+
     let is_whole = zones.len() == config.zones.len();
     let mut is_first = true;
     loop {
         check_zones(&zones, config, &mut found);
+
         // Without any zone to answer for it is better not to start: an operator notices that at
         // once.
         let may_serve = is_whole && (zones.is_empty() || !zones.iter().all(Zone::is_empty));
@@ -102,9 +105,11 @@ pub(super) fn load_image(
                 Err(more) => found.extend(more),
             }
         }
+
         if std::mem::take(&mut is_first) {
             wrong.extend(found.clone());
         }
+
         // Each round restores a previous version or empties a zone, so the loop ends.
         let can_be_put_back = |name: &Name| !refused.contains_key(name) && older.has(config, name);
         let Some(culprits) = culprits(&found, &zones, config, can_be_put_back) else {
@@ -113,6 +118,7 @@ pub(super) fn load_image(
         if !may_serve {
             break;
         }
+
         let versions = culprits.keys().map(|name| {
             let before = if refused.contains_key(name) {
                 None
@@ -124,16 +130,20 @@ pub(super) fn load_image(
         let Some(versions) = versions.collect::<Option<Vec<_>>>() else {
             break;
         };
+
         for version in versions {
             if let Some(zone) = zones.iter_mut().find(|zone| zone.apex() == version.apex()) {
                 *zone = version;
             }
         }
+
         for (name, why) in culprits {
             refused.entry(name).or_default().extend(why);
         }
+
         found = Diagnostics::default();
     }
+
     diagnostics.extend(wrong);
     None
 }
@@ -161,6 +171,7 @@ fn culprits(
             .or_default()
             .push(diagnostic.clone());
     }
+
     Some(culprits)
 }
 
@@ -172,6 +183,7 @@ fn suspects<'z>(diagnostic: &Diagnostic, zones: &'z [Zone], config: &Config) -> 
             .filter(|zone| is_at_or_under(name, zone.apex().as_wire()));
         above.max_by_key(|zone| zone.apex().as_wire().len())
     };
+
     // The error is in a zone's file, but a DNAME in a zone above may have caused it.
     if let Some(itself) = zones
         .iter()
@@ -187,6 +199,7 @@ fn suspects<'z>(diagnostic: &Diagnostic, zones: &'z [Zone], config: &Config) -> 
             .chain(zones.iter().filter(redirects))
             .collect();
     }
+
     // The zone above does not delegate this one.
     if let Some(ZoneFile { name, .. }) = config
         .zones
@@ -196,6 +209,7 @@ fn suspects<'z>(diagnostic: &Diagnostic, zones: &'z [Zone], config: &Config) -> 
         let above = parent(name.as_wire()).and_then(zone_of);
         return above.into_iter().chain(zone_of(name.as_wire())).collect();
     }
+
     // The name of a service conflicts with the records of its zone, or its alias target has no
     // address there.
     let mut names = config
@@ -249,6 +263,7 @@ pub fn keep_zones(setup: &Setup, only: Option<&Name>) -> Result<(), String> {
     let marker = home.join(MARKER);
     let ours: HashSet<_> = ours.chain([&marker]).map(PathBuf::as_path).collect();
     let mut done = Ok(());
+
     // A zone that is configured again one day must not be answered from its old content. Deleting
     // comes first, because it may make the room that a full disk lacks.
     for entry in std::fs::read_dir(&home)
@@ -262,6 +277,7 @@ pub fn keep_zones(setup: &Setup, only: Option<&Name>) -> Result<(), String> {
             );
         }
     }
+
     let draft = home.join(DRAFT);
     let mut keep = |path: &Path, texts: &mut dyn Iterator<Item = String>| {
         let written = write(&draft, path, texts).map_err(|why| {
@@ -271,6 +287,7 @@ pub fn keep_zones(setup: &Setup, only: Option<&Name>) -> Result<(), String> {
         });
         done = std::mem::replace(&mut done, Ok(())).and(written);
     };
+
     for (path, name, number) in served
         .iter()
         .filter(|(_, name, _)| only.is_none_or(|only| only == *name))
@@ -280,11 +297,13 @@ pub fn keep_zones(setup: &Setup, only: Option<&Name>) -> Result<(), String> {
             keep(path, &mut setup.image.texts(*number));
         }
     }
+
     for (path, text) in views {
         if !is_same(&path, std::iter::once(text.clone())) {
             keep(&path, &mut std::iter::once(text));
         }
     }
+
     done
 }
 
@@ -293,6 +312,7 @@ fn is_same(path: &Path, mut texts: impl Iterator<Item = String>) -> bool {
     let Ok(mut file) = File::open(path).map(BufReader::new) else {
         return false;
     };
+
     let mut there = Vec::new();
     let holds = |text: String| {
         there.resize(text.len(), 0);

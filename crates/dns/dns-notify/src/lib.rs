@@ -136,6 +136,7 @@ impl Dispatcher {
             for zone in newest.iter() {
                 self.notify_if_changed(zone, newest.keys(), &mut running);
             }
+
             self.jobs.retain(|_, job| !job.is_finished());
             self.turns.retain(|_, turns| Arc::strong_count(turns) > 1);
             tokio::select! {
@@ -158,6 +159,7 @@ impl Dispatcher {
         {
             return;
         }
+
         self.announced.insert(zone.name.clone(), zone.soa.clone());
         for target in &zone.rules.notify {
             let job = NotifyJob {
@@ -231,8 +233,10 @@ impl NotifyJob {
                 }
                 Err(_) => last = "no answer".to_owned(),
             }
+
             wait *= 2;
         }
+
         self.fail(&last);
     }
 
@@ -272,6 +276,7 @@ impl NotifyJob {
         else {
             return;
         };
+
         // The server may have fetched a version that we published in the meantime. In that case a
         // new job has been started for it, which aborts this one during the pause.
         tokio::time::sleep(self.first_wait).await;
@@ -310,20 +315,24 @@ impl NotifyJob {
                 Some(signer)
             }
         };
+
         socket.send(&request).await.map_err(silent)?;
         let mut answer = [0; message::ANSWER_OCTETS_MAX];
         loop {
             let len = socket.recv(&mut answer).await.map_err(silent)?;
             let answer = &answer[..len];
+
             // Anything else may be forged, to keep the server from being notified.
             if !message::answers(answer, &request) {
                 continue;
             }
+
             if let Some(signer) = &signer
                 && let Err(why) = signer.verify(answer, u64::from(Clock.seconds()))
             {
                 return Err(NotifyError::Refused(why));
             }
+
             return Ok(answer.to_vec());
         }
     }
@@ -341,6 +350,7 @@ impl NotifyJob {
         {
             return Ok(socket);
         }
+
         let any: IpAddr = if to.is_ipv4() {
             [0; 4].into()
         } else {

@@ -19,6 +19,7 @@ pub(super) fn notice(id: u16, zone: &Name, soa: &[u8]) -> Vec<u8> {
     notice.extend_from_slice(zone.as_wire());
     notice.extend(RecordType::SOA.0.to_be_bytes());
     notice.extend(Class::IN.0.to_be_bytes());
+
     // Only a hint: the server still queries the SOA record itself (§3.7).
     notice.extend_from_slice(soa);
     notice
@@ -56,6 +57,7 @@ pub(super) fn version(answer: &[u8]) -> Option<Serial> {
     if soa.rtype != RecordType::SOA {
         return None;
     }
+
     let [a, b, c, d, ..] = *soa.rdata.last_chunk::<20>()?;
     Some(Serial(u32::from_be_bytes([a, b, c, d])))
 }

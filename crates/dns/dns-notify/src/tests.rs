@@ -61,10 +61,12 @@ async fn receive_notify(
             }
         }
     };
+
     let (len, from) = timeout(within, next).await.ok()?;
     let mut answer = notice[..HEADER_OCTETS].to_vec();
     answer[2] |= 0x80;
     answer[3] = rcode;
+
     // The serial is the first of the five numbers that end the SOA record.
     Some((notice[len - 17], answer, from))
 }
@@ -86,12 +88,14 @@ async fn an_unresponsive_server_is_retried_with_backoff() {
     while receive_notify(&server, 0, SILENCE).await.is_some() {
         at.push(Clock.mono());
     }
+
     assert_eq!(at.len(), TRIES_MAX as usize);
     let gaps: Vec<_> = at.windows(2).map(|two| two[1].since(two[0])).collect();
     for (nth, gap) in gaps.iter().enumerate() {
         // Timers are never early; the socket may be read late.
         assert!(*gap > WAIT * (1 << nth) * 3 / 4, "{gaps:?}");
     }
+
     assert_eq!(notifier.counts(), [0, 1, 0]);
 }
 
@@ -101,18 +105,21 @@ async fn an_acknowledged_notify_is_not_repeated() {
     let notifier = start_notifier(&server);
     receive_notify(&server, 0, SILENCE).await.unwrap();
     let (_, answer, from) = receive_notify(&server, 0, SILENCE).await.unwrap();
+
     // An answer with another id is ignored.
     let other = [&[answer[0] ^ 1], &answer[1..]].concat();
     server.send_to(&other, from).await.unwrap();
     let (_, answer, from) = receive_notify(&server, 0, SILENCE).await.unwrap();
     server.send_to(&answer, from).await.unwrap();
     ends(&server, &notifier, [1, 0, 0]).await;
+
     // Publishing the same version again notifies nobody; the next version does.
     notifier.publish(&zones(&server, 1));
     ends(&server, &notifier, [1, 0, 0]).await;
     notifier.publish(&zones(&server, 2));
     let (serial, answer, from) = receive_notify(&server, 5, SILENCE).await.unwrap();
     assert_eq!(serial, 2);
+
     // A refusal is final: there is no further attempt.
     server.send_to(&answer, from).await.unwrap();
     ends(&server, &notifier, [1, 1, 0]).await;
@@ -128,6 +135,7 @@ async fn a_newer_version_replaces_an_unacknowledged_one() {
     while let Some((serial, ..)) = receive_notify(&server, 0, SILENCE).await {
         serials.push(serial);
     }
+
     assert_eq!(serials, [2; TRIES_MAX as usize]);
     assert_eq!(notifier.counts(), [0, 1, 0]);
 }
@@ -170,6 +178,7 @@ async fn detects_a_server_with_a_newer_serial() {
             .unwrap()
             .unwrap();
         assert!(len < question.len());
+
         // Header and question, without the OPT record.
         let mut answer = question[..HEADER_OCTETS + 8 + 4].to_vec();
         answer[2] = 0x84;
@@ -185,6 +194,7 @@ async fn detects_a_server_with_a_newer_serial() {
                 &[0; 40],
             );
         }
+
         server.send_to(&answer, from).await.unwrap();
         ends(&server, &notifier, [1, 0, ahead]).await;
     }

@@ -101,6 +101,7 @@ async fn current_fence(
         );
         return Err(not_applied(why, RetryAdvice::Never));
     }
+
     // While there is no fence, a wildcard of the zone may answer with another text.
     let texts = answer.sections[0]
         .iter()
@@ -148,6 +149,7 @@ pub(super) async fn apply(
             update.replace(owner.name(), set.rtype(), set.ttl(), set.rdatas());
         }
     }
+
     update.replace(
         current_fence.name.as_wire(),
         RecordType::TXT,
@@ -206,6 +208,7 @@ async fn send(
         ),
         _ => (String::new(), RetryAdvice::Never),
     };
+
     Err(not_applied(description + &hint, retry))
 }
 

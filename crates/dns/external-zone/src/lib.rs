@@ -101,6 +101,7 @@ impl Fence {
         if self.token <= call.token {
             return Ok(());
         }
+
         let reason = format!(
             "{} was changed by a newer call, {} {}",
             op.zone, self.token, self.key

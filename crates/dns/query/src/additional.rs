@@ -41,6 +41,7 @@ impl<'t> Walk<'_, '_, 't> {
         let Origin { node, set, .. } = origin;
         let image = self.table.image();
         let labels = self.labels;
+
         // The addresses of a zone's own name servers are needed even if they lie below a
         // delegation.
         let glue_of = (set.rtype == RecordType::NS).then_some(node.zone());
@@ -85,12 +86,14 @@ impl<'t> Walk<'_, '_, 't> {
                 // This set is the answer itself, and no set may appear twice in a message.
                 continue;
             }
+
             let before = self.reply.mark();
             let added = match given.as_ref().filter(|given| given.answers.gives(*rtype)) {
                 Some(given) => {
                     let Some((id, set)) = given.drawn.and_then(|drawn| drawn.set(*rtype)) else {
                         continue;
                     };
+
                     let owner = own.unwrap_or(Owner { at, end: at });
                     let put = self.reply.put_set(Section::Additional, &set, owner);
                     put.and_then(|_| {
@@ -110,11 +113,13 @@ impl<'t> Walk<'_, '_, 't> {
                     }
                 },
             };
+
             if added.is_none() {
                 self.reply.go_back(before);
                 return None;
             }
         }
+
         Some(())
     }
 
@@ -131,6 +136,7 @@ impl<'t> Walk<'_, '_, 't> {
                 (Drawn::Nodata | Drawn::Servfail, scope) => (None, scope),
             },
         };
+
         Some(Given {
             answers,
             drawn: if scope == 0 { drawn } else { None },

@@ -38,10 +38,12 @@ pub fn answer(
     if let Some(length) = shortcut::answer(message, out, table, asker, worker) {
         return Some(length);
     }
+
     let length = reply(message, out, table, asker, worker);
     if length.is_none() && !worker.is_update {
         worker.counts.add(Counter::Dropped);
     }
+
     length
 }
 
@@ -93,6 +95,7 @@ fn reply(
                 CookieDemand::Cookie => reply.set_rcode(Rcode::BADCOOKIE),
                 CookieDemand::Connection => reply.cut_short(),
             }
+
             finish(reply, table, asker, cookie_status, worker)
         }
         Err(QueryFault::Ignore) => None,
@@ -115,6 +118,7 @@ fn reply(
                     Some(refused) => rcode = refused,
                 }
             }
+
             let rcode = match question {
                 Some(question) if rcode == Rcode::NOTIMP && is_notify(message) => {
                     notified(&question, table)
@@ -128,6 +132,7 @@ fn reply(
             if rcode == Rcode::NOTIMP {
                 reply.explain(Explanation::NotSupported);
             }
+
             finish(reply, table, asker, cookie_status, worker)
         }
     }
@@ -153,6 +158,7 @@ fn difference(
         asker,
         worker,
     )?;
+
     // A TSIG key proves the client's address as well as a cookie does.
     match demand(table, asker, edns, cookie_status) {
         CookieDemand::Cookie if !query.has_tsig => {
@@ -165,6 +171,7 @@ fn difference(
         }
         _ => {}
     }
+
     let zone = transfer::zone_asked(&query.question, table)?;
     match judge(
         (Kind::Transfer, u32::from(zone)),
@@ -180,6 +187,7 @@ fn difference(
         }
         RrlAction::Drop => return None,
     }
+
     let known = cookie_status == CookieStatus::Known;
     let answer = transfer::datagram(message, query, table, asker, known, u64::from(worker.now))?;
     out.get_mut(..answer.len())?.copy_from_slice(&answer);
@@ -283,14 +291,17 @@ fn start<'a>(
                 CookieStatus::Known => worker.counts.add(Counter::CookieKnown),
             }
         }
+
         if options.nsid {
             opt.nsid = dns_runtime.dns_options.nsid.as_deref().unwrap_or_default();
         }
+
         // HTTP and QUIC have idle timeouts of their own (RFC 9250 §5.5.2), and UDP has no
         // connections.
         if options.keepalive && matches!(asker.transport, Transport::Tcp | Transport::Tls) {
             opt.keepalive = Some(dns_runtime.keepalive).filter(|units| *units > 0);
         }
+
         // Padding is pointless where the message itself can be read (RFC 8467 §4).
         opt.padded = options.padding && asker.transport.is_encrypted();
         opt
@@ -302,6 +313,7 @@ fn start<'a>(
             .unverified_udp_max
             .map_or(limit, |max| limit.min(usize::from(max))),
     };
+
     Reply::start(message, question, opt, out, limit).map(|reply| (reply, cookie_status))
 }
 
@@ -351,6 +363,7 @@ fn finish(
         RrlAction::Slip => reply.cut_short(),
         RrlAction::Drop => return None,
     }
+
     reply.finish(&mut worker.counts)
 }
 
@@ -382,6 +395,7 @@ fn judge(
     let Some(rules) = limited(table, asker, cookie_status) else {
         return RrlAction::Send;
     };
+
     let action = worker
         .limiter
         .judge(rules, asker.client, about, worker.now, &mut worker.rng);
@@ -390,6 +404,7 @@ fn judge(
         RrlAction::Slip => worker.counts.add(Counter::RateSlipped),
         RrlAction::Drop => worker.counts.add(Counter::RateDropped),
     }
+
     action
 }
 
@@ -423,6 +438,7 @@ fn refuse(
         }
         return;
     }
+
     reply.set_rcode(rcode);
     if let Some(explanation) = explanation {
         reply.explain(explanation);
@@ -480,6 +496,7 @@ fn answer_signed(
                 worker,
             )?;
             let mut answer = out.get(..len)?.to_vec();
+
             // The answer gets the ID that the message came with, which may differ from the one that
             // was signed (RFC 8945 §5.2).
             answer
@@ -507,12 +524,14 @@ fn answer_signed(
                 RrlAction::Slip => return slip(message, query, out, table, asker, worker),
                 RrlAction::Drop => return None,
             }
+
             let mut answer = packer.finish(Ending::to(query.edns.as_ref(), false), 0);
             refused.refusal(&mut answer, now);
             worker.counts.add_rcode(rcode);
             answer
         }
     };
+
     out.get_mut(..answer.len())?.copy_from_slice(&answer);
     Some(answer.len())
 }

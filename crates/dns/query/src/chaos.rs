@@ -12,6 +12,7 @@ pub(super) fn identity<'t>(question: &Question<'_>, chaos: &'t Chaos) -> Option<
     if question.class != Class::CH || !asks_for_text {
         return None;
     }
+
     let is = |name: &[u8]| question.name.eq_ignore_ascii_case(name);
     if is(b"\x02id\x06server\0") || is(b"\x08hostname\x04bind\0") {
         chaos.id.as_deref()

@@ -56,10 +56,12 @@ pub(super) fn check_and_renew(
     let Some((first, others)) = secrets.split_first() else {
         return (CookieStatus::Missing, None);
     };
+
     let cookie_status = match cookie.server.split_first_chunk::<8>() {
         None => CookieStatus::New,
         Some((head, hash)) => {
             let [version, _, _, _, when @ ..] = *head;
+
             // Serial number arithmetic (RFC 1982), so that nothing breaks when the timestamp
             // overflows in 2106.
             let age = now.wrapping_sub(u32::from_be_bytes(when)) as i32;
@@ -83,6 +85,7 @@ pub(super) fn check_and_renew(
             }
         }
     };
+
     let [a, b, c, d] = now.to_be_bytes();
     let head = [VERSION, 0, 0, 0, a, b, c, d];
     (
@@ -179,12 +182,14 @@ mod tests {
             try_it("2464c4abcf10c957", "198.51.100.100", WHEN, &secrets),
             (CookieStatus::New, made.to_owned())
         );
+
         // A.2: returned 40 minutes later, the cookie is valid and is renewed.
         let renewed = "2464c4abcf10c957010000005cf7a871d4a564a1442aca77";
         assert_eq!(
             try_it(made, "198.51.100.100", 1_559_734_385, &secrets),
             (CookieStatus::Known, renewed.to_owned())
         );
+
         // A.3: the reserved bits may have any value.
         let (cookie_status, _) = try_it(
             "fc93fc62807ddb8601abcdef5cf78f71a314227b6679ebf5",
@@ -193,6 +198,7 @@ mod tests {
             &secrets,
         );
         assert_eq!(cookie_status, CookieStatus::Known);
+
         // A.4: IPv6, and a secret that has been replaced.
         let old = secret("dd3bdf9344b678b185a6f5cb60fca715");
         let new = secret("445536bcd2513298075a5d379663c962");
@@ -230,10 +236,12 @@ mod tests {
                 "{after}"
             );
         }
+
         assert_eq!(
             cookie_status(made, "198.51.100.101", WHEN),
             CookieStatus::Wrong
         );
+
         // For half an hour the client gets the same cookie back, then a new one.
         assert_eq!(
             try_it(made, "198.51.100.100", WHEN + 1800, &secrets).1,
@@ -243,6 +251,7 @@ mod tests {
             try_it(made, "198.51.100.100", WHEN + 1801, &secrets).1,
             made
         );
+
         // A cookie with any digit changed, or of another length, is not accepted.
         for at in 0..made.len() {
             let digit = if &made[at..=at] == "0" { "1" } else { "0" };
@@ -253,6 +262,7 @@ mod tests {
                 "{other}"
             );
         }
+
         for len in (32..48).step_by(2) {
             assert_eq!(
                 cookie_status(&made[..len], "198.51.100.100", WHEN),
@@ -260,10 +270,12 @@ mod tests {
                 "{len}"
             );
         }
+
         assert_eq!(
             cookie_status(&format!("{made}00"), "198.51.100.100", WHEN),
             CookieStatus::Wrong
         );
+
         // Without a secret there are no cookies.
         assert_eq!(
             try_it(made, "198.51.100.100", WHEN, &[]),

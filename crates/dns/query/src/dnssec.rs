@@ -53,6 +53,7 @@ impl<'t> Walk<'_, '_, 't> {
         let Some(zone) = signed.zone(node.zone()) else {
             return Ok(());
         };
+
         if let Some(name) = self.expanded(node) {
             return self.add_wildcard_signatures(
                 (zone, node.zone(), signed.epoch()),
@@ -63,6 +64,7 @@ impl<'t> Walk<'_, '_, 't> {
                 owner,
             );
         }
+
         let union = || {
             let unions = self.table.unions(self.table.image().service_at(node)?)?;
             unions.block(node.service_name() as u32)?.drawn(id)
@@ -91,9 +93,11 @@ impl<'t> Walk<'_, '_, 't> {
         else {
             return Ok(());
         };
+
         if self.is_withheld() {
             return Err(Stop::Withheld);
         }
+
         let name = Expanded(self.owner.end - self.owner.at);
         let claim = Claim::Expanded {
             wildcard: source.tag(),
@@ -125,6 +129,7 @@ impl<'t> Walk<'_, '_, 't> {
         let Some(zone) = signed.zone(node.zone()) else {
             return Ok(());
         };
+
         // A DNAME is owned by a name above the queried one. There a label `*` is a label like any
         // other.
         let expanded = if owner.at == self.owner.at {
@@ -141,6 +146,7 @@ impl<'t> Walk<'_, '_, 't> {
             let signatures = renumbered.or_else(|| signed.block(node)?.signature(set.rtype));
             return self.put_signatures(section, signatures, owner, u32::MAX);
         };
+
         self.add_wildcard_signatures(
             (zone, node.zone(), signed.epoch()),
             name,
@@ -169,6 +175,7 @@ impl<'t> Walk<'_, '_, 't> {
         if self.is_withheld() {
             return Err(Stop::Withheld);
         }
+
         let OnlineSignatures { signatures, .. } =
             self.signer
                 .signatures_for(of, name.get(self.name), claim, self.counts)?;
@@ -222,6 +229,7 @@ impl<'t> Walk<'_, '_, 't> {
         let Some(block) = signed.block(node) else {
             return Ok(false);
         };
+
         let set = match self.rtype {
             RecordType::RRSIG => block.some_signature(),
             rtype => block.set(rtype),
@@ -238,6 +246,7 @@ impl<'t> Walk<'_, '_, 't> {
                 u32::MAX,
             )?;
         }
+
         Ok(true)
     }
 
@@ -254,12 +263,14 @@ impl<'t> Walk<'_, '_, 't> {
             self.renumber(apex.zone, &apex.negative, at);
             return Ok(());
         };
+
         let nsec = self.rtype == RecordType::NSEC;
         let section = Section::Authority;
         if nsec {
             // The question was for NSEC: the proof is the answer.
             return self.prove(signed, zone, apex, denied, Section::Answer, ttl);
         }
+
         let at = self.put_within(section, &apex.negative, owner, ttl)?;
         self.renumber(apex.zone, &apex.negative, at);
         self.put_signatures(
@@ -302,6 +313,7 @@ impl<'t> Walk<'_, '_, 't> {
                         .put_within(section, &signatures, self.owner, ttl)
                         .map(drop);
                 };
+
                 let denial = block.and_then(|block| block.denial(self.rtype));
                 let bitmap = denial
                     .and_then(|(nsec, _)| bitmap(&nsec))
@@ -315,15 +327,18 @@ impl<'t> Walk<'_, '_, 't> {
                 )
             }
         };
+
         if self.is_withheld() {
             return Err(Stop::Withheld);
         }
+
         let OnlineSignatures { nsec, signatures } =
             self.signer
                 .signatures_for(of, name.get(self.name), claim, self.counts)?;
         for set in nsec.iter().chain([&signatures]) {
             put_within(self.reply, section, set, self.owner, ttl)?;
         }
+
         Ok(())
     }
 
@@ -336,6 +351,7 @@ impl<'t> Walk<'_, '_, 't> {
         else {
             return Ok(());
         };
+
         let block = signed.block(cut).ok_or(Stop::Unsigned)?;
         let (set, signatures) = match cut.set(RecordType::DS) {
             Some(ds) => (ds, block.signature(RecordType::DS).ok_or(Stop::Unsigned)?),

@@ -101,6 +101,7 @@ impl AnswerTotals {
         if !self.has(layout) {
             self.adopt(layout, now);
         }
+
         let mut sheets = std::mem::take(&mut self.sheets);
         sheets.retain_mut(|(sheet, read)| {
             // Asked before the counters are read, so that the last answers of the thread are not
@@ -138,6 +139,7 @@ impl AnswerTotals {
         let Some(layout) = &self.layout else {
             return Vec::new();
         };
+
         let services = match service {
             Some(name) => layout
                 .service(name)
@@ -145,6 +147,7 @@ impl AnswerTotals {
                 .unwrap_or_default(),
             None => layout.services(),
         };
+
         let has_region = |service: &&CountedService| {
             region.is_none_or(|region| service.regions.iter().any(|name| **name == *region))
         };
@@ -159,6 +162,7 @@ impl AnswerTotals {
                 recent: total - oldest,
             }
         };
+
         let answers = |service: &CountedService| {
             let age = now.since(self.accounts[service.first].opened) + NOTICED_WITHIN;
             ServiceAnswers {
@@ -171,6 +175,7 @@ impl AnswerTotals {
                     .collect(),
             }
         };
+
         services.iter().filter(has_region).map(answers).collect()
     }
 
@@ -225,6 +230,7 @@ impl AnswerTotals {
                 };
             }
         }
+
         for (region, counter) in layout
             .split_at_series_max()
             .1
@@ -234,6 +240,7 @@ impl AnswerTotals {
             self.accounts[counter].is_overflow = true;
             self.overflow.entry(Arc::clone(region)).or_default();
         }
+
         for region in layout
             .services()
             .iter()
@@ -257,6 +264,7 @@ impl AnswerTotals {
                 .for_each(|(read, value)| *read = value);
             return;
         };
+
         let is_current = Arc::ptr_eq(layout, &sheet.layout);
         for service in sheet.layout.services() {
             for counter in service.counters() {
@@ -266,6 +274,7 @@ impl AnswerTotals {
                 if new == 0 {
                     continue;
                 }
+
                 let number = if is_current {
                     Some(counter)
                 } else {
@@ -273,9 +282,11 @@ impl AnswerTotals {
                         .find(|(from, _)| *from == counter)
                         .map(|(_, to)| to)
                 };
+
                 let Some(account) = number.map(|number| &mut self.accounts[number]) else {
                     continue;
                 };
+
                 account.total += new;
                 let region = || &service.regions[counter - service.first - 1];
                 match account

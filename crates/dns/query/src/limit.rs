@@ -179,11 +179,13 @@ impl Limiter {
         let Some(accounts) = self.accounts.get() else {
             return RrlAction::Send;
         };
+
         // Exempt clients are not counted, because they would use up the rate of other clients in
         // their network.
         if is_exempt(rules, client) {
             return RrlAction::Send;
         }
+
         let network = network(rules, client);
         let alike = Terms::new(rules.responses_per_second, rules.window, now);
         let all = Terms::new(rules.all_per_second, rules.window, now);
@@ -192,6 +194,7 @@ impl Limiter {
         {
             return RrlAction::Send;
         }
+
         if rules.slip > 0 && rng.u32(..rules.slip) == 0 {
             RrlAction::Slip
         } else {
@@ -210,6 +213,7 @@ impl Limiter {
         let Some(accounts) = self.accounts.get() else {
             return false;
         };
+
         let network = network(rules, client);
         let alike = Terms::new(rules.responses_per_second, rules.window, now);
         let all = Terms::new(rules.all_per_second, rules.window, now);
@@ -235,6 +239,7 @@ impl Accounts {
             ahead = before + terms.cost;
             let moment = (terms.now + ahead.min(terms.ahead_max)) % MOMENTS;
             let after = (tag << 48) | moment;
+
             // Relaxed order is enough: an account guards no other memory.
             if after == was
                 || account
@@ -244,6 +249,7 @@ impl Accounts {
                 break;
             }
         }
+
         Terms::permit(ahead)
     }
 
@@ -288,6 +294,7 @@ fn find<'s>(set: &'s [AtomicU64; WAYS], tag: u64, terms: &Terms) -> (&'s AtomicU
         if word >> 48 == tag {
             return (account, word);
         }
+
         // Free places first, then accounts whose time has passed, the oldest first, then the
         // others.
         let rank = match word {
@@ -299,10 +306,12 @@ fn find<'s>(set: &'s [AtomicU64; WAYS], tag: u64, terms: &Terms) -> (&'s AtomicU
                     + 1
             }
         };
+
         if rank < quietest.2 {
             quietest = (account, word, rank);
         }
     }
+
     (quietest.0, quietest.1)
 }
 
@@ -385,6 +394,7 @@ mod tests {
         let mut flood = Flood::new(2);
         assert_eq!(flood.of(10, CLIENT, 1, NOW), [10, 0, 0]);
         assert_eq!(flood.of(10, CLIENT, 1, NOW)[0], 0);
+
         // With 5000 random decisions, five standard deviations are 177 for one in two, and 106 for
         // one in ten.
         for (slip, slipped, spread) in [(0, 0, 0), (1, 5000, 0), (2, 2500, 177), (10, 500, 106)] {
@@ -409,6 +419,7 @@ mod tests {
             }
             assert_eq!(flood.of(1, CLIENT, 1, NOW + 4)[0], 0, "{rate}");
         }
+
         // The rate that is applied differs by at most a thousandth, except for the highest rates.
         let sent = |rate: u32| SECOND / Terms::new(rate, 1, NOW).cost;
         assert!(
@@ -424,6 +435,7 @@ mod tests {
             let sent = flood.of(100, CLIENT, 1, NOW + second)[0];
             assert_eq!(sent, if second == 0 { 10 } else { 0 }, "second {second}");
         }
+
         // After the flood the account is three seconds behind, the length of the window; the fourth
         // sends again.
         let one = |flood: &Flood, second| {
@@ -433,8 +445,10 @@ mod tests {
                 .withholds(&flood.rules, client, (Kind::Name, 1), NOW + second)
         };
         assert!(one(&flood, 23) && !one(&flood, 22));
+
         // After a long pause the full rate is available again.
         assert_eq!(flood.of(12, CLIENT, 1, NOW + 40), [10, 0, 2]);
+
         // A client that stays within the rate is never limited.
         let mut steady = Flood::new(0);
         assert!((0..100).all(|second| steady.of(10, CLIENT, 1, NOW + second)[0] == 10));
@@ -444,11 +458,13 @@ mod tests {
     fn accounts_tolerate_clock_changes() {
         let mut flood = Flood::new(0);
         assert_eq!(flood.of(10, CLIENT, 1, NOW)[0], 10);
+
         // If the clock is set back a little, accounts stay as they are; if by much, they start
         // afresh.
         assert_eq!(flood.of(1, CLIENT, 1, NOW - 50)[0], 0);
         assert_eq!(flood.of(1, CLIENT, 1, NOW + 20)[0], 1);
         assert_eq!(flood.of(10, CLIENT, 1, NOW - 1_000_000)[0], 10);
+
         // An account may be quiet for any number of days, also while the 32-bit clock overflows.
         for start in [NOW, u32::MAX - 3 * 86_400] {
             for days in 1..=400 {
@@ -481,6 +497,7 @@ mod tests {
                     withheld += u32::from(outcomes);
                 }
             }
+
             assert_eq!(withheld > 0, client == CLIENT);
         }
     }
@@ -502,6 +519,7 @@ mod tests {
                 "{client} {subject}"
             );
         }
+
         flood.of(20, "2001:db8:0:f00::1", 1, NOW);
         assert_eq!(flood.of(1, "2001:db8:0:fff::1", 1, NOW)[0], 0);
         assert_eq!(flood.of(1, "2001:db8:0:e00::1", 1, NOW)[0], 1);
@@ -524,11 +542,14 @@ mod tests {
             assert_eq!(outcomes, got == 0, "name {name}");
             sent += got;
         }
+
         assert_eq!(sent, 100);
+
         // Other clients of the same network are limited too, other networks are not.
         assert_eq!(flood.of(1, "192.0.2.99", 5000, NOW)[0], 0);
         assert_eq!(flood.of(1, "192.0.3.1", 5000, NOW)[0], 1);
         assert_eq!(flood.of(1000, "198.51.100.7", 5000, NOW)[0], 1000);
+
         // Some of the withheld responses are replaced by truncated ones.
         let mut slipping = Flood::new(2);
         let slipped: usize = (0..1000)
@@ -586,6 +607,7 @@ mod tests {
                 .map(|thread| thread.join().unwrap())
                 .sum()
         });
+
         // If four threads keep colliding, one may run out of tries and go by an outdated value.
         assert!((10..=12).contains(&sent), "{sent}");
     }
@@ -597,11 +619,13 @@ mod tests {
             let client = IpAddr::from((network << 8).to_be_bytes());
             flood.judge(client, (Kind::Name, 1), NOW);
         }
+
         assert_eq!(
             size_of_val(&*flood.limiter.accounts.get().unwrap().sets),
             ACCOUNTS_MAX * 8
         );
         assert_eq!(flood.of(1, CLIENT, 1, NOW)[0], 1);
+
         // An account that is still in use stays in the table, because it is not the quietest.
         let mut forgotten = 0;
         for second in 1..=20 {
@@ -611,6 +635,7 @@ mod tests {
                 flood.judge(client, (Kind::Name, 1), NOW + second);
             }
         }
+
         assert!(forgotten <= 20, "{forgotten} of 400 were sent");
     }
 
@@ -624,6 +649,7 @@ mod tests {
             let hash = accounts.hash(super::network(&rules(0), client), Kind::Name, 1);
             sets[hash as usize % SETS] += 1;
         }
+
         // Poisson with mean 4: 1.8 % empty, and 20 in one set once in ten million.
         let empty = sets.iter().filter(|count| **count == 0).count();
         assert!(

@@ -104,6 +104,7 @@ impl Packer {
             self.last.0.extend_from_slice(owner);
             self.last.1 = start;
         }
+
         self.octets.extend_from_slice(record.frame());
         let len_at = self.octets.len();
         self.octets.extend([0, 0]);
@@ -114,6 +115,7 @@ impl Packer {
             self.last = Default::default();
             return false;
         }
+
         self.octets[len_at..len_at + 2].copy_from_slice(&(len as u16).to_be_bytes());
         self.answers += 1;
         true
@@ -143,8 +145,10 @@ impl Packer {
                 Field::OldName => self.name(part),
                 _ => self.octets.extend_from_slice(part),
             }
+
             rest = after;
         }
+
         self.octets.extend_from_slice(rest);
     }
 
@@ -157,12 +161,14 @@ impl Packer {
         if ending == Ending::Plain {
             return self.octets;
         }
+
         let [high, low] = UDP_PAYLOAD.to_be_bytes();
         self.octets
             .extend([0, 0, RecordType::OPT.0 as u8, high, low, 0, 0, 0, 0, 0, 0]);
         self.octets[11] = 1;
         let least = self.octets.len() + OPTION_HEAD + signature;
         let whole = least.next_multiple_of(PADDING_BLOCK);
+
         // A message that padding would make too long stays as it is.
         if ending == Ending::Padded && whole <= usize::from(u16::MAX) {
             let padding = whole - least;
@@ -172,6 +178,7 @@ impl Packer {
             self.octets.extend((padding as u16).to_be_bytes());
             self.octets.resize(whole - signature, 0);
         }
+
         self.octets
     }
 }

@@ -132,6 +132,7 @@ impl OnlineSigner {
                 (wildcard, stable_hash(set.records), set.rtype)
             }
         };
+
         let key = Key {
             epoch,
             wildcard,
@@ -152,14 +153,17 @@ impl OnlineSigner {
                 .map(Slot::online_signatures)
                 .ok_or(Stop::Unsigned);
         }
+
         let signers = zone.keys.zone_signers().len() as u32;
         let Some(left) = self.left.checked_sub(signers) else {
             counts.add(Counter::SealRefused);
             return Err(Stop::SignatureBudgetExhausted);
         };
+
         self.left = left;
         counts.add(Counter::SealMade);
         let (nsec_len, signatures) = self.tools.sign(zone, name, claim);
+
         // The only allocation on this path, once per thread. Most servers never get here.
         self.slots.resize(SLOTS, Slot::EMPTY);
         let records = &self.tools.records;
@@ -175,6 +179,7 @@ impl OnlineSigner {
             slot.signatures = signatures;
             slot.len = (name.len() + records.len()) as u16;
         }
+
         Ok(online_signatures(records, nsec_len, signatures))
     }
 }
@@ -191,6 +196,7 @@ impl OnlineSigner {
         let start = fold(u64::from(rtype.0) ^ a, b);
         let (words, rest) = name.as_chunks::<8>();
         let mut last = [0; 8];
+
         // Filling up with zeros cannot make two names equal: each ends at its root label.
         last.iter_mut().zip(rest).for_each(|(to, from)| *to = *from);
         let words = words
@@ -302,6 +308,7 @@ impl Tools {
                 0
             }
         };
+
         (nsec_len, count)
     }
 }
@@ -329,6 +336,7 @@ mod tests {
                 crowd.insert(other.place(&name(n), RecordType::NSEC));
             }
         }
+
         // Poisson with mean 32.
         assert!(met.iter().all(|count| (4..80).contains(count)));
         assert!(

@@ -105,6 +105,7 @@ impl<'a> Opt<'a> {
             | u8::from(self.compact && self.compact_ok) << 6;
         writer.put(&fixed_part(rcode, flags, 0))?;
         let start = writer.len();
+
         // Family, source prefix length and address go back as received (RFC 7871 §7.2.1). A
         // malformed query may have no subnet that can be sent back.
         if let Some(subnet) = &self.subnet {
@@ -117,6 +118,7 @@ impl<'a> Opt<'a> {
             writer.put(&front)?;
             writer.put(address)?;
         }
+
         if let Some(cookie) = &self.cookie {
             put_option(writer, option_code::COOKIE, cookie)?;
         }
@@ -132,10 +134,12 @@ impl<'a> Opt<'a> {
         if self.padded {
             pad(writer);
         }
+
         let len = (writer.len() - start) as u16;
         if len > 0 {
             writer.patch(start - 2, &len.to_be_bytes());
         }
+
         Some(())
     }
 }
@@ -242,6 +246,7 @@ mod tests {
             );
             seen.insert(options);
         }
+
         let text = option_code::EXTENDED_ERROR;
         let padding = option_code::PADDING;
         assert_eq!(

@@ -89,6 +89,7 @@ impl<'a> Reply<'a> {
         {
             return None;
         }
+
         Some(Self {
             question_end: writer.len(),
             writer,
@@ -285,11 +286,13 @@ impl<'a> Reply<'a> {
         if place.owner_at > POINTER_MAX {
             return None;
         }
+
         let copy = self.writer.gap(set.records.len())?;
         copy_rotated(copy, set, first);
         if !set.fits_as_it_is(place) {
             set.relocate(copy, place);
         }
+
         self.records[section as usize] += set.count;
         Some(place.at)
     }
@@ -304,6 +307,7 @@ impl<'a> Reply<'a> {
                 .put_set(Section::Additional, set, Owner { at, end: at })
                 .map(|_| ());
         }
+
         let before = self.writer.len();
         for (data_at, len) in set.data_spans() {
             let rest = set.records.get(data_at - FRAME + 2..data_at + len)?;
@@ -317,6 +321,7 @@ impl<'a> Reply<'a> {
                 return None;
             }
         }
+
         self.records[Section::Additional as usize] += set.count;
         Some(())
     }
@@ -362,6 +367,7 @@ impl<'a> Reply<'a> {
             opt.write(&mut self.writer, self.rcode)?;
             self.records[Section::Additional as usize] += 1;
         }
+
         let [a, b] = self.id;
         let [c, d] = (self.flags | self.rcode.0 & 15).to_be_bytes();
         let [[e, f], [g, h], [i, j]] = self.records.map(u16::to_be_bytes);
@@ -373,6 +379,7 @@ impl<'a> Reply<'a> {
         if self.flags & TC != 0 {
             counts.add(Counter::Truncated);
         }
+
         Some(self.writer.len())
     }
 }

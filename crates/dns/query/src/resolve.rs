@@ -44,6 +44,7 @@ pub(super) fn resolve(
     let Some(lowered) = name.get_mut(..question.name.len()) else {
         return Ok(());
     };
+
     lowered.copy_from_slice(question.name);
     lowered.make_ascii_lowercase();
     let signed = if reply.wants_signatures() {
@@ -54,6 +55,7 @@ pub(super) fn resolve(
     if signed.is_some() {
         signer.set_time(*now, table.dns_runtime().dns_options.signatures_per_second);
     }
+
     let mut walk = Walk {
         signed,
         signer,
@@ -104,6 +106,7 @@ impl<'t> Walk<'_, '_, 't> {
                     Found::Missing(apex) => self.reply.set_about(Kind::Absent, apex.tag()),
                     Found::Cut(_) | Found::Vacant | Found::Elsewhere => {}
                 }
+
                 if self.step(found)? {
                     return Ok(());
                 }
@@ -126,9 +129,11 @@ impl<'t> Walk<'_, '_, 't> {
                 // The chain is a loop: stop here.
                 return Ok(());
             }
+
             if let Some(here) = free.first_mut() {
                 *here = self.owner;
             }
+
             match self.locate() {
                 // Other servers answer the rest. For a zone that could not be loaded, the resolver
                 // gets the error when it asks for that name.
@@ -213,10 +218,12 @@ impl<'t> Walk<'_, '_, 't> {
         let Some(target) = target else {
             return Ok(false);
         };
+
         let ttl = self.table.answers(service).map_or(0, Answers::ttl);
         let Some(set) = target.set(self.rtype) else {
             return self.nodata(node, ttl);
         };
+
         self.put_borrowed(node, &target, &set, ttl).map(|()| true)
     }
 
@@ -241,6 +248,7 @@ impl<'t> Walk<'_, '_, 't> {
             self.scope = scope;
             self.reply.set_scope(scope);
         }
+
         match drawn {
             Drawn::Sets(variant) => {
                 let asked = if is_any {
@@ -252,6 +260,7 @@ impl<'t> Walk<'_, '_, 't> {
                     self.tally.note(service, &variant, set.rtype);
                     return self.put_drawn(node, id, &set, variant);
                 }
+
                 if let Some((id, cname)) = variant.set(RecordType::CNAME) {
                     // A chain that is too long ends without this record.
                     let has_ended = self.follow_cname(node, &cname, Some(id))?;
@@ -267,6 +276,7 @@ impl<'t> Walk<'_, '_, 't> {
             }
             Drawn::Servfail | Drawn::Nodata => {}
         }
+
         match static_set {
             Some(set) => self.put(node, &set),
             None => self.nodata(node, answers.ttl()),
@@ -311,16 +321,19 @@ impl<'t> Walk<'_, '_, 't> {
             // One of the sets at the name is enough (RFC 8482 §4.1).
             return self.put(node, &set);
         }
+
         if let Some(signed) = self.table.signed()
             && self.put_own(signed, node)?
         {
             return Ok(true);
         }
+
         if node.has_cname()
             && let Some(cname) = node.set(RecordType::CNAME)
         {
             return self.follow_cname(node, &cname, None);
         }
+
         self.nodata(node, u32::MAX)
     }
 
@@ -348,6 +361,7 @@ impl<'t> Walk<'_, '_, 't> {
             if set.rtype == RecordType::SOA {
                 self.renumber(node.zone(), set, at);
             }
+
             self.add_targets(Origin {
                 node,
                 set,
@@ -368,6 +382,7 @@ impl<'t> Walk<'_, '_, 't> {
         if self.is_long() {
             return Ok(true);
         }
+
         let at = self
             .reply
             .put_set(Section::Answer, cname, self.owner)
@@ -380,6 +395,7 @@ impl<'t> Walk<'_, '_, 't> {
             }
             None => self.add_signatures(Section::Answer, node, cname, self.owner)?,
         }
+
         self.go_to(
             Owner {
                 at: start,
@@ -399,7 +415,9 @@ impl<'t> Walk<'_, '_, 't> {
         if self.is_long() {
             return Ok(true);
         }
+
         let above = self.owner.ancestor(node.name().len());
+
         // A chain whose names grow with each turn passes the same DNAME again, but no set may
         // appear twice in a message.
         if !self.dnames.contains(&node.id()) {
@@ -411,6 +429,7 @@ impl<'t> Walk<'_, '_, 't> {
                 *slot = node.id();
             }
         }
+
         let target = dname.first_data();
         let mut prefix = [0; NAME_OCTETS_MAX];
         let prefix_len = above.at - self.owner.at;
@@ -421,6 +440,7 @@ impl<'t> Walk<'_, '_, 't> {
         let Some(prefix) = prefix.get_mut(..prefix_len) else {
             return Ok(true);
         };
+
         prefix.copy_from_slice(self.reply.name(Owner {
             at: self.owner.at,
             end: above.at,
@@ -429,10 +449,12 @@ impl<'t> Walk<'_, '_, 't> {
             .reply
             .put_cname(self.owner, dname.ttl(), prefix, target)
             .ok_or(Stop::Truncated)?;
+
         // The synthesised CNAME may be what was asked for.
         if matches!(self.rtype, RecordType::CNAME | RecordType::ANY) {
             return Ok(true);
         }
+
         prefix.make_ascii_lowercase();
         self.go_to(owner, prefix, target);
         Ok(false)
@@ -489,6 +511,7 @@ impl<'t> Walk<'_, '_, 't> {
         let Some(ns) = cut.set(RecordType::NS) else {
             return Ok(());
         };
+
         let owner = self.owner.ancestor(cut.name().len());
         let at = self
             .reply
@@ -506,15 +529,18 @@ impl<'t> Walk<'_, '_, 't> {
                 Some((at, image.target(labels, name?, Some(cut.zone()))?))
             })
         };
+
         for (target, node) in servers(true) {
             self.add_addresses(&node, at + target)
                 .ok_or(Stop::Truncated)?;
         }
+
         for (target, node) in servers(false) {
             if self.add_addresses(&node, at + target).is_none() {
                 break;
             }
         }
+
         Ok(())
     }
 }

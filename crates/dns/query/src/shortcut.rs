@@ -48,6 +48,7 @@ pub(super) fn answer(
     if !needs_only_records(&query, table, asker) {
         return None;
     }
+
     let subnet = if query.options.is_empty() {
         None
     } else {
@@ -55,6 +56,7 @@ pub(super) fn answer(
     };
     let mut buffer;
     let mut name = query.name;
+
     // Reading a copy directly after writing it stalls the processor, so only names with capitals
     // are copied.
     if may_have_capitals(name) {
@@ -64,9 +66,11 @@ pub(super) fn answer(
         lowered.make_ascii_lowercase();
         name = lowered;
     }
+
     let Found::Node(node) = table.image().locate(name, false) else {
         return None;
     };
+
     // If the general path has to take over, it must repeat this draw. A second draw would distort
     // the weights.
     let mut rng = worker.rng.clone();
@@ -77,6 +81,7 @@ pub(super) fn answer(
             if !answers.gives(query.rtype) || Explanation::of(table.note(service)).is_some() {
                 return None;
             }
+
             let client = Client {
                 address: asker.client,
                 subnet: subnet.map(|subnet| subnet.prefix),
@@ -84,13 +89,16 @@ pub(super) fn answer(
             let (Drawn::Sets(variant), scope) = answers.draw(&client, &mut rng) else {
                 return None;
             };
+
             (variant.set(query.rtype)?.1, scope, Some((service, variant)))
         }
     };
+
     let length = query.write_reply(out, &set, first_address(&set, &mut rng))?;
     if let Some(subnet) = &subnet {
         set_scope(out.get_mut(..length)?, subnet, scope)?;
     }
+
     worker.rng = rng;
     worker.counts.add(Counter::NoError);
     if let Some((service, variant)) = drawn {
@@ -98,6 +106,7 @@ pub(super) fn answer(
         worker.tally.note(service, &variant, query.rtype);
         worker.tally.settle(|| set.count > 0);
     }
+
     Some(length)
 }
 
@@ -136,10 +145,12 @@ impl<'a> AddressQuery<'a> {
     #[inline]
     fn read(message: &'a [u8]) -> Option<Self> {
         let (header, rest) = message.split_first_chunk::<HEADER_OCTETS>()?;
+
         // One question, no answer or authority records, and at most one additional record.
         let [id_high, id_low, flags, _, 0, 1, 0, 0, 0, 0, 0, additional] = *header else {
             return None;
         };
+
         let flags = u16::from_be_bytes([flags, 0]);
         let (name, rest) = rest.split_at_checked(name_len(rest)?)?;
         let (&[type_high, type_low, class_high, class_low], opt) = rest.split_first_chunk()?;
@@ -151,6 +162,7 @@ impl<'a> AddressQuery<'a> {
         {
             return None;
         }
+
         const OPT: u8 = RecordType::OPT.0 as u8;
         const SUBNET: u8 = option_code::CLIENT_SUBNET as u8;
         let (edns_flags, options) = match (additional, opt) {
@@ -164,11 +176,13 @@ impl<'a> AddressQuery<'a> {
             }
             _ => return None,
         };
+
         match options {
             [] => {}
             [0, SUBNET, 0, length, data @ ..] if usize::from(*length) == data.len() => {}
             _ => return None,
         }
+
         let front = message.get(..message.len() - opt.len())?;
         Some(Self {
             id: [id_high, id_low],
@@ -194,6 +208,7 @@ impl<'a> AddressQuery<'a> {
         if (length > usize::from(PLAIN_UDP_PAYLOAD)) {
             return None;
         }
+
         let (front, rest) = out.split_at_mut_checked(self.front.len())?;
         let (records, rest) = rest.split_at_mut_checked(set.records.len())?;
         front.copy_from_slice(self.front);
@@ -201,6 +216,7 @@ impl<'a> AddressQuery<'a> {
         let [c, d] = (self.flags & RD | QR | AA).to_be_bytes();
         let [e, f] = set.count.to_be_bytes();
         *front.first_chunk_mut()? = [a, b, c, d, 0, 1, e, f, 0, 0, 0, u8::from(opt.is_some())];
+
         // The owner of stored records is a pointer to the question, and addresses contain no other
         // pointers.
         copy_rotated(records, set, first);
@@ -211,6 +227,7 @@ impl<'a> AddressQuery<'a> {
                 options.copy_from_slice(self.options);
             }
         }
+
         Some(length)
     }
 }

@@ -51,6 +51,7 @@ impl SheetWriter {
     fn restart(&mut self, layout: Option<&Arc<CounterLayout>>) -> Option<Sheet> {
         *self = Self::default();
         let layout = layout?;
+
         // Each CNAME of a chain comes from one region. Only the last set can come from several.
         let widest = layout
             .services()
@@ -94,6 +95,7 @@ impl SheetWriter {
         if self.pending_len == 0 {
             return;
         }
+
         let pending = self
             .pending
             .iter()

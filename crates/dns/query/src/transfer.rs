@@ -96,6 +96,7 @@ pub fn open(message: &[u8], table: &Arc<Table>, asker: &Asker, now: u64) -> Opti
     if !asks_for_zone(message) {
         return None;
     }
+
     let query = Query::read(message)
         .ok()
         .filter(|query| query.question.class == Class::IN)?;
@@ -163,6 +164,7 @@ pub(super) fn datagram(
         }
         outgoing.signer = signer;
     }
+
     // The newest SOA record alone makes the client ask again over TCP (RFC 1995 §2).
     outgoing.only_soa();
     outgoing.message(limit, now)
@@ -207,6 +209,7 @@ fn grant(
         if let Some(mut signer) = signer {
             signer.sign(&mut message, now);
         }
+
         OpenedTransfer::Reply {
             message,
             refused: Some(RefusedTransfer {
@@ -215,6 +218,7 @@ fn grant(
             }),
         }
     };
+
     let signer = match &checked {
         Checked::Unsigned => None,
         Checked::Good(signature) => Some(signature.signer.clone()),
@@ -237,6 +241,7 @@ fn grant(
             };
         }
     };
+
     let Some(zone) = zone_asked(&query.question, table) else {
         return refuse(
             Rcode::NOTAUTH,
@@ -244,6 +249,7 @@ fn grant(
             "the zone is not served here".to_owned(),
         );
     };
+
     let key = signer.as_ref().map(|signer| signer.key().name().to_vec());
     let Some(state) = table
         .zones()
@@ -260,9 +266,11 @@ fn grant(
             format!("its `allow` does not list this client with {with}"),
         );
     };
+
     if let Some(why) = &state.withheld {
         return refuse(Rcode::REFUSED, signer, why.clone());
     }
+
     let (table, rest) = match kept {
         Kept::Table(kept) => (
             Some(Arc::clone(kept)),
@@ -270,6 +278,7 @@ fn grant(
         ),
         Kept::Difference | Kept::Version => (None, Rest::Done),
     };
+
     let mut outgoing = Box::new(Outgoing {
         table,
         state: Arc::clone(state),
@@ -287,6 +296,7 @@ fn grant(
             let why = "the IXFR request has no SOA record with the client's serial".to_owned();
             return refuse(Rcode::FORMERR, outgoing.signer, why);
         };
+
         if !state.serial.is_newer_than(from) {
             outgoing.only_soa();
             let message = outgoing.message(MESSAGE_OCTETS, now).unwrap_or_default();
@@ -295,9 +305,11 @@ fn grant(
                 refused: None,
             };
         }
+
         let wanted = !matches!(kept, Kept::Version);
         outgoing.from = (wanted && outgoing.since(from)).then_some(from);
     }
+
     OpenedTransfer::Stream(outgoing)
 }
 
@@ -311,6 +323,7 @@ pub(super) fn head(message: &[u8], question: &Question<'_>) -> Vec<u8> {
     {
         *to = [*a, *b, QR_AA | flags & RD];
     }
+
     head[5] = 1;
     head.extend_from_slice(question.octets);
     head
@@ -351,6 +364,7 @@ impl Outgoing {
             // The time of the request is accurate enough: the client's clock was compared with it.
             signer.sign(&mut message, self.asked_at);
         }
+
         message
     }
 
@@ -376,6 +390,7 @@ impl Outgoing {
         let Some(difference) = self.state.history.since(from) else {
             return false;
         };
+
         let soa = &self.state.soa;
         self.queue = [
             &soa[..],
@@ -436,13 +451,16 @@ impl Outgoing {
             }
             self.sent += record.octets.len();
         }
+
         if packer.is_empty() {
             return None;
         }
+
         let mut message = packer.finish(self.ending, signature);
         if let Some(signer) = &mut self.signer {
             signer.sign(&mut message, now);
         }
+
         Some(message)
     }
 }

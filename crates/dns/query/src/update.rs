@@ -40,10 +40,12 @@ pub fn update_reply(message: &[u8], rcode: Rcode) -> Vec<u8> {
     } else {
         &[]
     };
+
     let mut reply = vec![0; HEADER_OCTETS];
     if let Some(id) = message.first_chunk::<2>() {
         reply[..2].copy_from_slice(id);
     }
+
     reply[2] = ANSWER;
     reply[3] = (rcode.0 & 15) as u8;
     reply[5] = u8::from(!zone.is_empty());

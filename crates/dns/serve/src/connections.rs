@@ -148,6 +148,7 @@ impl Connections {
         if let Some(client) = client {
             return slot.taken_by(client);
         }
+
         self.join(|state| &mut state.unnamed, &slot);
         Some(slot)
     }
@@ -212,6 +213,7 @@ impl Connections {
                 &mut worker.counts,
             );
         }
+
         self.published.store(&worker.counts);
         answer.map(take)
     }
@@ -227,6 +229,7 @@ impl Connections {
         if !is_update(message) {
             return None;
         }
+
         let State {
             worker, scratch, ..
         } = &mut *self.state.borrow_mut();
@@ -237,11 +240,14 @@ impl Connections {
             worker.counts = before;
             return None;
         }
+
         let (request, answered) = UpdateRequest::connection(message.to_vec(), asker.client);
+
         // If the queue is full, no reply comes and the connection is closed.
         if let Some(updates) = &self.updates {
             updates.offer(request);
         }
+
         Some(answered)
     }
 
@@ -278,11 +284,13 @@ impl Connections {
                         .take(client_key)
                         .map_err(|why| (Rcode::SERVFAIL, why))
                 };
+
                 if let Err((rcode, why)) = place {
                     self.count(Counter::TransferRefused);
                     self.log_refused_transfer(&outgoing.zone().name.to_string(), why, asker);
                     return Some(TransferReply::Reply(outgoing.instead(rcode)));
                 }
+
                 Some(TransferReply::Stream(Transfer {
                     connections: Rc::clone(self),
                     client: asker.client,
@@ -300,6 +308,7 @@ impl Connections {
         let Some(untold) = self.permit_log_line() else {
             return;
         };
+
         let client = asker.client;
         pointsman_log::warn!(
             target: LOG_TARGET,
@@ -323,6 +332,7 @@ impl Connections {
             state.suppressed_log_lines += 1;
             return None;
         }
+
         state.logged_at = Some(now);
         Some(std::mem::take(&mut state.suppressed_log_lines))
     }
@@ -373,6 +383,7 @@ impl ConnectionSlot {
             self.connections.count(counters.refused);
             return None;
         }
+
         let client_key = client_key(client);
         let mut state = self.connections.state.borrow_mut();
         state.unnamed.remove(&self.turn.get());
@@ -446,6 +457,7 @@ impl Transfer {
         let Some(untold) = self.connections.permit_log_line() else {
             return;
         };
+
         let zone = &self.outgoing.zone().name;
         let client = self.client;
         let TransferPace { octets, waited } = self.pace;
@@ -630,16 +642,19 @@ pub(super) mod tests {
         first.mark_active();
         let fourth = enter(3).unwrap();
         assert!(goes(&second) && ![&first, &third, &fourth].into_iter().any(goes));
+
         // A displaced connection has lost its slot, so its later activity has no effect.
         second.mark_active();
         drop(second);
         let fifth = enter(4).unwrap();
         assert!(goes(&third) && ![&first, &fourth, &fifth].into_iter().any(goes));
+
         // Connections that close normally also free their slots.
         drop((first, third));
         let sixth = enter(5).unwrap();
         assert!(![&fourth, &fifth, &sixth].into_iter().any(goes));
         assert_eq!(connections.state.borrow().line.len(), 3);
+
         // Until the balancer has named its client, a connection displaces only others that are
         // still unnamed.
         let mut unnamed: Vec<_> = (0..4)
@@ -676,6 +691,7 @@ pub(super) mod tests {
             };
             connections.transfer(&query, &asker, false).unwrap()
         };
+
         let is_refused = |given: TransferReply| match given {
             TransferReply::Reply(message) => {
                 Message::read(&message).unwrap().rcode() == Rcode::SERVFAIL

@@ -30,6 +30,7 @@ pub(super) fn client(name: &[u8; NAME_OCTETS]) -> Option<IpAddr> {
     if (p0, p1) == (0, 0) {
         return None;
     }
+
     match libc::c_int::from(u16::from_ne_bytes([f0, f1])) {
         libc::AF_INET => Some(Ipv4Addr::new(a, b, c, d).into()),
         libc::AF_INET6 => {
@@ -51,6 +52,7 @@ pub(super) fn from_destination(control: &mut [u8; CONTROL_OCTETS], len: usize) -
     if len < CONTROL_DATA {
         return 0;
     }
+
     let int_at = |at: usize| {
         control
             .get(at..)

@@ -74,18 +74,21 @@ pub(super) async fn serve(
             .max_send_buf_size(SEND_OCTETS_MAX)
             .serve_connection(TokioIo::new(stream), service)
     );
+
     // Only requests keep a connection open, not pings or settings frames.
     loop {
         let deadline = asked_at.get() + idle;
         if Instant::now() >= deadline {
             break;
         }
+
         tokio::select! {
             ended = connection.as_mut() => return ended.map_err(|_| ConnectionBroken),
             () = sleep_until(deadline) => {}
             () = connections.closing.cancelled() => break,
         }
     }
+
     connection.as_mut().graceful_shutdown();
     let _ = timeout(CLOSE_MAX, connection).await;
     Ok(())
@@ -106,6 +109,7 @@ async fn respond(request: Request<Incoming>, asker: &Asker, connections: &Connec
 /// Takes the query out of a request.
 async fn query(request: Request<Incoming>, time_limit: Duration) -> Result<Vec<u8>, StatusCode> {
     let (head, body) = request.into_parts();
+
     // Read the body even if the request is wrong: a client that is cut off while it still writes
     // may never see the error status.
     let body = match timeout(
@@ -118,9 +122,11 @@ async fn query(request: Request<Incoming>, time_limit: Duration) -> Result<Vec<u
         Ok(Err(_)) => return Err(StatusCode::PAYLOAD_TOO_LARGE),
         Err(_) => return Err(StatusCode::REQUEST_TIMEOUT),
     };
+
     if head.uri.path() != PATH {
         return Err(StatusCode::NOT_FOUND);
     }
+
     match head.method {
         Method::GET => {
             let mut parameters = head.uri.query().unwrap_or_default().split('&');
@@ -141,6 +147,7 @@ async fn query(request: Request<Incoming>, time_limit: Duration) -> Result<Vec<u
             if body.len() > QUERY_OCTETS_MAX {
                 return Err(StatusCode::PAYLOAD_TOO_LARGE);
             }
+
             Ok(body.to_vec())
         }
         _ => Err(StatusCode::METHOD_NOT_ALLOWED),
@@ -176,6 +183,7 @@ fn fresh_for(answer: &[u8]) -> u32 {
     else {
         return 0;
     };
+
     let denial = authority
         .iter()
         .filter(|record| record.rtype == RecordType::SOA);
@@ -194,6 +202,7 @@ fn unfit(status: StatusCode, connections: &Connections) -> Reply {
             .headers_mut()
             .insert(ALLOW, HeaderValue::from_static("GET, POST"));
     }
+
     reply
 }
 
@@ -226,6 +235,7 @@ mod tests {
         for bad in ["+/8", "_w==", "_", "_x", "a b", "dns=AA"] {
             assert_eq!(from_base64url(bad), None, "{bad}");
         }
+
         assert!(from_base64url(&"A".repeat(QUERY_OCTETS_MAX.div_ceil(3) * 4 + 1)).is_none());
     }
 
@@ -241,6 +251,7 @@ mod tests {
             ]
             .concat()
         };
+
         let message = |counts: [u8; 2], records: &[Vec<u8>]| {
             let mut message = ask(0, &Name::parse("a.example").unwrap(), RecordType::A, None);
             message[2] = 0x84;
@@ -248,6 +259,7 @@ mod tests {
             message[9] = counts[1];
             [&message[..], &records.concat()].concat()
         };
+
         let of = |counts, records: &[Vec<u8>]| fresh_for(&message(counts, records));
         assert_eq!(
             of(

@@ -75,6 +75,7 @@ impl StreamListener {
                 "a listener for TLS has no certificate"
             );
         }
+
         let listener = match tokio::net::TcpListener::from_std(self.listener) {
             Ok(listener) => listener,
             Err(error) => {
@@ -93,10 +94,12 @@ impl StreamListener {
                         connections.count(Counter::ProxyRefused);
                         continue;
                     }
+
                     let known = balancers.is_none().then_some(peer);
                     let Some(slot) = connections.enter(transport, known) else {
                         continue;
                     };
+
                     let visit = AcceptedConnection {
                         stream,
                         peer,
@@ -159,6 +162,7 @@ impl AcceptedConnection {
             };
             slot = taken;
         }
+
         let asker = Asker {
             client,
             transport: self.transport,
@@ -187,6 +191,7 @@ impl AcceptedConnection {
             let outcome = serve_queries(&mut self.stream, asker, slot, false).await;
             return close_gracefully(&mut self.stream, outcome).await;
         };
+
         let handshake = timeout(HANDSHAKE_MAX, acceptor.accept(self.stream));
         let mut stream = match slot
             .connections
@@ -198,10 +203,12 @@ impl AcceptedConnection {
             Some(Ok(Ok(stream))) => stream,
             Some(_) => return Err(ConnectionBroken),
         };
+
         if asker.transport == Transport::Https {
             let served = https::serve(&mut stream, asker, slot).await;
             return close_gracefully(&mut stream, served).await;
         }
+
         // Zones are sent over TLS 1.3 only (RFC 9103 §7.2); other queries may come over 1.2.
         let is_old_tls = stream.get_ref().1.protocol_version() != Some(ProtocolVersion::TLSv1_3);
         let outcome = serve_queries(&mut stream, asker, slot, is_old_tls).await;
@@ -225,6 +232,7 @@ async fn close_gracefully(
             Err(ConnectionBroken) => Ok(0),
         }
     };
+
     // Do not wait longer for a client that does not close its side.
     let _ = timeout(CLOSE_MAX, leaving).await;
     outcome

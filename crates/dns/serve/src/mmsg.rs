@@ -91,6 +91,7 @@ impl Batch {
         let Some(memory) = NonNull::new(memory) else {
             handle_alloc_error(LAYOUT)
         };
+
         let at = memory.as_ptr();
         for nth in 0..BATCH {
             // SAFETY: `at` points to a `Memory` that only we use, and zeros are valid for all that
@@ -112,6 +113,7 @@ impl Batch {
                 }
             }
         }
+
         Self {
             memory,
             used: BATCH,
@@ -161,7 +163,9 @@ impl Batch {
                 };
             }
         }
+
         self.used = 0;
+
         // SAFETY: the descriptor is open as long as it is borrowed. `headers` are `BATCH` headers
         // whose pointers lead to buffers of the stated lengths, all in our own memory, to which no
         // reference is alive. No timeout is passed.
@@ -254,6 +258,7 @@ impl Batch {
                 replied |= 1 << nth;
             }
         }
+
         Answered {
             batch: self,
             replied,
@@ -290,6 +295,7 @@ impl Batch {
             groups.count += 1;
             rest &= !group;
         }
+
         groups
     }
 
@@ -320,15 +326,18 @@ impl Batch {
                 next += sent;
                 continue;
             }
+
             let error = io::Error::last_os_error();
             if error.kind() == io::ErrorKind::Interrupted {
                 continue;
             }
+
             // The first message could not be sent (a firewall, no route, a full queue). Drop it, as
             // datagrams may be lost, and continue with the next.
             next += 1;
             pushed.note(*group, &error);
         }
+
         pushed
     }
 
@@ -357,6 +366,7 @@ impl Batch {
                     (*at).ordered[laid] = (*at).replies[nth];
                     laid += 1;
                 }
+
                 let parts = group.count_ones() as usize;
                 (*header).msg_iovlen = parts as _;
                 let mut octets = (*query).msg_controllen as usize;
@@ -367,6 +377,7 @@ impl Batch {
                         (*at).replies[first].iov_len as u16,
                     );
                 }
+
                 (*header).msg_control = if octets > 0 {
                     control.cast()
                 } else {
@@ -387,6 +398,7 @@ impl Memory {
         for nth in bits(of) {
             ports[nth] = port(&self.slots[nth].name);
         }
+
         // A sum has no branches, so the compiler compares all ports at once.
         bits(of).any(|nth| {
             ports
@@ -417,6 +429,7 @@ impl Memory {
                 && self.slots[*nth].name == self.slots[first].name
                 && control(*nth) == control(first)
         };
+
         bits(of)
             .filter(is_alike)
             .fold(1 << first, |group, nth| group | 1 << nth)

@@ -124,6 +124,7 @@ mod tests {
             parsed(&header(0x21, 0x21, &ipv6("::ffff:192.0.2.7"))),
             Ok(Some("192.0.2.7".into()))
         );
+
         // UDP clients.
         assert_eq!(
             parsed(&header(0x21, 0x12, &IPV4)),
@@ -170,15 +171,18 @@ mod tests {
                 "{command:x} {family:x}"
             );
         }
+
         let good = header(0x21, 0x11, &IPV4);
         for at in 0..12 {
             let mut bad = good.clone();
             bad[at] ^= 1;
             assert!(parsed(&bad).is_err(), "octet {at} of the signature");
         }
+
         for len in 0..good.len() {
             assert!(parsed(&good[..len]).is_err(), "cut after {len}");
         }
+
         assert!(parsed(b"PROXY TCP4 192.0.2.7 198.51.100.1 12345 53\r\n").is_err());
     }
 }

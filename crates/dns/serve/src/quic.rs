@@ -68,6 +68,7 @@ pub(super) async fn keep(
     {
         return;
     }
+
     let (endpoint, socket) = match open(socket, &connections, &secure) {
         Ok(opened) => opened,
         Err(why) => return pointsman_log::error!("cannot listen over QUIC: {why}"),
@@ -83,6 +84,7 @@ pub(super) async fn keep(
             incoming.ignore();
             continue;
         }
+
         let client = incoming.remote_address().ip().to_canonical();
         if connections.is_crowded(client)
             && incoming.may_retry()
@@ -92,6 +94,7 @@ pub(super) async fn keep(
             let _ = incoming.retry();
             continue;
         }
+
         match connections.enter(Transport::Quic, Some(client)) {
             Some(slot) => {
                 drop(tasks.spawn_local(serve(
@@ -106,7 +109,9 @@ pub(super) async fn keep(
             None => incoming.refuse(),
         }
     }
+
     socket.closed.store(true, Ordering::Relaxed);
+
     // Let the tasks answer what was already read, and then let the closing packets leave.
     turns().await;
     endpoint.close(NO_ERROR, b"");
@@ -205,6 +210,7 @@ async fn serve(incoming: Incoming, asker: Asker, slot: ConnectionSlot) {
         () = leave.notified() => Ok(()),
         ended = serve_queries(incoming, asker, &slot) => ended,
     };
+
     // A connection that we close at shutdown does not count as broken.
     if ended.is_err() && !slot.connections.closing.is_cancelled() {
         slot.broken();
@@ -251,6 +257,7 @@ async fn serve_queries(
             Err(_) => break,
         }
     }
+
     queries.close();
     let _ = timeout(connections.limits.tcp_idle, queries.wait()).await;
     connection.close(NO_ERROR, b"");
@@ -286,15 +293,18 @@ async fn serve_stream(
             return Ok(());
         }
     };
+
     let query = message(&framed).ok_or(ConnectionBroken)?;
     let frame = |answer: &[u8]| [&(answer.len() as u16).to_be_bytes()[..], answer].concat();
     let answer = connections
         .answer(query, asker, frame)
         .ok_or(ConnectionBroken)?;
+
     // If the client has cancelled the stream, or reads too slowly, it gets no answer.
     if let Ok(Ok(())) = timeout(time_limit, send.write_all(&answer)).await {
         let _ = send.finish();
     }
+
     Ok(())
 }
 
@@ -422,6 +432,7 @@ mod tests {
             free.cancel();
             connecting.await.unwrap();
         };
+
         LocalSet::new().run_until(serving).await;
     }
 
@@ -440,6 +451,7 @@ mod tests {
                 TaskTracker::new(),
             ))
         };
+
         let serving = async {
             let ending = connections();
             let successor = connections();
@@ -459,6 +471,7 @@ mod tests {
                     .is_err()
             );
         };
+
         LocalSet::new().run_until(serving).await;
     }
 }

@@ -48,11 +48,13 @@ impl Secure {
         let resolver = Arc::clone(&self.certificate);
         let mut config = builder.with_no_client_auth().with_cert_resolver(resolver);
         config.alpn_protocols = vec![protocol.to_vec()];
+
         // Tickets let clients resume sessions without server memory for each (RFC 7858 §3.4). Early
         // data is not accepted, because it can be replayed.
         if let Ok(ticketer) = ring::Ticketer::new() {
             config.ticketer = ticketer;
         }
+
         config.send_tls13_tickets = 1;
         Some(config)
     }

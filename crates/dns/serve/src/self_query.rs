@@ -47,11 +47,13 @@ pub fn query_own_socket(bound: SocketAddr) -> io::Result<()> {
     } else {
         bound
     };
+
     // From the loopback address, the query cannot reach another site that has the same anycast
     // address.
     let Ok(socket) = UdpSocket::bind((loopback, 0)) else {
         return Ok(());
     };
+
     socket.set_read_timeout(Some(ATTEMPT_WAIT))?;
     let mut failure = io::Error::from(ErrorKind::TimedOut);
     for _ in 0..ATTEMPTS {
@@ -65,5 +67,6 @@ pub fn query_own_socket(bound: SocketAddr) -> io::Result<()> {
             }
         }
     }
+
     Err(failure)
 }

@@ -68,6 +68,7 @@ impl DnsServer {
             };
             server.spawn(format!("dns-udp-{nth}"), move || worker.run())?;
         }
+
         let (plain, secure): (Vec<_>, Vec<_>) = sockets
             .listeners
             .into_iter()
@@ -83,6 +84,7 @@ impl DnsServer {
             if listeners.is_empty() && quic.is_empty() {
                 continue;
             }
+
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()?;
@@ -100,11 +102,13 @@ impl DnsServer {
             };
             server.spawn(name.to_owned(), move || worker.run(runtime))?;
         }
+
         if server.published.is_empty() {
             // Without a listener, the dnstap thread has no sender and ends at once. That is not a
             // failure.
             server.threads.clear();
         }
+
         server.answers = AnswerMeter::new(table, server.published.clone());
         Ok(server)
     }

@@ -81,6 +81,7 @@ impl Sockets {
                 }
             }
         }
+
         Ok(sockets)
     }
 
@@ -112,6 +113,7 @@ impl Sockets {
                     .push(prepare_udp(socket, address).map_err(wrong)?);
             }
         }
+
         for socket in tcp {
             let address = socket.local_addr().map_err(|error| unbound("TCP", error))?;
             let wrong = |error| BindError {
@@ -122,6 +124,7 @@ impl Sockets {
             socket.set_nonblocking(true).map_err(wrong)?;
             sockets.listeners.push(plain(socket));
         }
+
         Ok(sockets)
     }
 
@@ -154,6 +157,7 @@ impl Sockets {
                 listener
             }
         };
+
         self.listeners.push(StreamListener {
             listener,
             carries,
@@ -322,11 +326,13 @@ pub fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
         Type::STREAM,
         Some(Protocol::TCP),
     )?;
+
     // Allows a restart while old connections still linger in the kernel.
     socket.set_reuse_address(true)?;
     if address.is_ipv6() {
         socket.set_only_v6(true)?;
     }
+
     bind(&socket, address)?;
     socket.listen(BACKLOG)?;
     socket.set_nonblocking(true)?;
@@ -352,6 +358,7 @@ fn bind_quic(address: SocketAddr) -> io::Result<UdpSocket> {
     if address.is_ipv6() {
         socket.set_only_v6(true)?;
     }
+
     // The kernel may grant less than this; smaller buffers are no reason not to serve.
     let _ = socket.set_recv_buffer_size(QUEUE_OCTETS);
     let _ = socket.set_send_buffer_size(QUEUE_OCTETS);
@@ -369,6 +376,7 @@ fn bind_udp(address: SocketAddr) -> io::Result<Udp> {
     if address.is_ipv6() {
         socket.set_only_v6(true)?;
     }
+
     let udp = prepare_udp(socket, address)?;
     bind(&socket2::SockRef::from(&udp.socket), address)?;
     Ok(udp)
@@ -385,6 +393,7 @@ fn prepare_udp(socket: Socket, address: SocketAddr) -> io::Result<Udp> {
     if has_packet_info {
         enable_packet_info(&socket, address.is_ipv6())?;
     }
+
     Ok(Udp {
         socket: socket.into(),
         has_packet_info,
@@ -413,5 +422,6 @@ fn hint(error: &io::Error, address: SocketAddr) -> String {
         }
         _ => return String::new(),
     };
+
     format!("; {hint}")
 }

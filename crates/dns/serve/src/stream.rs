@@ -59,12 +59,14 @@ pub(super) async fn serve_queries(
         } else if input.len() < READ_OCTETS {
             read_available(stream, &mut input).await;
         }
+
         let mut taken = 0;
         while let Some(query) = whole(&input[taken..])? {
             if running.is_some() && asks_for_zone(query) {
                 // Later queries wait too: the client must read this zone before it gets another.
                 break;
             }
+
             taken += 2 + query.len();
             slot.mark_active();
             let append = |answer: &[u8]| push(&mut output, answer);
@@ -72,6 +74,7 @@ pub(super) async fn serve_queries(
                 push(&mut output, &answered.await.map_err(|_| ConnectionBroken)?);
                 continue;
             }
+
             match connections.transfer(query, &asker, is_old_tls) {
                 // Only a message that is not a DNS query gets no answer; the connection is closed.
                 None => connections
@@ -80,10 +83,12 @@ pub(super) async fn serve_queries(
                 Some(TransferReply::Reply(message)) => push(&mut output, &message),
                 Some(TransferReply::Stream(transfer)) => running = Some(transfer),
             }
+
             if output.len() >= WRITE_OCTETS {
                 write(stream, &mut output, idle).await?;
             }
         }
+
         input.drain(..taken);
         if let Some(mut transfer) = running.take() {
             match transfer.next() {
@@ -98,7 +103,9 @@ pub(super) async fn serve_queries(
             // have their turn.
             tokio::task::yield_now().await;
         }
+
         write(stream, &mut output, idle).await?;
+
         // Free the buffers: an idle connection should not hold memory.
         output = Vec::new();
         input.shrink_to(0);
@@ -158,6 +165,7 @@ async fn write(
     if output.is_empty() {
         return Ok(());
     }
+
     let writing = async {
         stream.write_all(output).await?;
         // TLS buffers what the socket did not accept at once.
@@ -285,9 +293,11 @@ mod tests {
                 "{len}"
             );
         }
+
         assert!(whole(&query).is_ok_and(|query| query == Some(&[7; 12])));
         assert!(whole(&[0, 11]).is_err());
         assert!(whole(&[0x10, 0]).is_ok());
+
         // Only an update may be longer.
         let [query, update] = [0, 5 << 3].map(|kind| [0x10, 1, 0, 7, kind]);
         assert!(whole(&query).is_err());
@@ -316,6 +326,7 @@ mod tests {
                 assert_eq!((message.id, message.rcode()), (id, Rcode::NOERROR));
             }
         };
+
         let connections = connections();
         let slot = connections.enter(Transport::Tcp, None).unwrap();
         let (outcome, ()) = tokio::join!(serve_queries(&mut ours, ASKER, &slot, false), asking);
@@ -331,18 +342,21 @@ mod tests {
         else {
             panic!("nobody else is there")
         };
+
         let (mut ours, _theirs) = tokio::io::duplex(16);
         transfer.taken(0, WAIT_MAX - Duration::from_millis(50));
         let start = Instant::now();
         let idle = Duration::from_secs(60);
         let handed = send_transfer_part(&mut ours, &mut vec![0; 100], idle, transfer).await;
         assert!(handed.is_err() && start.elapsed() < Duration::from_secs(20));
+
         // The idle limit applies to transfers too.
         let Some(TransferReply::Stream(transfer)) =
             connections.transfer(&zone_query(1), &ASKER, false)
         else {
             panic!("the place is free again")
         };
+
         let idle = Duration::from_millis(50);
         assert!(
             send_transfer_part(&mut ours, &mut vec![0; 100], idle, transfer)

@@ -68,6 +68,7 @@ impl Worker {
             if let Some(certificate) = certificate {
                 tasks.spawn_local(watch_certificate(certificate, connections.stop.clone()));
             }
+
             for listener in listeners {
                 tasks.spawn_local(listener.keep(
                     Rc::clone(&connections),
@@ -75,6 +76,7 @@ impl Worker {
                     tasks.clone(),
                 ));
             }
+
             for socket in quic {
                 if let Some(secure) = &secure {
                     let connections = Rc::clone(&connections);
@@ -88,17 +90,21 @@ impl Worker {
                     ));
                 }
             }
+
             connections.stop.cancelled().await;
             tasks.close();
             endpoints.close();
             let _ = timeout(LAST_QUERIES, tasks.wait()).await;
             connections.closing.cancel();
             let _ = timeout(LAST_WRITES, tasks.wait()).await;
+
             // Without a time limit: QUIC clients that never get the closing packet would keep
             // asking until they time out.
             endpoints.wait().await;
         };
+
         LocalSet::new().block_on(&runtime, accepting);
+
         // Do not wait for a thread that still reads a certificate file from a mount that hangs.
         runtime.shutdown_background();
     }

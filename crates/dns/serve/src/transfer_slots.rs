@@ -36,6 +36,7 @@ impl TransferSlots {
         if self.taken >= TRANSFERS_MAX {
             return Err("too many transfers at once");
         }
+
         self.taken += 1;
         self.clients.insert(client, of_client + 1);
         Ok(())
@@ -92,6 +93,7 @@ mod tests {
         assert_eq!(all(&mut transfer_slots, 1), TRANSFERS_PER_CLIENT_MAX);
         let rest: usize = (2..50).map(|nth| all(&mut transfer_slots, nth)).sum();
         assert_eq!(rest, TRANSFERS_MAX - TRANSFERS_PER_CLIENT_MAX);
+
         // A client without a slot cannot free one.
         transfer_slots.give_back(client(200));
         assert!(transfer_slots.take(client(200)).is_err());
@@ -114,17 +116,20 @@ mod tests {
         for _ in 0..100_000 {
             pace.add(OCTETS_PER_SECOND_MIN as usize, second);
         }
+
         assert_eq!(pace.time_limit(0), WAIT_MAX);
         assert_eq!(
             pace.time_limit(OCTETS_PER_SECOND_MIN as usize),
             WAIT_MAX + second
         );
+
         // At half the required rate, the allowance lasts twice as long.
         let mut waits = 0;
         while pace.time_limit(0) > Duration::ZERO {
             pace.add(OCTETS_PER_SECOND_MIN as usize / 2, second);
             waits += 1;
         }
+
         assert_eq!(waits, 60);
     }
 }

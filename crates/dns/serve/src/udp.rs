@@ -59,6 +59,7 @@ impl Worker {
         } = self;
         let socket = Arc::new(socket);
         let descriptor = socket.as_fd();
+
         // Dynamic updates in a batch: their number, the message and the client.
         let mut taken: Vec<(usize, Vec<u8>, IpAddr)> = Vec::new();
         let mut table = Cache::new(table);
@@ -68,6 +69,7 @@ impl Worker {
             limiter,
             ..WorkerState::new(Rng::new(), Clock.seconds())
         };
+
         // Batches that may still be answered during shutdown.
         let mut left = LAST_BATCHES_MAX;
         loop {
@@ -91,6 +93,7 @@ impl Worker {
                     continue;
                 }
             }
+
             // The table is loaded once per batch, so that each query is answered from a single
             // table.
             let table = table.load();
@@ -99,11 +102,13 @@ impl Worker {
             if table.dns_runtime().dns_options.rate_limit.is_some() && !worker.limiter.is_ready() {
                 worker.limiter.prepare(&mut worker.rng);
             }
+
             let dnstap = table.dns_runtime().dns_options.dnstap.as_ref();
             let replies = batch.answer(|nth, query, client, reply| {
                 if is_self_query(query, client) {
                     return self_query::reply(reply);
                 }
+
                 let asker = Asker {
                     client,
                     transport: Transport::Udp,
@@ -115,11 +120,13 @@ impl Worker {
                 if let Some(answer) = length.and_then(|length| reply.get(..length)) {
                     tap.offer(dnstap, query, answer, &asker, &mut worker.counts);
                 }
+
                 length
             });
             for _ in 0..replies.send(descriptor) {
                 worker.counts.add(Counter::Unsent);
             }
+
             for (nth, message, client) in taken.drain(..) {
                 let to = batch.return_address(nth);
                 let request = UpdateRequest::datagram(message, client, Arc::clone(&socket), to);
@@ -129,6 +136,7 @@ impl Worker {
                     updates.offer(request);
                 }
             }
+
             published.store(&worker.counts);
             if stopping {
                 left -= 1;

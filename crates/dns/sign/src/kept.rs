@@ -88,6 +88,7 @@ impl SignatureCache {
             octets.extend(expiration.to_be_bytes());
             octets.extend_from_slice(signature);
         }
+
         let sum = digest(&SHA256, &octets);
         octets.extend_from_slice(sum.as_ref());
         octets
@@ -104,10 +105,12 @@ impl SignatureCache {
         let now = validity.inception.wrapping_add(SKEW);
         let seconds = |span: Duration| i64::try_from(span.as_secs()).unwrap_or(i64::MAX);
         let after = |time: u32| i64::from(time.wrapping_sub(now) as i32);
+
         // Half of the renewal interval must be left: otherwise each change of the zone would bring
         // the next renewal closer.
         let least = seconds(times.refresh + times.renewed_after() / 2);
         let fits = (least..=after(validity.expiration)).contains(&after(made.expiration));
+
         // A signature that was made while the clock was ahead may not be valid yet.
         (fits && after(made.inception) <= -i64::from(SKEW)).then_some(made)
     }

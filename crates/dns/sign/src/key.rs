@@ -224,6 +224,7 @@ impl SigningKey {
                     .map_err(|why| rejected(&why))?,
             ),
         };
+
         let public = pair.public();
         let mut dnskey = Vec::with_capacity(4 + public.len());
         dnskey.extend(flags.number().to_be_bytes());
@@ -500,6 +501,7 @@ mod tests {
             assert!(again.verifies(b"words", &key.sign(b"words")));
             assert_eq!(format!("{document:?}"), "(private key)");
             assert_eq!(Algorithm::from_number(algorithm.number()), Some(algorithm));
+
             // The tag depends on the whole RDATA: other flags, another tag.
             let other =
                 SigningKey::from_pkcs8(algorithm, Flags::SecureEntryPoint, document.reveal())

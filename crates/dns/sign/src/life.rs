@@ -136,6 +136,7 @@ impl KeyRecord {
             KeyState::Retired => &mut life.retired,
             KeyState::Removed => &mut life.removed,
         };
+
         *entry = Some(now);
         self.pending = true;
     }

@@ -33,6 +33,7 @@ fn push_successor(owner: &[u8], out: &mut Vec<u8>) {
         out.extend_from_slice(owner);
         return;
     }
+
     // No name fits below this one: the next one is its sibling, or a sibling of an ancestor.
     let mut rest = owner;
     while let Some((&len, after)) = rest.split_first() {
@@ -42,6 +43,7 @@ fn push_successor(owner: &[u8], out: &mut Vec<u8>) {
         if len == 0 {
             break;
         }
+
         if rest.len() < NAME_OCTETS_MAX && usize::from(len) < pointsman_wire::LABEL_OCTETS_MAX {
             out.push(len + 1);
             out.extend_from_slice(label);
@@ -49,9 +51,11 @@ fn push_successor(owner: &[u8], out: &mut Vec<u8>) {
             out.extend_from_slice(above);
             return;
         }
+
         if let Some(last) = label.iter().rposition(|octet| *octet != 0xff) {
             out.push(last as u8 + 1);
             out.extend_from_slice(&label[..last]);
+
             // Names have no upper-case letters: after `@` comes `[`.
             out.push(if label[last] == b'@' {
                 b'['
@@ -61,8 +65,10 @@ fn push_successor(owner: &[u8], out: &mut Vec<u8>) {
             out.extend_from_slice(above);
             return;
         }
+
         rest = above;
     }
+
     out.push(0);
 }
 

@@ -83,6 +83,7 @@ impl ParentDsSets {
         if self.sets.is_empty() {
             return ParentView::Unknown;
         }
+
         let mut tags = Vec::new();
         for set in &self.sets {
             let named: Vec<_> = entries
@@ -101,14 +102,17 @@ impl ParentDsSets {
                 );
                 return ParentView::Differs { at, why };
             }
+
             tags.extend(named.iter().map(|key| key.tag()));
         }
+
         tags.sort_unstable();
         tags.dedup();
         let expected = ring.unsign.is_none() && ring.entries().any(|key| key.life.active.is_some());
         if !self.sets.iter().any(Vec::is_empty) {
             return ParentView::Agrees { at, tags };
         }
+
         if expected {
             ParentView::Differs {
                 at,
@@ -170,11 +174,13 @@ mod tests {
         let ParentView::Differs { why, .. } = compare(&differs, &ring) else {
             panic!("one leads nowhere")
         };
+
         assert!(why.contains(&theirs.tag().to_string()), "{why}");
 
         let nothing = says(&[&[], &[]]);
         assert!(nothing.all_are_without() && !nothing.all_name(&zone, &ours));
         assert_eq!(compare(&nothing, &ring), ParentView::Without { at });
+
         // Once a DS was seen at the parent, its absence is a fault.
         ring.keys[0].life = crate::Life {
             active: Some(at),

@@ -39,6 +39,7 @@ impl KeyBundle {
         if !self.ring.is_related_to(&local.ring) {
             return;
         }
+
         for key in &local.ring.keys {
             let is_last = self.ring.keys.iter().all(|it| {
                 it.tag != key.tag && (it.role != key.role || it.life.generated < key.life.generated)
@@ -59,6 +60,7 @@ impl KeyBundle {
                 _ => {}
             }
         }
+
         for (name, text) in local.files {
             self.files.entry(name).or_insert(text);
         }

@@ -95,6 +95,7 @@ impl KeyRing {
             self.before = if before.is_some() { self.before } else { None };
             return;
         };
+
         let longer = before.map_or(kept, |before| before.max(kept));
         self.before = Some((longer, later(now, longer.longest())));
         self.timing = Some(timing);
@@ -107,6 +108,7 @@ impl KeyRing {
         if !self.in_force {
             return Vec::new();
         }
+
         let timing = self.timing(policy, now);
         let mut turns = Vec::new();
         for at in 0..self.keys.len() {
@@ -116,6 +118,7 @@ impl KeyRing {
             if !due {
                 continue;
             }
+
             let next = match self.keys[at].state().0 {
                 // A zone's first keys are published together: one alone would leave data unsigned.
                 KeyState::Generated if !self.is_complete(policy) => continue,
@@ -126,6 +129,7 @@ impl KeyRing {
                 // forgotten below.
                 KeyState::Ready | KeyState::Active | KeyState::Removed => continue,
             };
+
             self.turn(at, next, now, &mut turns);
             let zsk = self.keys[at].role == Role::Zsk;
             let first = zsk && next == KeyState::Published && !self.any_active(Role::Zsk);
@@ -133,6 +137,7 @@ impl KeyRing {
                 self.activate(at, now, &mut turns);
             }
         }
+
         self.keys.retain(|key| {
             let (state, since) = key.state();
             let forgotten = state == KeyState::Removed
@@ -145,6 +150,7 @@ impl KeyRing {
                     to: None,
                 });
             }
+
             !forgotten
         });
         turns
@@ -157,6 +163,7 @@ impl KeyRing {
             key.enter(state, since.max(now));
             key.pending = false;
         }
+
         // Until this moment caches may have fetched answers that were served under the earlier
         // times.
         if !self.in_force
@@ -164,6 +171,7 @@ impl KeyRing {
         {
             *until = later(now, before.longest());
         }
+
         self.in_force = true;
     }
 
@@ -190,9 +198,11 @@ impl KeyRing {
                 self.turn(other, KeyState::Retired, now, turns);
             }
         }
+
         if self.keys[at].life.ready.is_none() {
             self.keys[at].life.ready = Some(now);
         }
+
         self.turn(at, KeyState::Active, now, turns);
     }
 
@@ -227,6 +237,7 @@ impl KeyRing {
                 until: None,
             });
         }
+
         let wait = |what, span| {
             Some(KeyWait {
                 what,
@@ -316,6 +327,7 @@ impl KeyRing {
         if self.unsign.is_some() {
             return Err(KeyRefusal::Unsigning);
         }
+
         let of_role = || self.keys.iter().filter(move |key| key.role == role);
         if let Some(coming) = of_role().find(|key| key.state().0 < KeyState::Active) {
             let active = self.any_active(role);
@@ -325,6 +337,7 @@ impl KeyRing {
                 KeyRefusal::NothingToRoll(role)
             });
         }
+
         if self.any_active(role) {
             Ok(())
         } else {
@@ -350,6 +363,7 @@ impl KeyRing {
         if self.unsign.is_some() {
             return Err(KeyRefusal::Unsigning);
         }
+
         match key.state().0 {
             KeyState::Ready if key.pending => Err(KeyRefusal::NotInForce(tag)),
             KeyState::Ready => {
@@ -394,6 +408,7 @@ impl KeyRing {
             .iter()
             .filter(signer)
             .find(|key| key.is(KeyState::Active));
+
         // A zone's first key signs from the start: no resolver relies on it yet. No key is active
         // after a cancelled unsigning either. A retired key must not take over then, because its
         // removal would not wait for its signatures.
@@ -426,6 +441,7 @@ impl KeyRing {
                 for_parent: self.entries().any(|entry| entry.tag == record.tag),
             });
         }
+
         let ttl = u32::try_from(policy.timing.dnskey_ttl.as_secs()).unwrap_or(u32::MAX);
         ZoneKeys::new(
             zone.clone(),
@@ -444,6 +460,7 @@ impl KeyRing {
         if self.unsign.is_some() {
             return Err(KeyRefusal::Unsigning);
         }
+
         self.unsign = Some(Unsign {
             asked: now,
             ds_gone: None,
@@ -477,6 +494,7 @@ impl KeyRing {
                 key.life.active = None;
             }
         }
+
         self.in_force = false;
         Ok(())
     }
@@ -499,6 +517,7 @@ impl KeyRing {
         if !in_zone || (self.is_entered() && !forgotten) {
             return false;
         }
+
         for key in self
             .keys
             .iter_mut()
@@ -506,6 +525,7 @@ impl KeyRing {
         {
             *key = KeyRecord::new(key.tag, key.algorithm, key.role, key.life.generated);
         }
+
         self.unsign = None;
         self.in_force = true;
         true

@@ -128,6 +128,7 @@ impl Signer {
             message.extend((rdata.len() as u16).to_be_bytes());
             message.extend_from_slice(rdata);
         }
+
         let signers = match set.rtype {
             RecordType::DNSKEY | RecordType::CDS | RecordType::CDNSKEY => keys.key_signers(),
             _ => keys.zone_signers(),
@@ -139,6 +140,7 @@ impl Signer {
                 each(&message[..head], &key.sign(message));
                 continue;
             };
+
             let digest = digest_of(message, TIMES, key);
             let known = kept
                 .find(&digest, whole, times)
@@ -195,6 +197,7 @@ mod tests {
                 first >= times.renewed_after().as_secs() + refresh.as_secs(),
                 "{times:?}: {first}"
             );
+
             // They do not expire all at once.
             assert!(
                 ends.max().unwrap() - first > validity.as_secs() / 25,

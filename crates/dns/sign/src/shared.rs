@@ -193,6 +193,7 @@ mod tests {
                 .open(&zone, &sealed)
                 .is_err_and(|why| why.contains("another secret"))
         );
+
         // The keys of one zone cannot be passed off as those of another.
         assert!(ours.open(&Name::parse("y.test").unwrap(), &sealed).is_err());
     }

@@ -71,6 +71,7 @@ fn a_combined_key_comes_and_goes() {
         ring.can_roll(Role::Csk),
         Err(KeyRefusal::NothingToRoll(Role::Csk))
     );
+
     // A TTL of one day, five minutes of propagation, and an hour as a margin.
     let known = 25 * hour + 300;
     settle(&mut ring, &policy, at(known - 1));
@@ -119,6 +120,7 @@ fn a_combined_key_comes_and_goes() {
         [(1, KeyState::Retired), (2, KeyState::Active)]
     );
     assert!(ring.signs_zone(2) && !ring.signs_zone(1));
+
     // The DS that named the old key: a TTL of one day, an hour of propagation, and an hour as a
     // margin.
     let gone = ready + 10 + 26 * hour;
@@ -161,6 +163,7 @@ fn a_zone_signing_key_rolls_at_the_end_of_its_lifetime() {
     );
     assert!(ring.signs_zone(2) && !ring.signs_zone(1));
     assert_eq!(ring.wants(&policy, at(89 * 24 * 3600)), None);
+
     // Early enough that its successor can take over on the day.
     let early = 90 * 24 * 3600 - (2 * 3600 + 300);
     assert_eq!(ring.wants(&policy, at(early - 1)), None);
@@ -180,6 +183,7 @@ fn waits_begin_when_a_change_is_served() {
     let mut ring = KeyRing::new();
     ring.keys.push(record(1, Role::Csk, at(0)));
     ring.step(&policy, at(0));
+
     // The daemon is killed before it serves the change, and is down for a year.
     let year = 365 * 24 * 3600;
     let mut ring: KeyRing = serde_json::from_str(&serde_json::to_string(&ring).unwrap()).unwrap();
@@ -191,6 +195,7 @@ fn waits_begin_when_a_change_is_served() {
     ring.put_in_force(at(year));
     assert_eq!(ring.step(&policy, at(year + 3600)), []);
     assert_eq!(ring.keys[0].state(), (KeyState::Published, at(year)));
+
     // Nor does anything change while other times are not in force.
     let timing = Timing {
         ds_ttl: seconds(7200),
@@ -217,6 +222,7 @@ fn the_way_back_to_unsigned() {
     assert_eq!(ring.wants(&policy, at(2_000_000)), Some(Role::Csk));
     ring.unsign(at(200_001)).unwrap();
     ring.put_in_force(at(200_001));
+
     // A key that is to be forgotten has no successor, and a DS for it is no longer accepted.
     assert_eq!(ring.wants(&policy, at(2_000_000)), None);
     assert_eq!(ring.ds_seen(1, at(200_002)), Err(KeyRefusal::Unsigning));
@@ -227,6 +233,7 @@ fn the_way_back_to_unsigned() {
         Some(at(300_000 + 26 * 3600))
     );
     assert_eq!(ring.can_roll(Role::Csk), Err(KeyRefusal::Unsigning));
+
     // The zone was served without signatures meanwhile: caches must forget that before the parent
     // is asked for a DS.
     let mut later = ring.clone();
@@ -236,6 +243,7 @@ fn the_way_back_to_unsigned() {
     assert_eq!(later.step(&policy, at(500_001)), []);
     assert_eq!(states(&later), [(1, KeyState::Published)]);
     assert!(later.signs_zone(1));
+
     // The operator keeps the zone signed after all: the parent must be asked again.
     ring.stay_signed().unwrap();
     assert!(
@@ -296,6 +304,7 @@ impl World {
         let mut policy = policy(layout, timing);
         policy.lifetimes.zsk = rng.bool().then(|| seconds(rng.u64(100..2000)));
         policy.lifetimes.csk = rng.bool().then(|| seconds(rng.u64(100..2000)));
+
         // The zone is unsigned: a negative answer or unsigned data may be cached for as long as
         // anything.
         let unsigned = Answered {
@@ -328,6 +337,7 @@ impl World {
     fn daemon(&mut self) {
         let now = at(self.now);
         let mut ring = self.ring.take().unwrap_or_else(|| self.kept.clone());
+
         // It may die when only some of the new keys are made.
         while let Some(role) = ring.wants(&self.policy, now)
             && self.rng.u8(..) > 20
@@ -335,6 +345,7 @@ impl World {
             ring.keys.push(record(self.next_tag, role, now));
             self.next_tag += 1;
         }
+
         ring.step(&self.policy, now);
         self.commit(ring);
     }
@@ -343,16 +354,19 @@ impl World {
         if self.rng.u8(..) < 20 {
             return;
         }
+
         self.kept = ring.clone();
         if self.rng.u8(..) < 20 {
             return;
         }
+
         // Signing takes time, now and then more than it should.
         self.now += self.rng.i64(0..30);
         self.serve(&ring);
         if self.rng.u8(..) < 20 {
             return;
         }
+
         ring.put_in_force(at(self.now));
         self.kept = ring.clone();
         self.ring = (self.rng.u8(..) > 20).then_some(ring);
@@ -366,6 +380,7 @@ impl World {
                 .map(|key| key.tag)
                 .collect::<BTreeSet<_>>()
         };
+
         let served = Answered {
             from: self.now,
             dnskeys: those(&|key| key.state().0.is_published()),
@@ -398,6 +413,7 @@ impl World {
         let Some(mut ring) = self.ring.clone() else {
             return;
         };
+
         let ds = self.delegated.last().unwrap().ds.clone();
         match self.rng.u8(0..12) {
             0..6 => {
@@ -428,6 +444,7 @@ impl World {
                 }
             }
         }
+
         self.commit(ring);
     }
 
@@ -467,6 +484,7 @@ impl World {
                     if !entered {
                         return Err(format!("at {moment}: {parent:?} does not lead to {keys:?}"));
                     }
+
                     for (_, data) in
                         zones().filter(|(at, one)| moment < ends(*at) + spread + one.data_ttl)
                     {
@@ -479,6 +497,7 @@ impl World {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -525,6 +544,7 @@ fn live(seed: u64, rounds: usize) -> Result<usize, String> {
             }
         }
     }
+
     world.validate().map(|()| world.rolled)
 }
 

@@ -89,6 +89,7 @@ impl ZoneKeys {
         if zone_signers.is_empty() {
             return Err(ZoneKeysError::NoZoneSigner);
         }
+
         // When an algorithm is introduced, its signatures come before its keys (RFC 6781 §4.1.4): a
         // key may sign unpublished, as long as published keys of another algorithm sign as well.
         for one in uses
@@ -107,6 +108,7 @@ impl ZoneKeys {
                 return Err(ZoneKeysError::Unpublished(one.key.tag()));
             }
         }
+
         for algorithm in published.iter().map(|key| key.algorithm()) {
             for (signers, what) in [
                 (&key_signers, "the DNSKEY set"),
@@ -117,6 +119,7 @@ impl ZoneKeys {
                 }
             }
         }
+
         let (cds, cdnskeys) = if unsign {
             (vec![Box::from(CDS_DELETE)], vec![Box::from(CDNSKEY_DELETE)])
         } else {
@@ -131,6 +134,7 @@ impl ZoneKeys {
                 sorted(wanted.iter().map(|key| key.dnskey_rdata().into()).collect()),
             )
         };
+
         let dnskeys = sorted(
             published
                 .iter()
@@ -308,6 +312,7 @@ mod tests {
             zone(&[used(&old, false, true, true)]),
             Err(ZoneKeysError::Unpublished(old.tag()))
         );
+
         // Published before its signatures are there: the wrong order for another algorithm …
         let wrong = zone(&[used(&old, true, true, true), used(&new, true, true, false)]);
         assert_eq!(
@@ -317,6 +322,7 @@ mod tests {
                 "the zone's data"
             ))
         );
+
         // … and the right one.
         assert!(zone(&[used(&old, true, true, true), used(&new, false, false, true)]).is_ok());
         assert!(zone(&[used(&old, true, true, true), used(&new, true, true, true)]).is_ok());

@@ -26,6 +26,7 @@ impl Image {
         if self.updates.is_copy_of(updates) {
             return Arc::clone(self);
         }
+
         let mut image = Self {
             updates: updates.clone(),
             ..(**self).clone()
@@ -39,9 +40,11 @@ impl Image {
             aliases_changed |= !Arc::ptr_eq(&old.aliases, &new.aliases);
             image.zones[usize::from(old.number)] = Arc::new(new);
         }
+
         if aliases_changed {
             image.aliases = Arc::new(AliasIndex::of(&image.zones, &image.layout));
         }
+
         Arc::new(image)
     }
 
@@ -52,6 +55,7 @@ impl Image {
         if self.file_targets != other.file_targets {
             return Arc::clone(self);
         }
+
         let mut image = (**self).clone();
         let pairs = image.zones.iter_mut().zip(&other.zones);
         for (zone, reused) in pairs.filter(|(zone, reused)| Arc::ptr_eq(&zone.file, &reused.file)) {
@@ -60,6 +64,7 @@ impl Image {
                 .updates
                 .set(zone.file.apex.as_wire(), zone.updates.clone());
         }
+
         image.aliases = Arc::new(AliasIndex::of(&image.zones, &image.layout));
         Arc::new(image)
     }
@@ -86,6 +91,7 @@ impl Image {
         if zone.file.is_vacant {
             return zone;
         }
+
         let none = ZoneUpdates::default();
         let before = old.updates.as_ref().unwrap_or(&none);
         let after = updates.unwrap_or(&none);
@@ -98,6 +104,7 @@ impl Image {
             let Merged { sets, conflicts } = self.merge(zone.number, name, after.at(name));
             zone.note_conflicts(name, conflicts);
             let mut change = self.replace(&mut zone, name, &sets);
+
             // A name exists as long as a name below it does.
             let mut child = name;
             while let Some(above) =
@@ -117,6 +124,7 @@ impl Image {
                 };
             }
         }
+
         zone
     }
 
@@ -136,6 +144,7 @@ impl Image {
         if name.len() == zone.apex_len {
             zone.negative = negative(name, sets);
         }
+
         i32::from(exists) - i32::from(existed)
     }
 
@@ -150,11 +159,13 @@ impl Image {
                 link_service(&mut octets, at, service, node.service_name());
             }
         }
+
         let mut views = Vec::new();
         for (nth, names) in zone.file.views.iter().enumerate() {
             let Some(owner) = names.view.records.find(name) else {
                 continue;
             };
+
             let node = ViewNode::new(
                 owner,
                 sets,
@@ -163,6 +174,7 @@ impl Image {
             );
             views.push((nth, node.push(&mut octets, name, at_apex)));
         }
+
         Changed {
             octets: octets.into(),
             exists,
@@ -241,6 +253,7 @@ impl ZoneImage {
             });
             each.fold(0, u64::wrapping_add)
         };
+
         let old = self.conflicts.get(name).map_or(0, |old| digest(old));
         self.conflicts_digest = self
             .conflicts_digest

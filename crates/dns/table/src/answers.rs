@@ -160,6 +160,7 @@ impl Answers {
     #[inline]
     pub fn draw(&self, client: &Client, rng: &mut Rng) -> (Drawn<'_>, u8) {
         let [_, types, _, root, draws, _] = self.head();
+
         // Where the client is: in the subnet that the resolver asks for, if there is one and the
         // service uses it, otherwise at the sender's address. With a subnet of length 0 a resolver
         // says that its client wants to stay unknown (RFC 7871 §7.1.2).
@@ -171,6 +172,7 @@ impl Answers {
             .audience
             .as_ref()
             .map(|audience| audience.class_of(&network()));
+
         // A decision by the resolver's own address is valid for all of its clients (RFC 7871
         // §7.2.1).
         let mut scope = match class {
@@ -209,6 +211,7 @@ impl Answers {
             }
             .unwrap_or(Decision::nothing(Decision::SERVFAIL));
         }
+
         (Drawn::Servfail, scope)
     }
 

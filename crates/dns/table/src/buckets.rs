@@ -43,13 +43,16 @@ impl Buckets {
         if let Some(known) = self.known.get(candidates) {
             return Arc::clone(known);
         }
+
         let mut buckets = [0; BUCKETS];
         for (number, bucket) in buckets.iter_mut().enumerate() {
             *bucket = winner(number as u64, candidates) as u8;
         }
+
         if self.known.len() >= REMEMBERED_MAX {
             self.known.clear();
         }
+
         let buckets = Arc::new(buckets);
         self.known.insert(candidates.to_vec(), Arc::clone(&buckets));
         buckets
@@ -61,6 +64,7 @@ impl Buckets {
         if tables.is_empty() {
             return None;
         }
+
         if !self
             .last
             .iter()
@@ -69,6 +73,7 @@ impl Buckets {
         {
             self.last = Arc::new(tables.to_vec());
         }
+
         Some(Arc::clone(&self.last))
     }
 }
@@ -84,6 +89,7 @@ pub(super) fn bucket_of(client: &Prefix, prefix: StickyPrefix, salt: u64) -> usi
             mix(mix(salt ^ mix((bits >> 64) as u64)).wrapping_add(bits as u64))
         }
     };
+
     (hash >> (u64::BITS - BUCKET_BITS)) as usize
 }
 
@@ -121,6 +127,7 @@ fn winner(bucket: u64, candidates: &[(u64, u32)]) -> usize {
             best = Some((position, cost, weight, name));
         }
     }
+
     best.map_or(0, |(position, ..)| position)
 }
 
@@ -129,6 +136,7 @@ fn cost(number: u64) -> u64 {
     const DIGITS: u32 = 32;
     let number = number | 1;
     let whole = u64::from(number.leading_zeros());
+
     // Scaled to between 1 and 2, with 63 bits after the binary point. Each squaring yields the next
     // binary digit of the logarithm.
     let mut rest = number << whole;
@@ -143,6 +151,7 @@ fn cost(number: u64) -> u64 {
             (square >> 63) as u64
         };
     }
+
     // number / 2^64 is 2^−(whole + 1) times the scaled value, whose logarithm is in `digits`.
     ((whole + 1) << DIGITS) - digits
 }
@@ -224,6 +233,7 @@ mod tests {
                 assert!(before == after || before == all[gone]);
             }
         }
+
         // The order of the candidates makes no difference.
         let mut turned = all.clone();
         turned.reverse();
@@ -259,6 +269,7 @@ mod tests {
             ("us-east", 1),
             ("ap-south", 1),
         ]));
+
         // Expected values from an independent implementation.
         assert_eq!(
             buckets[..16],

@@ -57,6 +57,7 @@ impl Image {
             );
             zones[usize::from(number)] = Arc::new(compiled);
         }
+
         assemble(
             zones,
             Arc::clone(&self.layout),
@@ -103,6 +104,7 @@ impl Image {
             ));
             read.push(zone);
         }
+
         assemble(
             zones,
             Arc::new(layout),
@@ -128,6 +130,7 @@ impl Image {
                 lacks_address: false,
             })
         };
+
         let node = match self.locate(target.as_wire(), false) {
             Found::Elsewhere | Found::Cut(_) | Found::Vacant => return None,
             Found::Node(node) => Some(node),
@@ -142,10 +145,12 @@ impl Image {
                     .to_owned(),
             );
         }
+
         if let Some(next) = node.and_then(|node| self.aliases().get(self.alias_position(&node)?)) {
             let help = format!("name its target, {}", next.target);
             return problem(format!("{target} has an ALIAS record itself"), help);
         }
+
         if node.is_some_and(|node| node.has_cname()) {
             let help = "name the target of that record".to_owned();
             return problem(
@@ -153,6 +158,7 @@ impl Image {
                 help,
             );
         }
+
         self.addresses(target).is_none().then(|| AliasProblem {
             message: format!("{target} lies in a zone served here, and has no address there"),
             help: "add an A or AAAA record for it, or name another target".to_owned(),
@@ -176,6 +182,7 @@ fn build(zones: &[Zone], services: &Services, files: &[ZoneFile]) -> Built {
     if diagnostics.fatal() {
         return Err(diagnostics);
     }
+
     let names = service_names(&layout, services, &mut diagnostics);
     let compiled = zones.iter().zip(&names).enumerate();
     let compiled = compiled.map(|(number, (zone, names))| {
@@ -226,10 +233,12 @@ fn layout(
             );
             continue;
         }
+
         if layout.zones.len() == ZONES_MAX {
             diagnostics.error(&apex_place(zone), format!("more than {ZONES_MAX} zones"));
             break;
         }
+
         let Layout {
             index,
             lengths,
@@ -246,10 +255,12 @@ fn layout(
             takes_updates: false,
         });
     }
+
     for file in files {
         let Some(number) = layout.zone(file.name.as_wire()) else {
             continue;
         };
+
         let rules = &mut layout.zones[usize::from(number)];
         let max_ttl = file
             .dnssec
@@ -258,6 +269,7 @@ fn layout(
         rules.max_ttl = max_ttl.map(|seconds| u32::try_from(seconds).unwrap_or(u32::MAX));
         rules.takes_updates = !file.updates.is_empty();
     }
+
     layout
 }
 
@@ -273,6 +285,7 @@ fn service_names<'s>(
             diagnostics.error(&service.place, format!("more than {SERVICES_MAX} services"));
             break;
         }
+
         if let Some((_, place)) = service.names.get(SERVICE_NAMES_MAX) {
             diagnostics
                 .error(
@@ -282,6 +295,7 @@ fn service_names<'s>(
                 .help("use CNAME records for the other names");
             continue;
         }
+
         for (nth, (name, place)) in service.names.iter().enumerate() {
             match layout.zone_of(name.as_wire()) {
                 Some(zone) => by_zone[usize::from(zone)].push(ServiceName {
@@ -299,6 +313,7 @@ fn service_names<'s>(
             }
         }
     }
+
     by_zone
 }
 
@@ -327,6 +342,7 @@ fn assemble(
     let Some(first) = read.first() else {
         return diagnostics.unless_fatal(Some(Arc::new(image)));
     };
+
     // A zone that was not read again was valid before, so the one that was read is at fault.
     let file_of = |zone: u16| {
         if read.len() == image.zones.len() {
@@ -335,6 +351,7 @@ fn assemble(
             first
         }
     };
+
     for zone in image.zones.iter().filter(|zone| !zone.file.is_vacant) {
         check_above(
             &image,
@@ -343,6 +360,7 @@ fn assemble(
             &mut diagnostics,
         );
     }
+
     for alias in image.aliases() {
         let file = file_of(alias.zone);
         let set = file.set(alias.name.as_wire(), RecordType::ALIAS);
@@ -353,12 +371,14 @@ fn assemble(
             &mut diagnostics,
         );
     }
+
     for (target, place) in services
         .values()
         .flat_map(|service| service.aliases.values())
     {
         check_target(&image, target, || place.clone(), &mut diagnostics);
     }
+
     diagnostics.unless_fatal(Some(Arc::new(image)))
 }
 
@@ -392,6 +412,7 @@ fn check_target(
     else {
         return;
     };
+
     let zone = image.layout.zone_of(target.as_wire());
     if lacks_address && zone.is_some_and(|zone| image.layout.zones[usize::from(zone)].takes_updates)
     {

@@ -81,6 +81,7 @@ pub(super) fn compile(
         services.iter().for_each(|service| builder.service(service));
         zone.views().iter().for_each(|view| builder.view(view));
     }
+
     builder.finish()
 }
 
@@ -94,6 +95,7 @@ impl Builder<'_> {
             if parent(owner.name()).is_some_and(|parent| parent.len() > apex_len) {
                 deep.push(owner.name());
             }
+
             if self.file.octets.len() > OCTETS_MAX {
                 self.diagnostics.error(
                     &apex_place(self.zone),
@@ -102,6 +104,7 @@ impl Builder<'_> {
                 return false;
             }
         }
+
         self.file.end = self.file.octets.len() as u32;
         deep.into_iter().for_each(|name| self.fill_above(name));
         true
@@ -114,6 +117,7 @@ impl Builder<'_> {
             name == self.zone.apex().as_wire(),
         );
         self.covers += usize::from(flags.has(Flags::CUT | Flags::DNAME));
+
         // Clients get the target's addresses, so the ALIAS record is not one of the node's sets.
         let sets = owner.sets().filter(|set| set.rtype() != RecordType::ALIAS);
         let at = self.add_node(name, flags, sets.clone().count() as u8);
@@ -134,6 +138,7 @@ impl Builder<'_> {
                 }
             }
         }
+
         if flags.has(Flags::ALIAS)
             && let Some(alias) = owner.set(RecordType::ALIAS)
         {
@@ -188,10 +193,12 @@ impl Builder<'_> {
             }
             return;
         }
+
         // A zone that could not be loaded answers no name.
         if self.file.is_vacant {
             return;
         }
+
         let at = self.find(name).map(|node| node.at).unwrap_or_else(|| {
             let at = self.add_node(name, Flags(0), 0);
             self.fill_above(name);
@@ -221,6 +228,7 @@ impl Builder<'_> {
                 Some(help),
             ));
         }
+
         let redirects =
             |node: &Node<'_>| node.flags().has(Flags::DNAME) && node.name() != name.as_wire();
         let nodes = suffixes(name.as_wire()).filter_map(|above| self.find(above));
@@ -238,9 +246,11 @@ impl Builder<'_> {
                 )
             });
         }
+
         if self.find(name.as_wire())?.flags().has(Flags::SERVICE) {
             return Some((format!("{name} already belongs to a service"), None));
         }
+
         let set = self
             .zone
             .find(name.as_wire())?
@@ -270,6 +280,7 @@ impl Builder<'_> {
             let (name, Some(first)) = (owner.name(), owner.sets().next()) else {
                 continue;
             };
+
             if let Some(below) = self
                 .layout
                 .zone_of(name)
@@ -287,6 +298,7 @@ impl Builder<'_> {
                     .help(format!("write it into a view of {below}"));
                 continue;
             }
+
             let common = self.find(name);
             let node = ViewNode::new(
                 owner,
@@ -301,6 +313,7 @@ impl Builder<'_> {
                 );
                 self.diagnostics.error(&first.place(0), message);
             }
+
             let at = node.push(
                 &mut self.file.octets,
                 name,
@@ -309,6 +322,7 @@ impl Builder<'_> {
             add_to_index(&mut index, &self.file.octets, at);
             names.push(name);
         }
+
         for name in names {
             self.has_wildcards |= suffixes(name).any(is_wildcard);
             for above in self.between(name) {
@@ -318,6 +332,7 @@ impl Builder<'_> {
                 }
             }
         }
+
         self.file.views.push(ViewNames {
             view: view.clone(),
             index,
@@ -387,6 +402,7 @@ pub(super) fn negative(apex: &[u8], sets: &[Rrset]) -> (Vec<u8>, Vec<u8>) {
     let Some(soa) = sets.iter().find(|set| set.rtype == RecordType::SOA) else {
         return Default::default();
     };
+
     let minimum = soa.records.first().and_then(|rdata| rdata.last_chunk());
     let ttl = soa
         .ttl

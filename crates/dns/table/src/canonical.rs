@@ -39,6 +39,7 @@ impl Canonical {
             }
             spans.push((start, data.len()));
         }
+
         spans.sort_unstable_by(|a, b| data[a.0..a.1].cmp(&data[b.0..b.1]));
     }
 

@@ -129,6 +129,7 @@ impl<'s> Encoding<'s> {
             let decision = self.decide(&pick);
             self.scratch.outcomes.push(decision);
         }
+
         let Scratch {
             entries,
             draws,
@@ -151,7 +152,9 @@ impl<'s> Encoding<'s> {
                 decision
             }
         };
+
         let given = self.service.answers.values().flat_map(Records::sets);
+
         // Addresses always come from the service, so that a name never has some from the service
         // and some from the zone.
         let addresses = type_bit(RecordType::A) | type_bit(RecordType::AAAA);
@@ -159,6 +162,7 @@ impl<'s> Encoding<'s> {
         if self.service.ecs {
             types |= TAKES_SUBNETS;
         }
+
         let draws_at = HEAD + entries.len();
         let records_at = draws_at + draws.len();
         let sets = entries.len() / ENTRY;
@@ -246,6 +250,7 @@ impl<'s> Encoding<'s> {
         if let [(only, _)] = parts {
             return decide(self, only);
         }
+
         let parts: Vec<_> = parts
             .iter()
             .map(|(part, share)| (*share, decide(self, part)))
@@ -265,6 +270,7 @@ impl<'s> Encoding<'s> {
                 .draws
                 .extend([decision.0, 0].map(u32::to_ne_bytes).as_flattened());
         }
+
         decision
     }
 
@@ -281,6 +287,7 @@ impl<'s> Encoding<'s> {
         {
             return *there;
         }
+
         let decision = if regions
             .iter()
             .any(|region| !self.addresses.is_as_configured(self.service, *region))
@@ -292,6 +299,7 @@ impl<'s> Encoding<'s> {
         } else {
             self.fixed(regions)
         };
+
         let from = self.scratch.regions.len();
         self.scratch.regions.extend_from_slice(regions);
         self.scratch
@@ -341,6 +349,7 @@ impl<'s> Encoding<'s> {
                 }
             }
         }
+
         let count = self.scratch.entries.len() / ENTRY - first;
         Decision::variant(first, count)
     }
@@ -369,6 +378,7 @@ impl<'s> Encoding<'s> {
                 count += 1;
             }
         }
+
         octets[count_at..count_at + 2].copy_from_slice(&count.to_ne_bytes());
     }
 
@@ -389,6 +399,7 @@ impl<'s> Encoding<'s> {
             push_record(&mut self.scratch.records, rtype, self.ttl, &[rdata]);
             count += 1;
         }
+
         self.scratch
             .entries
             .extend([rtype.0, count].map(u16::to_ne_bytes).as_flattened());

@@ -66,6 +66,7 @@ impl Image {
         {
             push_set(node.name(), &soa, &mut out);
         }
+
         out
     }
 
@@ -116,6 +117,7 @@ impl Image {
             }
             records.extend(self.alias_records(zone));
         }
+
         let parts = TransferRecords(&records)
             .map(|record| (record.owner(), record.rtype(), record.ttl(), record.rdata()));
         let views = self
@@ -166,6 +168,7 @@ impl Image {
                 target.as_wire(),
             );
         }
+
         out
     }
 
@@ -175,6 +178,7 @@ impl Image {
         let (Some(now), Some(before)) = (self.numbered(zone), old.numbered(old_zone)) else {
             return ZoneDifference::Whole;
         };
+
         if std::sync::Arc::ptr_eq(&now.file, &before.file) {
             return changes_at(
                 now,
@@ -184,6 +188,7 @@ impl Image {
                     .into_iter(),
             );
         }
+
         let mut mine = self.contents(zone);
         let mut theirs = old.contents(old_zone);
         let present = std::iter::from_fn(|| mine.next(self));
@@ -204,6 +209,7 @@ impl Image {
         let (Some(now), Some(before)) = (self.numbered(zone), old.numbered(old_zone)) else {
             return ZoneDifference::Whole;
         };
+
         let none = pointsman_update::ZoneUpdates::default();
         let mut names: BTreeSet<&[u8]> = match file {
             _ if now.updates.is_none() && before.updates.is_none() => return file.clone(),
@@ -214,6 +220,7 @@ impl Image {
                 .map(|it| it.owner())
                 .collect(),
         };
+
         let [new_updates, old_updates] =
             [now, before].map(|zone| zone.updates.as_ref().unwrap_or(&none));
         names.extend(new_updates.changed_names(old_updates, usize::MAX));
@@ -233,11 +240,13 @@ impl Image {
         let Some(zone) = self.numbered(zone) else {
             return out;
         };
+
         let services = zone
             .file
             .services
             .iter()
             .map(|at| Node::new(&zone.file.octets, *at, zone.number, false));
+
         // Other servers answer for names at and below a delegation, and a lower zone for those that
         // it has.
         let aliases = zone.aliases.iter().filter_map(|alias| {
@@ -250,6 +259,7 @@ impl Image {
             let Some((answers, ttl)) = self.service_at(&node).and_then(given) else {
                 continue;
             };
+
             // A name can have only one CNAME (RFC 2181 §10.1), even if several regions provide one.
             let cname = answers
                 .sets()
@@ -269,12 +279,14 @@ impl Image {
                         .for_each(|(_, set)| push_set_kept_for(ttl, node.name(), &set, &mut here));
                 }
             }
+
             // Leave out duplicates: regions may share an address, and sets that combine regions
             // repeat those of each.
             let mut seen = HashSet::new();
             let once = TransferRecords(&here).filter(|record| seen.insert(record.octets));
             once.for_each(|record| out.extend_from_slice(record.octets));
         }
+
         out
     }
 }
@@ -300,6 +312,7 @@ impl ZoneContents {
                 return Some(node);
             }
         }
+
         let updated = std::iter::from_fn(|| zone.changed.next(&mut self.updated));
         updated
             .map(|(_, changed)| Node::new(&changed.octets, 0, zone.number, true))
@@ -320,6 +333,7 @@ fn changes_at<'n>(
         if matches!(&nodes, [Some(old), Some(new)] if same(old, new)) {
             continue;
         }
+
         let [old, new] = nodes.map(|node| {
             let mut records = Vec::new();
             node.inspect(|node| node.push_records(&mut records));
@@ -332,6 +346,7 @@ fn changes_at<'n>(
             return ZoneDifference::Whole;
         }
     }
+
     if deleted.is_empty() && added.is_empty() {
         ZoneDifference::None
     } else {
@@ -411,6 +426,7 @@ fn push_set_kept_for(ttl: u32, owner: &[u8], set: &Set<'_>, out: &mut Vec<u8>) {
             );
             return;
         }
+
         push_record(out, owner, set.rtype, ttl, &rdata);
         at += len;
     }

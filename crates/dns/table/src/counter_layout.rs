@@ -58,6 +58,7 @@ impl CounterLayout {
                 .collect(),
             None => config.services.ids().collect(),
         };
+
         let mut firsts = vec![Self::NOT_COUNTED; config.services.len()];
         let mut services = Vec::new();
         let mut positions = HashMap::new();
@@ -67,6 +68,7 @@ impl CounterLayout {
             if positions.contains_key(name) {
                 continue;
             }
+
             let regions = config.services[id].answers.keys();
             let regions = regions
                 .map(|region| Arc::clone(config.regions.name(*region)))
@@ -81,6 +83,7 @@ impl CounterLayout {
             positions.insert(Arc::clone(name), services.len());
             services.push(service);
         }
+
         Some(Self {
             services,
             positions,

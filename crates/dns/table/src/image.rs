@@ -73,6 +73,7 @@ impl Layout {
         if !has_length {
             return None;
         }
+
         let is_it = |number: u32| {
             self.zones
                 .get(number as usize)
@@ -101,6 +102,7 @@ impl AliasIndex {
             index.first.push(index.records.len() as u32);
             index.records.extend_from_slice(&zone.aliases);
         }
+
         let given = layout.services.iter().flat_map(|service| &service.targets);
         let targets: BTreeSet<&Name> = index
             .records
@@ -130,12 +132,14 @@ impl Image {
         let Some(zone) = self.zone_of(name) else {
             return Found::Elsewhere;
         };
+
         if above_cuts
             && name.len() == zone.apex_len
             && let Some(found) = self.parent_side(labels, name)
         {
             return found;
         }
+
         zone.locate(zone.view(labels), name, above_cuts)
     }
 
@@ -144,11 +148,13 @@ impl Image {
     #[cold]
     fn parent_side(&self, labels: &[Arc<str>], apex: &[u8]) -> Option<Found<'_>> {
         let above = self.zone_of(parent(apex)?)?;
+
         // Only the zone above knows whether there is a DS record, so the lower one must not deny
         // it.
         if above.file.is_vacant || above.is_withheld {
             return Some(Found::Vacant);
         }
+
         above
             .find_in(above.view(labels), apex)
             .filter(Node::has_sets)
@@ -239,6 +245,7 @@ impl Image {
         let Found::Node(node) = self.locate(name.as_wire(), false) else {
             return None;
         };
+
         let sets = node
             .sets()
             .filter(|set| matches!(set.rtype, RecordType::A | RecordType::AAAA));
@@ -253,6 +260,7 @@ impl Image {
                 addresses.extend(spans.filter_map(address));
             }
         }
+
         (!addresses.is_empty()).then_some((addresses, ttl))
     }
 

@@ -50,11 +50,14 @@ impl Image {
         let Some(zone) = self.numbered(zone) else {
             return Merged::default();
         };
+
         let file = zone.file_sets(name);
         let mut conflicts = Vec::new();
         let mut applied: Vec<&UpdatedSet> = updated.iter().collect();
+
         // If two updated sets exclude each other, the newer one wins.
         applied.sort_by_key(|updated| updated.at);
+
         // Dropping an updated set restores the file's set, which may exclude another updated set.
         let mut sets = loop {
             let kept = file
@@ -86,7 +89,9 @@ impl Image {
                 None => break sets.into_iter().cloned().collect::<Vec<_>>(),
             }
         };
+
         sets.sort_by_key(|set| set.rtype);
+
         // A key rollover waits for `max_ttl`. Capping the TTL keeps the rollover safe without
         // removing the records.
         if let Some(max) = self.layout.zones[usize::from(zone.number)].max_ttl {
@@ -103,6 +108,7 @@ impl Image {
                 });
             }
         }
+
         Merged { sets, conflicts }
     }
 
@@ -127,11 +133,13 @@ impl Image {
                 && node.is_some_and(|node| node.is_cut());
             return is_needed.then_some(ConflictReason::Delegation);
         }
+
         if let Some(lower) = lower
             && (!is_cut || !matches!(rtype, RecordType::NS | RecordType::DS))
         {
             return Some(ConflictReason::LowerZone(lower.clone()));
         }
+
         let service = node
             .and_then(|node| node.service())
             .map(|id| &layout.services[id.position()]);
@@ -141,6 +149,7 @@ impl Image {
         {
             return Some(ConflictReason::Service(service.name.clone()));
         }
+
         let is_above_service = if name.len() == zone.apex_len {
             !zone.file.services.is_empty()
         } else {
@@ -185,6 +194,7 @@ impl Image {
             return (takes_last && self.file_targets.contains(name))
                 .then_some(ConflictReason::AliasTarget);
         }
+
         let is_apex = sets.iter().any(|set| set.rtype == RecordType::SOA);
         let bars = |one: RecordType, other: RecordType| match one {
             RecordType::CNAME => other != one,
@@ -207,6 +217,7 @@ impl ZoneImage {
         let Some(node) = self.file.find(name, self.number) else {
             return Vec::new();
         };
+
         let mut sets = sets_of(&node);
         if let Ok(nth) = self
             .file
@@ -221,6 +232,7 @@ impl ZoneImage {
             });
             sets.sort_by_key(|set| set.rtype);
         }
+
         sets
     }
 }

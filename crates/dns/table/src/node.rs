@@ -282,6 +282,7 @@ pub(super) fn push_whole(memory: &mut Vec<u8>, name: &[u8], at_apex: bool, sets:
             None => memory.truncate(start),
         }
     }
+
     at
 }
 

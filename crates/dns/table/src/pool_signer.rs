@@ -97,6 +97,7 @@ impl PoolSigner {
         if !stays {
             last.clone_from(wanted);
         }
+
         last.addresses.clone_from(served);
         last
     }
@@ -141,6 +142,7 @@ impl PoolSigner {
                 self.job = Some(job);
                 continue;
             }
+
             let has_signatures = !job.made.is_empty();
             cache.of_pools.insert(service.salt, job.made);
             if self.served.insert(id, job.addresses.clone()) != Some(job.addresses)
@@ -149,6 +151,7 @@ impl PoolSigner {
                 done.push(id);
             }
         }
+
         done
     }
 
@@ -182,6 +185,7 @@ impl Job {
         else {
             return 0;
         };
+
         let ttl = original_ttl(service);
         let before = self.made.len();
         for (_, set) in self
@@ -196,6 +200,7 @@ impl Job {
                     .or_insert_with(|| signer.sign(zone, name, ttl, set.rtype));
             }
         }
+
         self.made.len() - before
     }
 }

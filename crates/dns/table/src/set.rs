@@ -106,6 +106,7 @@ impl<'t> Set<'t> {
             put_short(copy, at, owner);
             at += FRAME + usize::from(u16::from_be_bytes([high, low]));
         }
+
         for at in self.pointers() {
             let stored = self.records.get(at..).and_then(|rest| rest.first_chunk());
             let stored = stored.map_or(0, |two| usize::from(u16::from_be_bytes(*two) & !POINTER));
@@ -148,6 +149,7 @@ impl<'t> Set<'t> {
                 };
                 continue;
             }
+
             let (label, after) = rest.split_at_checked(usize::from(*rest.first()?) + 1)?;
             buffer
                 .get_mut(len..len + label.len())?
@@ -158,6 +160,7 @@ impl<'t> Set<'t> {
                 return buffer.get(..len);
             }
         }
+
         None
     }
 
@@ -294,6 +297,7 @@ impl Encoder {
         self.names.clear();
         self.known.clear();
         self.pointers.clear();
+
         // The names that a wildcard answers for do not contain its `*`, so nothing may point to
         // that label.
         let basis = if is_wildcard(owner) {
@@ -317,15 +321,18 @@ impl Encoder {
                 }
                 rest = after;
             }
+
             out.extend_from_slice(rest);
             let len = u16::try_from(out.len() - len_at - 2).ok()?;
             out[len_at..len_at + 2].copy_from_slice(&len.to_be_bytes());
         }
+
         let records_len = u16::try_from(out.len() - start).ok()?;
         if !self.pointers.is_empty() {
             out.extend((self.pointers.len() as u16).to_ne_bytes());
             out.extend(self.pointers.iter().flat_map(|at| at.to_ne_bytes()));
         }
+
         let tail_len = u16::try_from(out.len() - start - usize::from(records_len)).ok()?;
         Some(Encoded {
             rtype,
@@ -350,6 +357,7 @@ impl Encoder {
         let here = out.len() - start;
         for suffix in suffixes(name) {
             let skipped = name.len() - suffix.len();
+
             // The root label is shorter than a pointer.
             let target = (suffix.len() > 1).then(|| {
                 if suffixes(basis).any(|known| known == suffix) {
@@ -364,11 +372,13 @@ impl Encoder {
                 out.extend((POINTER | target as u16).to_be_bytes());
                 return;
             }
+
             if suffix.len() > 1 && self.known.len() < NAMES_MAX && here + skipped < TARGET_MAX {
                 self.known
                     .push((name_at + skipped, suffix.len(), (here + skipped) as u16));
             }
         }
+
         out.extend_from_slice(name);
     }
 
@@ -448,6 +458,7 @@ mod tests {
             message[7] += 1;
             message.extend(padding);
         }
+
         let at = message.len();
         let place = SetPosition {
             at,
@@ -458,6 +469,7 @@ mod tests {
         if !set.fits_as_it_is(place) {
             set.relocate(&mut message[at..], place);
         }
+
         let read = Message::read(&message).unwrap();
         read.sections[0][usize::from(!padding.is_empty())..]
             .iter()
@@ -499,6 +511,7 @@ mod tests {
                 "a.x. 50 way.away."
             ]
         );
+
         // mail+x, mail+a.x, b+mail.x, far.away in full, way+away
         let data: usize = [2 + 5 + 2, 2 + 5 + 2, 2 + 2 + 2, 2 + 10, 2 + 4 + 2]
             .iter()
@@ -599,6 +612,7 @@ mod tests {
                 .collect();
             assert_eq!(targets, ["b.x.", "c.x."], "{rtype}");
         }
+
         let encoded = encode(&owner, RecordType::A, &["192.0.2.1"]);
         assert_eq!(set(&owner, &encoded).targets().count(), 0);
         assert_eq!(encoded.1.tail_len, 0);

@@ -83,6 +83,7 @@ impl<'a> Signing<'a> {
             let Some(number) = image.zone(keys.zone().as_wire()).map(usize::from) else {
                 continue;
             };
+
             let zone = &image.zones[number];
             let renewed_after = keys.times().renewed_after().max(RENEWAL_MIN);
             zones[number] = (!zone.file.is_vacant).then(|| SignedZone {
@@ -97,10 +98,12 @@ impl<'a> Signing<'a> {
                 renew_at: now.checked_add(renewed_after).unwrap_or(Timestamp::MAX),
             });
         }
+
         let signed = image
             .zones
             .iter()
             .filter(|zone| zones[usize::from(zone.number)].is_some());
+
         // Names below a delegation and names that updates have replaced are signed too: an update
         // can bring them back.
         let items = signed.flat_map(|zone| {
@@ -147,6 +150,7 @@ impl<'a> Signing<'a> {
                 is_reused[nth] = true;
             }
         }
+
         self.items
             .retain(|(zone, _)| !is_reused[usize::from(*zone)]);
         self
@@ -173,6 +177,7 @@ impl<'a> Signing<'a> {
             let Some(zone) = &self.zones[usize::from(number)] else {
                 continue;
             };
+
             let mut made = ZoneShare {
                 number,
                 ..ZoneShare::default()
@@ -193,10 +198,12 @@ impl<'a> Signing<'a> {
                     }
                 }
             }
+
             made.part.octets.shrink_to_fit();
             made.unions = std::mem::take(&mut work.unions);
             share.zones.push(made);
         }
+
         share.account = work.tools.signer.account();
         share.account.add(work.tools.union.account());
         share
@@ -230,6 +237,7 @@ impl<'a> Signing<'a> {
             let Some(zone) = &mut self.zones[usize::from(number)] else {
                 continue;
             };
+
             let file: &mut FileSignatures =
                 Arc::get_mut(&mut zone.file).expect("this job has created it");
             file.parts
@@ -240,6 +248,7 @@ impl<'a> Signing<'a> {
                 .for_each(|(name, blocks)| zone.updated.set(&name, Some(blocks)));
             zone.renew_at = zone.renew_at.min(due);
         }
+
         let zones = self
             .zones
             .into_iter()
@@ -263,6 +272,7 @@ impl Signed {
             let Some(zone) = zone.as_mut().filter(|zone| !Arc::ptr_eq(&zone.image, new)) else {
                 continue;
             };
+
             let zone = Arc::make_mut(zone);
             let old = std::mem::replace(&mut zone.image, Arc::clone(new));
             zone.negative_ttl = u32::from_be_bytes(new.apex().negative.ttl());
@@ -309,10 +319,12 @@ impl Signed {
             let Some(zone) = self.zone(number) else {
                 continue;
             };
+
             let wanted = serial(number);
             if zone.soa.as_ref().map(|(signed, _)| *signed) == wanted {
                 continue;
             }
+
             let soa = wanted.map(|wanted| {
                 (
                     wanted,
@@ -350,6 +362,7 @@ fn sign_soa(zone: &SignedZone, soa: &[u8]) -> Arc<[u8]> {
             },
         );
     }
+
     signatures.into()
 }
 
@@ -435,9 +448,11 @@ impl<'a> Work<'a> {
                 types.push(set.rtype);
             }
         }
+
         if flags.has(Flags::APEX) {
             self.keys(zone, node, &mut types);
         }
+
         let services = self.services;
         let dynamic = match node.service() {
             Some(id) => {
@@ -447,6 +462,7 @@ impl<'a> Work<'a> {
             None if flags.has(Flags::ALIAS) => ADDRESSES.into(),
             None => BTreeSet::new(),
         };
+
         self.denials(zone, node, dynamic, &mut types);
         self.tools.types = types;
     }
@@ -485,6 +501,7 @@ impl<'a> Work<'a> {
             if rdatas.is_empty() {
                 continue;
             }
+
             types.push(rtype);
             let name = SetName {
                 owner: node.name(),
@@ -496,6 +513,7 @@ impl<'a> Work<'a> {
             for rdata in rdatas {
                 block.record(rtype, name.ttl, &[rdata]);
             }
+
             block.begin(Kind::Signature, rtype);
             let rdatas = rdatas.iter().map(|rdata| &**rdata);
             self.tools
@@ -513,6 +531,7 @@ impl<'a> Work<'a> {
         if !service.aliases.is_empty() {
             return;
         }
+
         let regions: Vec<_> = service.answers.keys().copied().collect();
         let ttl = original_ttl(service);
         let audience = Audience::unlocated(service);
@@ -527,6 +546,7 @@ impl<'a> Work<'a> {
                 let Ok(id) = u16::try_from(id.0) else {
                     continue;
                 };
+
                 let name = SetName {
                     owner: node.name(),
                     rtype: set.rtype,
@@ -549,6 +569,7 @@ impl<'a> Work<'a> {
                 );
             }
         }
+
         let mut seen = BTreeSet::new();
         for answers in likely_answers(service, &whole) {
             for (_, set) in unions(service, &answers) {

@@ -117,11 +117,13 @@ impl Signed {
         if node.is_glue {
             return None;
         }
+
         if node.is_updated {
             return blocks(zone.updated.get(node.name())?)
                 .find(|(at, _)| *at == node.at)
                 .map(|(_, block)| block);
         }
+
         let parts = &zone.file.parts;
         parts
             .get(parts.partition_point(|part| part.last < node.at))?
@@ -225,8 +227,10 @@ impl<'t> Block<'t> {
                 };
                 return Some(Set::new(what, count, self.bodies.get(start..end)?, &[], 0));
             }
+
             start = end;
         }
+
         None
     }
 

@@ -134,6 +134,7 @@ fn names_exist_or_have_a_reason_not_to() {
     ] {
         assert_eq!(found(&image, asked), expected, "{asked}");
     }
+
     assert_eq!(image.len(), 10);
 }
 
@@ -165,6 +166,7 @@ fn delegations_and_dnames_cover_what_lies_below() {
     ] {
         assert_eq!(found(&image, asked), expected, "{asked}");
     }
+
     // DS records belong to the parent's side of a delegation (RFC 4035 §3.1.4.1).
     assert_eq!(shown(image.locate(name("c.x").as_wire(), true)), "c.x.");
     assert_eq!(
@@ -188,10 +190,12 @@ fn a_zone_in_a_zone_answers_for_itself() {
         let Found::Node(ns) = image.locate(name("ns.c.b.x").as_wire(), false) else {
             panic!()
         };
+
         assert_eq!(ns.set(RecordType::A).unwrap().first_data(), [192, 0, 2, 2]);
         let Found::Node(side) = image.locate(name("c.b.x").as_wire(), true) else {
             panic!()
         };
+
         assert!(side.set(RecordType::DS).is_some() && side.set(RecordType::SOA).is_none());
         assert_eq!(image.apex(&side).unwrap().len, 3);
         let apexes: Vec<_> = image
@@ -227,6 +231,7 @@ fn targets_resolve_to_authoritative_addresses_or_glue() {
             .map(|at| found(at).map_or(String::new(), |node| ShowName(node.name()).to_string()))
             .collect()
     };
+
     // ns.c is below a delegation, and far.away. is in none of our zones.
     assert_eq!(targets("x", RecordType::MX), ["a.x.", "b.x.", "", ""]);
     assert_eq!(targets("c.x", RecordType::NS), ["ns.c.x.", "a.x."]);
@@ -238,6 +243,7 @@ fn negative_answers_carry_the_lower_ttl() {
     let Found::Missing(apex) = image.locate(name("q.x").as_wire(), false) else {
         panic!()
     };
+
     assert_eq!(u32::from_be_bytes(apex.negative.ttl()), 60);
     let node = node_of(&image, "x");
     assert_eq!(
@@ -288,6 +294,7 @@ fn services_have_names_of_their_own() {
              *.v TXT x",
         )
     };
+
     for (at, service_at) in [
         ("s.x", "s.x"),
         ("x", "x"),
@@ -302,7 +309,9 @@ fn services_have_names_of_their_own() {
         assert_eq!(found(&image, at), format!("{}.", at));
         assert_eq!(image.service(&name("w.x")), None);
     }
+
     let (image, _) = with_service(&[zone()], "deep.under.v.x").unwrap();
+
     // The name above it exists now, so that the wildcard no longer matches below that.
     assert_eq!(found(&image, "under.v.x"), "under.v.x.");
     assert_eq!(found(&image, "q.under.v.x"), "missing in 3");
@@ -340,6 +349,7 @@ fn two_services_cannot_share_a_name() {
         service.names = vec![(name("s.x"), place.clone())];
         services.push(id, service).unwrap();
     }
+
     let wrong = Image::with_services(&[zone("x", "")], &services).unwrap_err();
     assert_eq!(
         wrong.to_string(),
@@ -353,6 +363,7 @@ fn an_alias_record_is_answered_by_a_service_of_its_own() {
                 low.d ALIAS lb.y.";
     let (first, _) =
         with_service(&[zone("x", text)], "s.x").unwrap_or_else(|wrong| panic!("{wrong}"));
+
     // A zone that is compiled again without its file keeps the records.
     let (second, _) = with_service(&[first.restored(&name("x"))], "s.x")
         .unwrap_or_else(|wrong| panic!("{wrong}"));
@@ -409,6 +420,7 @@ fn an_alias_to_a_zone_of_ours_needs_an_address_there() {
             "{output}"
         );
     }
+
     let wrong = with_service(&[zone("x", "s ALIAS lb.y.")], "s.x").unwrap_err();
     let at = "x:4:1";
     assert!(
@@ -426,6 +438,7 @@ fn drawn(answers: &Answers, rng: &mut Rng) -> (Vec<Ipv4Addr>, Vec<Ipv6Addr>) {
     let (Drawn::Sets(variant), 0) = answers.draw(&ANYBODY, rng) else {
         panic!("no addresses")
     };
+
     let mut a = Vec::new();
     let mut aaaa = Vec::new();
     for (_, set) in variant.sets() {
@@ -438,6 +451,7 @@ fn drawn(answers: &Answers, rng: &mut Rng) -> (Vec<Ipv4Addr>, Vec<Ipv6Addr>) {
             }
         }
     }
+
     (a, aaaa)
 }
 
@@ -488,6 +502,7 @@ fn random_draws_follow_the_shares() {
     for _ in 0..40_000 {
         *seen.entry(drawn(&answers, &mut rng).1.len()).or_default() += 1;
     }
+
     // A quarter of 40 000, give or take five standard deviations.
     assert!((9567..=10433).contains(&seen[&1]), "{seen:?}");
     assert_eq!(seen.values().sum::<u32>(), 40_000);
@@ -522,6 +537,7 @@ fn a_choice_without_addresses_is_never_an_empty_answer() {
             "{pick:?}"
         );
     }
+
     assert!(matches!(
         compiled(Pick::Nodata).draw(&ANYBODY, &mut rng),
         (Drawn::Nodata, 0)
@@ -550,6 +566,7 @@ fn the_scope_is_never_wider_than_what_sticky_takes() {
             answers.draw(&client, &mut Rng::with_seed(1)).1
         })
     };
+
     let picks = || {
         [
             Pick::certain(RegionId(0)),
@@ -557,10 +574,12 @@ fn the_scope_is_never_wider_than_what_sticky_takes() {
             Pick::Nodata,
         ]
     };
+
     for pick in picks() {
         let bound = "{failover: [{sticky: {among: [r0, r1], prefix: {ipv4: 13, ipv6: 40}}}, r2]}";
         assert_eq!(scopes(bound, pick), [13, 40]);
     }
+
     for pick in picks() {
         // A single candidate binds nobody: the policy gives everybody the same answer.
         let alone = "{failover: [{sticky: {among: [r0], prefix: {ipv4: 13}}}, r1, r2]}";
@@ -592,12 +611,14 @@ fn sets_of_one_region_keep_their_numbers() {
             .map(|(id, set)| (id.0, set.rtype.0, set.count))
             .collect()
     };
+
     // r0 has A and AAAA, r1 has A, r2 has AAAA.
     assert_eq!(
         numbers(Pick::One(vec![(RegionId(2), 1), (RegionId(0), 1)])),
         [(3, 28, 1), (0, 1, 2), (1, 28, 1)]
     );
     assert_eq!(numbers(Pick::One(vec![(RegionId(1), 1)])), [(2, 1, 2)]);
+
     // Sets that combine regions have the numbers after those of single regions.
     assert_eq!(
         numbers(Pick::All(vec![RegionId(1), RegionId(0)])),
@@ -615,6 +636,7 @@ fn names_of_a_service_are_counted() {
         service.names = names.map(|at| (name(at), place.clone())).into();
         services.push(id, service).unwrap();
     }
+
     let (image, _) = Image::with_services(&[zone("x", "a TXT x")], &services).unwrap();
     for (at, service, nth) in [("s.x", 0, 0), ("t.x", 0, 1), ("a.x", 1, 0), ("x", 1, 1)] {
         let node = node_of(&image, at);
@@ -650,13 +672,17 @@ fn a_vacant_zone_hides_all_that_is_in_it() {
     ] {
         assert_eq!(found(&image, asked), expected, "{asked}");
     }
+
     assert!(image.service(&name("s.v.x")).is_none());
+
     // The parent zone has the DS record of the vacant zone.
     let Found::Node(side) = image.locate(name("v.x").as_wire(), true) else {
         panic!()
     };
+
     assert!(side.set(RecordType::DS).is_some());
     assert_eq!(shown(image.locate(name("b.v.x").as_wire(), true)), "vacant");
+
     // Compiled again without its file, it is still vacant.
     assert!(image.is_vacant(name("v.x").as_wire()) && image.restored(&name("v.x")).is_empty());
     assert!(!image.is_vacant(name("x").as_wire()) && !image.is_vacant(name("s.v.x").as_wire()));

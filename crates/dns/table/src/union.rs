@@ -56,6 +56,7 @@ impl Unions {
             self.made.clear();
             self.epoch = signed.epoch();
         }
+
         let ttl = original_ttl(service);
         let mut part = SignedPart::default();
         let mut block = BlockWriter::default();
@@ -68,11 +69,13 @@ impl Unions {
             else {
                 continue;
             };
+
             block.clear();
             for (id, set) in unions(service, answers) {
                 let Ok(id) = u16::try_from(id.0) else {
                     continue;
                 };
+
                 let digest = self.signer.take(name, ttl, &set);
                 let signer = &mut self.signer;
                 let records = zone
@@ -93,8 +96,10 @@ impl Unions {
                     zone.keys.zone_signers().len() as u16,
                 );
             }
+
             part.push(nth as u32, &block);
         }
+
         (!part.is_empty()).then(|| Arc::new(part))
     }
 }
@@ -192,6 +197,7 @@ impl UnionSigner {
             digest.update(&(rdata.len() as u16).to_be_bytes());
             digest.update(rdata);
         }
+
         digest
             .finish()
             .as_ref()

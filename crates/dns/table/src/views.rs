@@ -41,6 +41,7 @@ impl Viewers {
         if views.is_empty() {
             return Ok(None);
         }
+
         let (classes, labels) = Classes::build(world, |facts| {
             facts
                 .networks
@@ -83,6 +84,7 @@ impl ViewNode {
         layout: &Layout,
     ) -> Self {
         let has = |rtype: RecordType| own.set(rtype).is_some();
+
         // A CNAME cannot coexist with other records (RFC 1034 §3.6.2). A CNAME in the view replaces
         // all common records, and any record in the view replaces a common CNAME.
         let leads = has(RecordType::CNAME);
@@ -96,6 +98,7 @@ impl ViewNode {
         });
         let mut sets: Vec<Rrset> = owned.chain(common.iter().filter(stays).cloned()).collect();
         sets.sort_by_key(|set| set.rtype);
+
         // Records of a type that a service gives replace the service.
         let service = node
             .and_then(|node| Some((node.service()?, node.service_name())))
@@ -166,6 +169,7 @@ impl Image {
             }
             (_, common) => matches!(common, Found::Node(_)),
         };
+
         is_replaced.then_some(label)
     }
 
@@ -174,6 +178,7 @@ impl Image {
         if labels.is_empty() || !node.flags().has(Flags::ALIAS) {
             return None;
         }
+
         let target = self
             .aliases()
             .get(self.alias_position(node)?)?
@@ -182,6 +187,7 @@ impl Image {
         let Found::Node(own) = self.locate_for(labels, target, false) else {
             return None;
         };
+
         let is_common =
             matches!(self.locate(target, false), Found::Node(common) if common.id() == own.id());
         let is_address = |set: Set<'_>| matches!(set.rtype, RecordType::A | RecordType::AAAA);

@@ -164,10 +164,12 @@ impl ZoneImage {
         if self.file.is_vacant || self.is_withheld {
             return Found::Vacant;
         }
+
         let may_be_covered = self.covers > 0 || view.is_some();
         if !may_be_covered && !self.has_wildcards {
             return Found::Missing(self.apex());
         }
+
         let mut lengths = [0u8; LABELS_MAX];
         let within = suffixes(name).take_while(|suffix| suffix.len() >= self.apex_len);
         let count = lengths
@@ -183,6 +185,7 @@ impl ZoneImage {
             let Some(node) = self.find_in(view, suffix) else {
                 break;
             };
+
             let is_name = suffix.len() == name.len();
             match node.flags() {
                 flags if flags.has(Flags::CUT) && !(is_name && above_cuts) => {
@@ -193,6 +196,7 @@ impl ZoneImage {
                 _ => encloser = suffix,
             }
         }
+
         let mut buffer = [0; NAME_OCTETS_MAX];
         let wildcard = if self.has_wildcards {
             wildcard_below(encloser, &mut buffer)
@@ -218,6 +222,7 @@ impl ZoneImage {
             node.is_glue =
                 node.is_cut() || above.any(|above| self.find_in(view, above).is_some_and(covers));
         }
+
         Some(node)
     }
 

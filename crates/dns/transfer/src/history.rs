@@ -58,11 +58,13 @@ impl History {
         if self.0.back().is_some_and(|last| last.to != step.from) {
             self.0.clear();
         }
+
         // If a serial is reused, the new version must not be confused with the old version that had
         // the same serial.
         if let Some(at) = self.0.iter().rposition(|old| old.from == step.to) {
             self.0.drain(..=at);
         }
+
         self.0.push_back(Arc::new(step));
         let mut octets: usize = self.0.iter().map(|step| step.octets()).sum();
         while octets > HISTORY_OCTETS_MAX || self.0.len() > STEPS_MAX {
@@ -99,6 +101,7 @@ impl History {
                 added,
             });
         }
+
         // −1 for deleted, 1 for added, 0 if both. The order of first appearance is kept.
         let mut fate: HashMap<&[u8], i32> = HashMap::new();
         let mut order = Vec::new();
@@ -112,6 +115,7 @@ impl History {
                 }
             }
         }
+
         let with = |fate_is: i32| -> Vec<u8> {
             order
                 .iter()
@@ -119,6 +123,7 @@ impl History {
                 .flat_map(|record| record.iter().copied())
                 .collect()
         };
+
         Some(Difference {
             old_soa: first.old_soa.clone(),
             deleted: with(-1),
@@ -145,6 +150,7 @@ mod tests {
                 &[192, 0, 2, host],
             );
         }
+
         out
     }
 
@@ -187,6 +193,7 @@ mod tests {
         history.push(step(3, 4, "c", "d"));
         assert_eq!(between(&history, 1), None);
         assert!(between(&history, 3).is_some());
+
         // Serial 3 is used again: the old version 3 is not the one that is current now.
         history.push(step(4, 3, "e", "f"));
         assert_eq!(between(&history, 3), None);
@@ -199,6 +206,7 @@ mod tests {
         for serial in 0..2 * STEPS_MAX as u32 {
             history.push(step(serial, serial + 1, "a", "b"));
         }
+
         assert_eq!(history.len(), STEPS_MAX);
         let newest = 2 * STEPS_MAX as u32;
         let mut big = step(newest, newest + 1, "", "");

@@ -38,6 +38,7 @@ impl NamedSecret {
             TsigAlgorithm::Sha384 => sha(hmac::HMAC_SHA384),
             TsigAlgorithm::Sha512 => sha(hmac::HMAC_SHA512),
         };
+
         Self {
             name,
             algorithm,

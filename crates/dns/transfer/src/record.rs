@@ -119,6 +119,7 @@ pub fn difference(old: &[u8], new: &[u8]) -> (Vec<u8>, Vec<u8>) {
     for record in TransferRecords(new) {
         *count.entry(record.octets).or_default() += 1;
     }
+
     let mut deleted = Vec::new();
     let mut added = Vec::new();
     for record in TransferRecords(old) {
@@ -127,6 +128,7 @@ pub fn difference(old: &[u8], new: &[u8]) -> (Vec<u8>, Vec<u8>) {
             _ => deleted.extend_from_slice(record.octets),
         }
     }
+
     // In the order of `new`, so that the same change always gives the same result.
     for record in TransferRecords(new) {
         if let Some(left) = count.get_mut(record.octets).filter(|left| **left > 0) {
@@ -134,6 +136,7 @@ pub fn difference(old: &[u8], new: &[u8]) -> (Vec<u8>, Vec<u8>) {
             added.extend_from_slice(record.octets);
         }
     }
+
     (deleted, added)
 }
 
@@ -152,6 +155,7 @@ mod tests {
                 &[192, 0, 2, *host],
             );
         }
+
         out
     }
 
@@ -169,6 +173,7 @@ mod tests {
             (&[192, 0, 2, b'b'][..], 8)
         );
         assert_eq!(read[0].serial(), None);
+
         // An incomplete record is left out.
         assert_eq!(TransferRecords(&both[..both.len() - 1]).count(), 1);
     }

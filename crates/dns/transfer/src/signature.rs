@@ -95,12 +95,15 @@ pub fn check(message: &[u8], keys: &TsigKeys, now: u64) -> Checked {
             tsig: Box::new(tsig),
         };
     };
+
     let full = key.mac_octets();
+
     // RFC 8945 §5.2.2.1: a signature is no longer than the algorithm makes it, and not truncated to
     // less than half or ten octets.
     if !((full / 2).max(10)..=full).contains(&tsig.mac.len()) {
         return Checked::Malformed;
     }
+
     let request = tsig.stripped(message, at);
     let signed = [&request[..], &variables(&tsig)].concat();
     let bad = |error, key| Checked::Bad {
@@ -115,14 +118,17 @@ pub fn check(message: &[u8], keys: &TsigKeys, now: u64) -> Checked {
             bad(TsigError::BadSig, None)
         };
     }
+
     if !equal(&key.mac(&signed), &tsig.mac) {
         return bad(TsigError::BadSig, None);
     }
+
     // The time is checked last, because only a valid signature shows that the signer set it
     // (§5.2.3).
     if now.abs_diff(tsig.time) > u64::from(tsig.fudge) {
         return bad(TsigError::BadTime, Some(Arc::clone(key)));
     }
+
     let signer = TsigSigner {
         key: Arc::clone(key),
         prior: Some(tsig.mac),
@@ -147,6 +153,7 @@ impl Checked {
         if let Some(flags) = reply.get_mut(3) {
             *flags = *flags & 0xf0 | Rcode::NOTAUTH.0 as u8;
         }
+
         let [_, _, time @ ..] = now.to_be_bytes();
         let mut record = Tsig {
             mac: Vec::new(),
@@ -157,11 +164,13 @@ impl Checked {
         if *error == TsigError::BadTime {
             record.other = time.to_vec();
         }
+
         if let Some(key) = key {
             let prior = [&(tsig.mac.len() as u16).to_be_bytes()[..], &tsig.mac].concat();
             let signed = [prior, as_signed(reply, &record), variables(&record)].concat();
             record.mac = key.mac(&signed);
         }
+
         record.append(reply);
     }
 }
@@ -216,6 +225,7 @@ impl TsigSigner {
             covered.extend((prior.len() as u16).to_be_bytes());
             covered.extend_from_slice(prior);
         }
+
         covered.extend_from_slice(message);
         if self.first {
             covered.extend(variables(tsig));
@@ -223,6 +233,7 @@ impl TsigSigner {
             // From the second message on, only the timers are signed (RFC 8945 §5.3.1).
             covered.extend(tsig.timers());
         }
+
         covered
     }
 
@@ -242,12 +253,14 @@ impl TsigSigner {
         if tsig.key != self.key.name() || tsig.algorithm != self.key.algorithm() {
             return Err("the answer is signed with another key".to_owned());
         }
+
         let mut first = self.clone();
         first.first = true;
         let covered = first.covered(&tsig.stripped(answer, at), &tsig);
         if !equal(&self.key.mac(&covered), &tsig.mac) {
             return Err("the signature does not match the answer".to_owned());
         }
+
         if now.abs_diff(tsig.time) > u64::from(tsig.fudge) {
             return Err(
                 "the time in the answer's signature is out of range: compare the clocks of both \
@@ -255,6 +268,7 @@ impl TsigSigner {
                     .to_owned(),
             );
         }
+
         Ok(())
     }
 }
@@ -319,11 +333,13 @@ mod tests {
             let Checked::Good(mut good) = check(&message, &ring, NOW + 300) else {
                 panic!()
             };
+
             assert_eq!(good.request, plain);
             let mut answer = plain.clone();
             answer[2] |= 0x80;
             good.signer.sign(&mut answer, NOW);
             assert_eq!(asker.verify(&answer, NOW), Ok(()));
+
             // The second message of the same answer is signed over the first one's signature.
             let mut second = plain.clone();
             good.signer.sign(&mut second, NOW);
@@ -373,6 +389,7 @@ mod tests {
             error(&request(&wrong, NOW).1, &ring, NOW),
             Some(TsigError::BadSig)
         );
+
         // A forged time is a bad signature, not a bad time.
         let mut forged = message.clone();
         let time_at = message.len() - 47;
@@ -396,6 +413,7 @@ mod tests {
             tsig.append(&mut message);
             message
         };
+
         assert_eq!(error(&cut(16, 0), &ring, NOW), Some(TsigError::BadTrunc));
         assert_eq!(error(&cut(16, 1), &ring, NOW), Some(TsigError::BadSig));
         for len in [0, 1, 15] {
@@ -404,6 +422,7 @@ mod tests {
                 "{len}"
             );
         }
+
         let mut long = tsig.clone();
         long.mac.push(0);
         let mut message = plain.clone();
@@ -424,8 +443,10 @@ mod tests {
             assert_eq!(reply[3] & 15, Rcode::NOTAUTH.0 as u8);
             (reply, tsig)
         };
+
         let late = NOW + 1000;
         let (reply, tsig) = refuse(check(&message, &ring, late), late);
+
         // The record has the client's time and ours (RFC 8945 §5.2.3), and a signature over both.
         assert_eq!((tsig.error, tsig.time), (18, NOW));
         assert_eq!(tsig.other, late.to_be_bytes()[2..]);

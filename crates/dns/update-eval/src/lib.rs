@@ -57,6 +57,7 @@ pub fn evaluate(
             at_once(handler.update_records(&[record], false)).map_err(code)?;
         }
     }
+
     // A DS record exists only at a delegation (RFC 4035 §2.4).
     let about_cuts = request.message().updates().iter();
     for record in
@@ -68,6 +69,7 @@ pub fn evaluate(
                 .map_err(code)?;
         }
     }
+
     changed(&handler, before)
 }
 
@@ -91,6 +93,7 @@ fn prerequisites(
             .into_iter()
             .flat_map(|known| known.sets.iter().chain(&known.given))
     };
+
     // How many records each set must have: hickory checks that each of them is there, and not that
     // there are no others.
     let mut wanted: BTreeMap<(Name, u16), BTreeSet<Vec<u8>>> = BTreeMap::new();
@@ -110,12 +113,14 @@ fn prerequisites(
                 .insert(rdata_of(record).ok_or(Rcode::FORMERR)?);
         }
     }
+
     for ((owner, rtype), records) in wanted {
         let set = at(&owner).find(|set| set.rtype.0 == rtype);
         if set.map_or(0, |set| set.records.len()) != records.len() {
             return Err(Rcode::NXRRSET);
         }
     }
+
     Ok(())
 }
 
@@ -194,11 +199,13 @@ fn changed(handler: &Handler, mut before: Sets) -> Result<Vec<(Name, Rrset)>, Rc
         if new.records.is_empty() {
             continue;
         }
+
         let old = before.remove(&(owner.clone(), rtype));
         if !old.is_some_and(|old| old.is_equivalent(&new) && old.serial() == new.serial()) {
             changes.push((owner, new));
         }
     }
+
     changes.extend(before.into_iter().map(|((name, _), old)| {
         (
             name,

@@ -127,6 +127,7 @@ impl ZoneUpdates {
         if old == updated.as_ref() {
             return;
         }
+
         let gone = size_of(old);
         let new = size_of(updated.as_ref());
         self.size = Size {

@@ -131,6 +131,7 @@ pub fn rdata_of(record: &Record) -> Option<Vec<u8>> {
     let rtype = RecordType(record.record_type().into());
     let mut out = Vec::new();
     expand_rdata(rtype, &wire, 0, wire.len(), &mut out)?;
+
     // A round trip through text normalises the data to what a zone file would give.
     let text = pointsman_wire::ShowRdata { rtype, rdata: &out }.to_string();
     pointsman_zone::parse_rdata(rtype, &text, &[0]).ok()

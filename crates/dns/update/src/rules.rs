@@ -84,6 +84,7 @@ pub fn refused(
     if own.is_empty() {
         return Some(format!("{who} {sender} may not change {zone}"));
     }
+
     let mut changes = request.changes().flat_map(|(name, rtype)| {
         let types = match rtype {
             // The zone's own records stay when everything is deleted at its apex.
@@ -128,6 +129,7 @@ mod tests {
             };
             allows(&rule, &zone, &Name::parse(name).unwrap(), RecordType::TXT)
         };
+
         assert!(allows("_acme-challenge.*", "_acme-challenge.x.test"));
         assert!(allows("_acme-challenge.*", "_acme-challenge.www.x.test"));
         assert!(!allows("_acme-challenge.*", "www.x.test"));

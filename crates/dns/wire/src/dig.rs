@@ -44,6 +44,7 @@ impl fmt::Display for Message {
             let gap = if self.opt.is_some() { "" } else { "\n" };
             writeln!(f, "{gap};; QUESTION SECTION:")?;
         }
+
         for (name, rtype, class) in &self.questions {
             f.write_str(";")?;
             let mut line = Columns::new(f);
@@ -52,6 +53,7 @@ impl fmt::Display for Message {
             line.put(TYPE_COLUMN, rtype)?;
             line.end()?;
         }
+
         for (section, title) in self
             .sections
             .iter()
@@ -83,6 +85,7 @@ impl fmt::Display for Message {
                 line.end()?;
             }
         }
+
         Ok(())
     }
 }
@@ -95,6 +98,7 @@ impl fmt::Display for Opt {
         if unknown != 0 {
             write!(f, " MBZ: {unknown:#06x},")?;
         }
+
         writeln!(f, " udp: {}", self.payload)?;
         self.options
             .iter()
@@ -130,6 +134,7 @@ fn write_option(code: u16, value: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Res
             if !text.is_empty() {
                 write!(f, ": ({})", printable(text))?;
             }
+
             writeln!(f)
         }
         _ => {
@@ -137,6 +142,7 @@ fn write_option(code: u16, value: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Res
                 option_code::NSID => f.write_str("; NSID:")?,
                 _ => write!(f, "; OPT={code}:")?,
             }
+
             value
                 .iter()
                 .try_for_each(|octet| write!(f, " {octet:02x}"))?;
@@ -226,6 +232,7 @@ impl<'f, 'a> Columns<'f, 'a> {
             (from..to).try_for_each(|_| self.f.write_char(' '))?;
             self.at = to;
         }
+
         let text = part.to_string();
         self.at += text.len();
         self.f.write_str(&text)

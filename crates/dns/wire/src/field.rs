@@ -204,6 +204,7 @@ impl Field {
             Self::Types => super::types::is_bitmap(rest).then_some(rest.len())?,
             Self::Params => super::svcb::are_params(rest).then_some(rest.len())?,
         };
+
         (len <= rest.len()).then_some(len)
     }
 
@@ -243,6 +244,7 @@ pub fn expand_rdata(
         out.extend_from_slice(rdata);
         return Some(());
     };
+
     let mut at = at;
     for field in fields {
         let taken = if field.is_name() {
@@ -254,6 +256,7 @@ pub fn expand_rdata(
         };
         at += taken;
     }
+
     (at == end).then_some(())
 }
 
@@ -264,6 +267,7 @@ pub(crate) fn expand_name(message: &[u8], at: usize, out: &mut Vec<u8>) -> Optio
     let start = out.len();
     let mut here = at;
     let mut taken = None;
+
     // Each pointer must lead to before the start of the labels that were read last.
     let mut before = at;
     loop {
@@ -357,6 +361,7 @@ mod tests {
         let mut out = Vec::new();
         assert_eq!(expand_name(message, 5, &mut out), Some(4));
         assert_eq!(out, b"\x01c\x01b\x00");
+
         // A pointer to itself, and one back to the start of its own name.
         assert_eq!(expand_name(message, 9, &mut Vec::new()), None);
         assert_eq!(expand_name(b"\x01a\xc0\x00", 0, &mut Vec::new()), None);

@@ -106,6 +106,7 @@ pub(super) fn write_host(octets: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Resu
     let [tag_len, algorithm, _, _, rest @ ..] = octets else {
         return Err(fmt::Error);
     };
+
     let (tag, key) = rest
         .split_at_checked(usize::from(*tag_len))
         .ok_or(fmt::Error)?;
@@ -157,6 +158,7 @@ fn parse_address(
             .map_err(|why| format!("`{}`: {why}", word.shown()))?,
         _ => return Err(format!("{kind} is not a type from 0 to 3")),
     }
+
     Ok(())
 }
 

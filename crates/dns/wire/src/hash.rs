@@ -30,6 +30,7 @@ pub fn hash_name(name: &[u8]) -> u64 {
             .fold(0, |value, octet| value << 8 | u64::from(*octet));
         state = fold(short ^ MIX_A, state);
     }
+
     fold(state, MIX_B)
 }
 
@@ -62,6 +63,7 @@ mod tests {
             assert!(seen.insert(hash), "collision at {name}");
             buckets[(hash >> 54) as usize] += 1;
         }
+
         // 98 expected in each; six standard deviations.
         assert!(
             buckets.iter().all(|count| (38..=158).contains(count)),

@@ -19,8 +19,10 @@ pub fn to_unicode(name: &[u8]) -> Option<String> {
             }
             _ => text.push_str(label),
         }
+
         text.push('.');
     }
+
     differs.then_some(text)
 }
 
@@ -40,6 +42,7 @@ mod tests {
             let name = Name::parse(written).unwrap();
             assert_eq!(name.to_string(), asked);
         }
+
         let name = Name::parse("www.bücher.test").unwrap();
         assert_eq!(
             to_unicode(name.as_wire()).as_deref(),

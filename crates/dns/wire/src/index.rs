@@ -51,6 +51,7 @@ impl NameIndex {
     #[inline]
     pub fn find(&self, hash: u64, matches: impl Fn(u32) -> bool) -> Option<u32> {
         let mut at = self.home(hash);
+
         // There is always a free slot where the search ends. The bound is for an index without any
         // slots.
         for _ in 0..self.slots.len() {
@@ -61,12 +62,14 @@ impl NameIndex {
             if slot.tag == hash as u32 && matches(slot.value - 1) {
                 return Some(slot.value - 1);
             }
+
             at = if at + 1 == self.slots.len() {
                 0
             } else {
                 at + 1
             };
         }
+
         None
     }
 
@@ -84,6 +87,7 @@ impl NameIndex {
             }
             *self = roomier;
         }
+
         self.place(hash, value + 1);
     }
 
@@ -96,6 +100,7 @@ impl NameIndex {
                 at + 1
             };
         }
+
         self.slots[at] = Slot {
             tag: hash as u32,
             value,
@@ -128,6 +133,7 @@ mod tests {
         for n in (0..10_000).step_by(2) {
             index.insert(hash_of(n), n, hash_of);
         }
+
         assert_eq!(index.len(), 5000);
         for n in 0..10_000 {
             let found = index.find(hash_of(n), |other| other == n);

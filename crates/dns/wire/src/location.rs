@@ -39,11 +39,13 @@ pub(super) fn parse<'a>(words: &mut impl Words<'a>, out: &mut Vec<u8>) -> Result
             .and_then(pack)
             .ok_or("sizes and precisions must be between 0m and 90000000m")?;
     }
+
     out.push(0);
     out.extend(sizes);
     for value in [latitude, longitude, altitude] {
         out.extend(value.to_be_bytes());
     }
+
     Ok(())
 }
 
@@ -52,10 +54,12 @@ pub(super) fn write(octets: &[u8], f: &mut impl fmt::Write) -> fmt::Result {
     let Some(&[_, size, horizontal, vertical, ref rest @ ..]) = octets.first_chunk::<16>() else {
         return Err(fmt::Error);
     };
+
     let (values, _) = rest.as_chunks::<4>();
     let [latitude, longitude, altitude] = values else {
         return Err(fmt::Error);
     };
+
     for (value, [plus, minus]) in [(latitude, ['N', 'S']), (longitude, ['E', 'W'])] {
         let value = u32::from_be_bytes(*value);
         let off = value.abs_diff(MIDDLE);
@@ -70,6 +74,7 @@ pub(super) fn write(octets: &[u8], f: &mut impl fmt::Write) -> fmt::Result {
             millis % 1000
         )?;
     }
+
     let altitude = i64::from(u32::from_be_bytes(*altitude)) - DEEPEST;
     let sign = if altitude < 0 { "-" } else { "" };
     write!(
@@ -86,12 +91,14 @@ pub(super) fn write(octets: &[u8], f: &mut impl fmt::Write) -> fmt::Result {
             metres => write!(f, " {metres}m")?,
         }
     }
+
     Ok(())
 }
 
 /// Reads degrees, minutes, seconds and a direction.
 fn angle<'a>(words: &mut impl Words<'a>, degrees_max: u64, sides: [u8; 2]) -> Result<u32, String> {
     let mut thousandths = 0;
+
     // Thousandths of a second in a degree, a minute, a second.
     let units = [(3_600_000, degrees_max), (60_000, 59), (1000, 59)];
     for position in 0..=3 {
@@ -113,9 +120,11 @@ fn angle<'a>(words: &mut impl Words<'a>, degrees_max: u64, sides: [u8; 2]) -> Re
                 MIDDLE - thousandths as u32
             });
         }
+
         let Some((unit, max)) = units.get(position) else {
             break;
         };
+
         thousandths += match *unit {
             1000 => decimals(word.text, 3).filter(|value| *value < 60_000),
             unit => decimals(word.text, 0)
@@ -129,6 +138,7 @@ fn angle<'a>(words: &mut impl Words<'a>, degrees_max: u64, sides: [u8; 2]) -> Re
             )
         })?;
     }
+
     Err(format!(
         "`{}` or `{}` must follow the angle",
         char::from(sides[0]),
@@ -158,6 +168,7 @@ fn decimals(text: &[u8], places: usize) -> Option<u64> {
     if fraction.len() > places {
         return None;
     }
+
     let fraction = [fraction, &b"000"[..places - fraction.len()]].concat();
     let fraction = if fraction.is_empty() {
         0

@@ -65,6 +65,7 @@ impl Message {
         let &[id, flags, questions, answers, authorities, additionals] = shorts else {
             return Err("shorter than a header".into());
         };
+
         let mut reader = Reader {
             message,
             at: HEADER_OCTETS,
@@ -82,6 +83,7 @@ impl Message {
                 .ok_or_else(|| format!("question {n} cannot be read"))?;
             read.questions.push(question);
         }
+
         let counts = [
             (answers, "answer"),
             (authorities, "authority"),
@@ -99,12 +101,14 @@ impl Message {
                 if section != 2 || record.owner != [0] {
                     return Err("the OPT record is misplaced".into());
                 }
+
                 let opt = Opt::read(&record).ok_or("the options cannot be read")?;
                 if read.opt.replace(opt).is_some() {
                     return Err("there are two OPT records".into());
                 }
             }
         }
+
         match message.len() - reader.at {
             0 => Ok(read),
             left => Err(format!("{left} octets are left over")),
@@ -153,6 +157,7 @@ impl Opt {
             options.push((u16::from_be_bytes([*a, *b]), value.to_vec()));
             rest = after;
         }
+
         let flags = u16::from_be_bytes([high, low]);
         Some(Self {
             payload: record.class.0,
@@ -246,6 +251,7 @@ pub fn ask_by_edns(id: u16, name: &Name, rtype: RecordType, edns: Option<&AskEdn
             options.extend((value.len() as u16).to_be_bytes());
             options.extend(value);
         }
+
         message.push(0);
         message.extend(RecordType::OPT.0.to_be_bytes());
         message.extend(edns.payload.to_be_bytes());
@@ -253,6 +259,7 @@ pub fn ask_by_edns(id: u16, name: &Name, rtype: RecordType, edns: Option<&AskEdn
         message.extend((options.len() as u16).to_be_bytes());
         message.extend(options);
     }
+
     message
 }
 
@@ -285,6 +292,7 @@ mod tests {
         for len in 0..query.len() {
             assert!(Message::read(&query[..len]).is_err(), "{len}");
         }
+
         let left = [&query[..], b"x"].concat();
         assert_eq!(Message::read(&left).unwrap_err(), "1 octets are left over");
         let mut answered = query.clone();

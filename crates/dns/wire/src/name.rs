@@ -217,6 +217,7 @@ mod tests {
         assert!(name("b.c").is_at_or_under(&name("b.c")));
         assert!(name("b.c").is_at_or_under(&name(".")));
         assert!(!name("ab.c").is_at_or_under(&name("b.c")));
+
         // The octets match, the labels do not.
         assert!(
             !Name::from_wire(b"\x03x\x01c\x00")

@@ -61,6 +61,7 @@ impl<V> NameMap<V> {
         if self.is_empty() {
             return None;
         }
+
         let hash = hash_name(name);
         let mut trie = &self.root;
         let mut depth = 0;
@@ -68,6 +69,7 @@ impl<V> NameMap<V> {
             trie = children.get(branch(hash, depth))?;
             depth += 1;
         }
+
         let slot = trie
             .slots()
             .iter()
@@ -164,6 +166,7 @@ impl<V> Trie<V> {
             }
             return;
         }
+
         let others = self
             .slots()
             .iter()
@@ -173,6 +176,7 @@ impl<V> Trie<V> {
             let at = slots.partition_point(|(other, old)| (*other, &*old.name) < (hash, name));
             slots.insert(at, (hash, entry));
         }
+
         *self = Self::of(slots, depth);
     }
 
@@ -288,6 +292,7 @@ mod tests {
                     model.remove(&name);
                     model.extend(value.map(|value| (name, value)));
                 }
+
                 for (map, model) in [(&map, &model), (&copy, &copied)] {
                     let mut entries: Vec<_> = map
                         .iter()
@@ -302,6 +307,7 @@ mod tests {
                                 .all(|(name, value)| map.get(name) == Some(value))
                     );
                 }
+
                 let names = model
                     .keys()
                     .chain(copied.keys())
@@ -329,6 +335,7 @@ mod tests {
                 0,
             );
         }
+
         let map = NameMap { root, len: 20 };
         assert!(map.iter().map(|(_, number)| *number).eq(0..20));
     }

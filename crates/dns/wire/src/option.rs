@@ -100,6 +100,7 @@ impl<'a> Options<'a> {
                 _ => {}
             }
         }
+
         if octets.is_empty() {
             Ok(options)
         } else {
@@ -123,6 +124,7 @@ impl<'a> ClientSubnet<'a> {
         if !fits {
             return Err(Malformed);
         }
+
         let address: IpAddr = match u16::from_be_bytes([*family_high, *family_low]) {
             // With length 0, the family may be left out.
             0 if *source == 0 => Ipv4Addr::UNSPECIFIED.into(),
@@ -144,6 +146,7 @@ impl<'a> ClientSubnet<'a> {
             }
             _ => return Err(Malformed),
         };
+
         Ok(Self {
             prefix: Prefix::around(address, *source),
             octets,
@@ -276,6 +279,7 @@ mod tests {
             let expected = len == 8 || (16..=40).contains(&len);
             assert_eq!(Options::read(&octets).is_ok(), expected, "{len}");
         }
+
         let octets = option(option_code::COOKIE, b"clientsOserversO");
         let cookie = Options::read(&octets).unwrap().cookie.unwrap();
         assert_eq!(
@@ -322,6 +326,7 @@ mod tests {
         for len in 1..4 {
             assert_eq!(Options::read(&all[..len]), Err(Malformed), "{len}");
         }
+
         assert_eq!(Options::read(&option(3, b"abc")[..6]), Err(Malformed));
     }
 }

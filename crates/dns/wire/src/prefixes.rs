@@ -62,10 +62,12 @@ pub(super) fn write(mut rest: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result 
             (1, [a, b, c, d, ..]) => write!(f, "{}", Ipv4Addr::new(a, b, c, d))?,
             _ => write!(f, "{}", Ipv6Addr::from(whole))?,
         }
+
         write!(f, "/{length}")?;
         space = " ";
         rest = after;
     }
+
     Ok(())
 }
 

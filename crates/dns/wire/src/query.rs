@@ -86,6 +86,7 @@ impl<'a> Query<'a> {
         let Some((header, rest)) = message.split_first_chunk::<HEADER_OCTETS>() else {
             return Err(QueryFault::Ignore);
         };
+
         let [
             _,
             _,
@@ -103,6 +104,7 @@ impl<'a> Query<'a> {
         if flags & 0x80 != 0 {
             return Err(QueryFault::Ignore);
         }
+
         let error_reply = |rcode, question, edns| QueryFault::Reply {
             rcode,
             question,
@@ -111,10 +113,12 @@ impl<'a> Query<'a> {
         if Opcode(flags >> 3 & 15) != Opcode::QUERY || (qd_high, qd_low) != (0, 1) {
             return Err(unusual_message_fault(header, rest));
         }
+
         let question = Question::read(rest).ok_or(error_reply(Rcode::FORMERR, None, None))?;
         let malformed = |edns| error_reply(Rcode::FORMERR, Some(question), edns);
 
         let mut records = &rest[question.octets.len()..];
+
         // In an IXFR query, this is the SOA record of the client's version of the zone (RFC 1995
         // §3).
         let authority = u16::from_be_bytes([ns_high, ns_low]);
@@ -125,16 +129,19 @@ impl<'a> Query<'a> {
         if authority > 0 {
             records = Record::read(records).ok_or(malformed(None))?.1;
         }
+
         let mut edns: Option<(Edns<'a>, Record<'a>)> = None;
         let mut has_tsig = false;
         for _ in 0..u16::from_be_bytes([ar_high, ar_low]) {
             let edns_so_far = edns.map(|(edns, _)| edns);
             let (record, after) = Record::read(records).ok_or(malformed(edns_so_far))?;
             records = after;
+
             // No record may follow a TSIG record (RFC 8945 §5.1).
             if has_tsig {
                 return Err(malformed(edns_so_far));
             }
+
             if record.rtype == RecordType::OPT {
                 if edns_so_far.is_some() || !record.at_root {
                     return Err(malformed(edns_so_far));
@@ -144,6 +151,7 @@ impl<'a> Query<'a> {
                 has_tsig = record.rtype == RecordType::TSIG;
             }
         }
+
         let Some((mut edns, opt)) = edns else {
             return if records.is_empty() {
                 Ok(Query {
@@ -155,12 +163,14 @@ impl<'a> Query<'a> {
                 Err(malformed(None))
             };
         };
+
         if !records.is_empty() {
             return Err(malformed(Some(edns)));
         }
         if opt.edns_version() > 0 {
             return Err(error_reply(Rcode::BADVERS, Some(question), Some(edns)));
         }
+
         edns.options = Options::read(opt.data).map_err(|_| malformed(Some(edns)))?;
         Ok(Query {
             question,
@@ -202,6 +212,7 @@ fn unusual_message_fault<'a>(header: &[u8; HEADER_OCTETS], rest: &'a [u8]) -> Qu
             break;
         }
     }
+
     let has_cookie = edns.is_some_and(|edns| edns.options.cookie.is_some());
     let rcode = if Opcode(flags >> 3 & 15) != Opcode::QUERY {
         Rcode::NOTIMP
@@ -210,6 +221,7 @@ fn unusual_message_fault<'a>(header: &[u8; HEADER_OCTETS], rest: &'a [u8]) -> Qu
     } else {
         Rcode::FORMERR
     };
+
     QueryFault::Reply {
         rcode,
         question,
@@ -388,6 +400,7 @@ mod tests {
                 }
                 other => panic!("{other:?}"),
             };
+
         let update = (2, 5 << 3);
         let record = b"\xc0\x0c\x00\x06\x00\x01\x00\x00\x00\x00\x00\x01a";
         assert_eq!(error_reply(&[update], &[QUESTION]), (true, false));
@@ -407,6 +420,7 @@ mod tests {
             error_reply(&[update, (5, 2), (11, 1)], &[QUESTION, QUESTION, OPT]),
             (false, false)
         );
+
         // A later version of EDNS may encode its options differently.
         let mut next = OPT.to_vec();
         for (version, has_cookie) in [(0, true), (1, false)] {
@@ -421,6 +435,7 @@ mod tests {
             else {
                 panic!("{message:?}")
             };
+
             assert_eq!(edns.options.cookie.is_some(), has_cookie);
         }
     }
@@ -459,6 +474,7 @@ mod tests {
         ] {
             assert_eq!(rcode(&[], &[bad]), Some(Rcode::FORMERR), "{bad:?}");
         }
+
         let too_long = [&b"\x01a".repeat(128)[..], b"\x00\x00\x01\x00\x01"].concat();
         assert_eq!(rcode(&[], &[&too_long]), Some(Rcode::FORMERR));
         assert_eq!(rcode(&[], &[&too_long[2..]]), Some(Rcode::NOERROR));
@@ -480,6 +496,7 @@ mod tests {
             Some(Rcode::FORMERR)
         );
         assert_eq!(rcode(&[(11, 2)], &[QUESTION, OPT]), Some(Rcode::FORMERR));
+
         // An IXFR query says which version the client has.
         let ixfr = b"\x01x\x00\x00\xfb\x00\x01";
         assert_eq!(rcode(&[(9, 1)], &[ixfr, record]), Some(Rcode::NOERROR));
@@ -525,6 +542,7 @@ mod tests {
             rcode(&[(11, 1)], &[QUESTION, &options(b"\x00\x0a\x00\x02ab")]),
             Some(Rcode::FORMERR)
         );
+
         // The fault includes the client's EDNS data, so that the reply can have an OPT record.
         let message = message(&[(11, 1)], &[QUESTION, &other]);
         let fault = Query::read(&message).unwrap_err();

@@ -44,11 +44,13 @@ pub fn append_name(text: &[u8], origin: &[u8], out: &mut Vec<u8>) -> Result<(), 
         out.extend_from_slice(origin);
         return Ok(());
     }
+
     if append_labels(text, out)? {
         out.push(0);
     } else {
         out.extend_from_slice(origin);
     }
+
     if out.len() - start > NAME_OCTETS_MAX {
         Err(NameError::NameTooLong)
     } else {
@@ -64,6 +66,7 @@ pub(super) fn append_labels(text: &[u8], out: &mut Vec<u8>) -> Result<bool, Name
         b"." => return Ok(true),
         _ => {}
     }
+
     let start = out.len();
     let mut at = 0;
     loop {
@@ -82,6 +85,7 @@ pub(super) fn append_labels(text: &[u8], out: &mut Vec<u8>) -> Result<bool, Name
             if out.len() - start > NAME_OCTETS_MAX {
                 return Err(NameError::NameTooLong);
             }
+
             match text.get(at) {
                 Some(b'.') => break true,
                 Some(_) => {
@@ -93,17 +97,21 @@ pub(super) fn append_labels(text: &[u8], out: &mut Vec<u8>) -> Result<bool, Name
                 None => break false,
             }
         };
+
         if !is_escaped && !out[length_at + 1..].is_ascii() {
             fold_to_a_label(out, length_at + 1);
         }
+
         match out.len() - length_at - 1 {
             0 => return Err(NameError::EmptyLabel),
             len @ 1..=LABEL_OCTETS_MAX => out[length_at] = len as u8,
             _ => return Err(NameError::LabelTooLong),
         }
+
         if !ended_by_dot {
             return Ok(false);
         }
+
         at += 1;
         if at == text.len() {
             return Ok(true);
@@ -140,6 +148,7 @@ pub fn name_len(octets: &[u8]) -> Option<usize> {
             _ => return None,
         }
     }
+
     None
 }
 
@@ -186,6 +195,7 @@ impl fmt::Display for ShowName<'_> {
         if self.0.first() == Some(&0) {
             return f.write_str(".");
         }
+
         for suffix in suffixes(self.0) {
             let Some((&len, rest)) = suffix.split_first() else {
                 break;
@@ -195,6 +205,7 @@ impl fmt::Display for ShowName<'_> {
                 f.write_str(".")?;
             }
         }
+
         Ok(())
     }
 }

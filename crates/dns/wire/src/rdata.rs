@@ -63,12 +63,14 @@ pub fn parse_rdata<'a>(
             })?;
         }
     }
+
     if let Some(word) = first.or(words.next_word()?) {
         return Err(format!(
             "`{}` is one word too many for the {rtype} record",
             word.shown()
         ));
     }
+
     match out.len() - start {
         0..=RDATA_OCTETS_MAX => Ok(()),
         _ => Err(format!("the data is longer than {RDATA_OCTETS_MAX} octets")),
@@ -106,15 +108,18 @@ fn parse_generic<'a>(
             ));
         }
     }
+
     if out.len() - start != len {
         return Err(format!(
             "the length says {len} octets, but {} follow",
             out.len() - start
         ));
     }
+
     if rtype.fields().is_some() {
         let parts = split_rdata(rtype, &out[start..]);
         let parts = parts.ok_or_else(|| format!("these octets are not a valid {rtype} record"))?;
+
         // Names are stored in lower case, like those that are written as text.
         let mut at = start;
         let spans: Vec<_> = parts
@@ -128,6 +133,7 @@ fn parse_generic<'a>(
             at += len;
         }
     }
+
     Ok(())
 }
 
@@ -166,6 +172,7 @@ fn parse_field<'a>(
                     word.shown()
                 ));
             }
+
             append_name(word.text, origin, out)
                 .map_err(|why| format!("`{}`: {why}", word.shown()))?;
         }
@@ -226,6 +233,7 @@ fn parse_field<'a>(
                     word.shown()
                 ));
             }
+
             out.push(word.text.len() as u8);
             out.extend_from_slice(word.text);
         }
@@ -256,9 +264,11 @@ fn parse_field<'a>(
                 {
                     return Err(format!("`{}` is not base 64", digits.shown()));
                 }
+
                 text.extend_from_slice(digits.text);
                 word = words.next_word()?;
             }
+
             if !append_base64(&text, out) {
                 return Err("the base 64 text is incomplete or wrongly padded".into());
             }
@@ -309,6 +319,7 @@ fn parse_field<'a>(
         Field::Locator => locator(&next()?, out)?,
         Field::Location => location::parse(words, out)?,
     }
+
     Ok(())
 }
 
@@ -378,6 +389,7 @@ fn moment(word: &Word<'_>) -> Result<u32, String> {
     if word.text.len() != 14 {
         return word.number(u32::MAX).map_err(|_| wrong());
     }
+
     let text = std::str::from_utf8(word.text).map_err(|_| wrong())?;
     let time = DateTime::strptime("%Y%m%d%H%M%S", text).ok();
     let time = time.and_then(|time| time.to_zoned(TimeZone::UTC).ok());
@@ -437,6 +449,7 @@ impl fmt::Display for ShowRdata<'_> {
             }
             return write_hex(self.rdata, f);
         };
+
         for (n, (field, part)) in parts.into_iter().enumerate() {
             if n > 0
                 && !matches!(
@@ -448,6 +461,7 @@ impl fmt::Display for ShowRdata<'_> {
             }
             write_field(field, part, f)?;
         }
+
         Ok(())
     }
 }
@@ -497,6 +511,7 @@ fn write_field(field: Field, part: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Re
                     f.write_str(" ")?;
                 }
             }
+
             Ok(())
         }
         Field::LongText => write_quoted(part, f),

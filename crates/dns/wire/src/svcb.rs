@@ -45,6 +45,7 @@ pub(super) fn parse<'a>(words: &mut impl Words<'a>, out: &mut Vec<u8>) -> Result
         parse_value(key, value, &mut wire).map_err(|why| format!("`{}`: {why}", word.shown()))?;
         params.push((key, wire));
     }
+
     params.sort();
     if let Some(pair) = params.windows(2).find(|pair| pair[0].0 == pair[1].0) {
         return Err(format!(
@@ -52,10 +53,12 @@ pub(super) fn parse<'a>(words: &mut impl Words<'a>, out: &mut Vec<u8>) -> Result
             ShowKey(pair[0].0)
         ));
     }
+
     let has = |key| params.iter().any(|(known, _)| *known == key);
     if has(NO_DEFAULT_ALPN) && !has(ALPN) {
         return Err("no-default-alpn also needs alpn".into());
     }
+
     if let Some((MANDATORY, listed)) = params.first()
         && let Some(missing) = shorts(listed).find(|key| !has(*key))
     {
@@ -64,12 +67,14 @@ pub(super) fn parse<'a>(words: &mut impl Words<'a>, out: &mut Vec<u8>) -> Result
             ShowKey(missing)
         ));
     }
+
     for (key, value) in params {
         let len = u16::try_from(value.len()).map_err(|_| "a parameter is too long")?;
         out.extend(key.to_be_bytes());
         out.extend(len.to_be_bytes());
         out.extend(value);
     }
+
     Ok(())
 }
 
@@ -95,6 +100,7 @@ pub(super) fn write(octets: &[u8], f: &mut impl fmt::Write) -> fmt::Result {
                         }
                     }
                 }
+
                 f.write_str("\"")?;
             }
             PORT => write!(f, "={}", shorts(value).next().unwrap_or_default())?,
@@ -144,6 +150,7 @@ pub(super) fn are_params(octets: &[u8]) -> bool {
         last = Some(key);
         len += value.len() + 4;
     }
+
     len == octets.len()
 }
 
@@ -174,9 +181,11 @@ fn split<'a>(word: &Word<'a>) -> Result<(&'a [u8], Option<&'a [u8]>), String> {
             word.shown()
         ));
     }
+
     let Some(equals) = word.text.iter().position(|octet| *octet == b'=') else {
         return Ok((word.text, None));
     };
+
     let name = &word.text[..equals];
     let value = &word.text[equals + 1..];
     Ok((
@@ -197,6 +206,7 @@ fn key_number(name: &[u8]) -> Option<u16> {
     {
         return Some(known as u16);
     }
+
     let digits = name.strip_prefix(b"key")?;
     let plain = digits.len() == 1 || digits.first() != Some(&b'0');
     decimal(digits)
@@ -213,9 +223,11 @@ fn parse_value(key: u16, text: Option<&[u8]>, out: &mut Vec<u8>) -> Result<(), S
             Err("takes no value".into())
         };
     }
+
     if key > OHTTP && text.is_none() {
         return Ok(());
     }
+
     let mut value = Vec::new();
     unescape_all(text.ok_or("lacks a value")?, &mut value)?;
     match key {
@@ -254,6 +266,7 @@ fn parse_value(key: u16, text: Option<&[u8]>, out: &mut Vec<u8>) -> Result<(), S
         DOHPATH if std::str::from_utf8(&value).is_err() => return Err("is not UTF-8".into()),
         _ => out.extend(value),
     }
+
     if is_value(key, out) {
         Ok(())
     } else {
@@ -279,6 +292,7 @@ fn list(value: &[u8]) -> Result<Vec<Vec<u8>>, String> {
         };
         items.last_mut().expect("it starts with one").push(*octet);
     }
+
     Ok(items)
 }
 
@@ -404,6 +418,7 @@ mod tests {
             read("alpn=h2,h3-19 mandatory=ipv4hint,alpn ipv4hint=192.0.2.1").unwrap(),
             b"\x00\x00\x00\x04\x00\x01\x00\x04\x00\x01\x00\x09\x02h2\x05h3-19\x00\x04\x00\x04\xc0\x00\x02\x01"
         );
+
         // Two spellings of the same list.
         let expected = b"\x00\x01\x00\x0c\x08f\\oo,bar\x02h2";
         assert_eq!(read(r#"alpn="f\\\\oo\\,bar,h2""#).unwrap(), expected);
@@ -458,6 +473,7 @@ mod tests {
         ] {
             assert!(read(bad).is_err(), "{bad}");
         }
+
         assert!(!are_params(b"\x00\x03\x00\x01\x00"));
         assert!(!are_params(b"\x00\x03\x00\x02\x00"));
         assert!(!are_params(

@@ -48,10 +48,12 @@ impl Tsig {
         let &[_, _, questions, answers, authorities, additionals] = shorts else {
             return Err(MalformedTsig);
         };
+
         let mut at = HEADER_OCTETS;
         for _ in 0..u16::from_be_bytes(questions) {
             at += message.get(at..).and_then(skip_name).ok_or(MalformedTsig)? + 4;
         }
+
         let count = |two: [u8; 2]| u32::from(u16::from_be_bytes(two));
         let records = count(answers) + count(authorities) + count(additionals);
         for nth in 1..=records {
@@ -68,16 +70,19 @@ impl Tsig {
             if RecordType(u16::from_be_bytes([*t_high, *t_low])) != RecordType::TSIG {
                 continue;
             }
+
             // Class must be ANY and TTL 0 (§4.2): the signature covers these values, whatever the
             // record says.
             let framed = *class_and_ttl == [0, Class::ANY.0 as u8, 0, 0, 0, 0];
             if nth < records || count(additionals) == 0 || at != message.len() || !framed {
                 return Err(MalformedTsig);
             }
+
             return Self::read(message, start, data)
                 .map(|tsig| Some((start, tsig)))
                 .ok_or(MalformedTsig);
         }
+
         Ok(None)
     }
 
@@ -85,6 +90,7 @@ impl Tsig {
         let mut key = Vec::new();
         let mut algorithm = Vec::new();
         expand_name(message, start, &mut key)?;
+
         // This name is never compressed (RFC 8945 §4.2), so it is read from the data alone.
         let len = expand_name(data, 0, &mut algorithm)?;
         key.make_ascii_lowercase();
@@ -207,10 +213,12 @@ mod tests {
         for len in plain.len()..message.len() {
             assert_eq!(Tsig::find(&message[..len]), Err(MalformedTsig), "{len}");
         }
+
         assert_eq!(
             Tsig::find(&[&message[..], b"x"].concat()),
             Err(MalformedTsig)
         );
+
         // A second TSIG record behind the first, and one that is not in the additional section.
         let mut twice = message.clone();
         tsig().append(&mut twice);

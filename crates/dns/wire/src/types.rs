@@ -14,6 +14,7 @@ pub fn write_bitmap(types: &mut Vec<RecordType>, out: &mut Vec<u8>) {
             bits[bit / 8] |= 0x80 >> (bit % 8);
             len = bit / 8 + 1;
         }
+
         out.extend([(window[0].0 >> 8) as u8, len as u8]);
         out.extend_from_slice(&bits[..len]);
     }
@@ -41,6 +42,7 @@ pub(crate) fn is_bitmap(octets: &[u8]) -> bool {
         last = Some(window);
         len += bits.len() + 2;
     }
+
     len == octets.len()
 }
 
@@ -94,6 +96,7 @@ mod tests {
         ] {
             assert!(!is_bitmap(bad), "{bad:?}");
         }
+
         assert!(!is_bitmap(&[&[0, 33][..], &[1; 33]].concat()));
     }
 }

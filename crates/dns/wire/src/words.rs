@@ -88,6 +88,7 @@ pub(super) fn unescape_all(text: &[u8], out: &mut Vec<u8>) -> Result<(), String>
         out.push(octet);
         rest = &rest[plain + taken..];
     }
+
     out.extend_from_slice(rest);
     Ok(())
 }
@@ -109,6 +110,7 @@ pub fn seconds(text: &[u8]) -> Option<u32> {
     if let Some(value) = decimal(text) {
         return u32::try_from(value).ok();
     }
+
     let mut total = 0u64;
     let mut rest = text;
     while !rest.is_empty() {
@@ -121,9 +123,11 @@ pub fn seconds(text: &[u8]) -> Option<u32> {
             b'w' => 7 * 86400,
             _ => return None,
         };
+
         total += decimal(&rest[..digits])? * unit;
         rest = &rest[digits + 1..];
     }
+
     (!text.is_empty()).then(|| u32::try_from(total).ok())?
 }
 

@@ -22,12 +22,14 @@ pub(super) fn replace_lookalikes(text: &[u8]) -> (Cow<'_, [u8]>, Vec<MisleadingC
     if text.is_ascii() {
         return (Cow::Borrowed(text), found);
     }
+
     let mut plain = Cow::Borrowed(text);
     let mut at = if text.starts_with("\u{feff}".as_bytes()) {
         3
     } else {
         0
     };
+
     // Offset of a typographic quote that has opened a text, until the text is closed.
     let mut open: Option<usize> = None;
     while at < text.len() {
@@ -45,6 +47,7 @@ pub(super) fn replace_lookalikes(text: &[u8]) -> (Cow<'_, [u8]>, Vec<MisleadingC
                     at += 1;
                     continue;
                 };
+
                 let len = character.len_utf8();
                 let code = format!("U+{:04X}", u32::from(character));
                 let mut say = |message: String, help| {
@@ -55,6 +58,7 @@ pub(super) fn replace_lookalikes(text: &[u8]) -> (Cow<'_, [u8]>, Vec<MisleadingC
                         help,
                     })
                 };
+
                 match character {
                     '\u{a0}' | '\u{2000}'..='\u{200a}' | '\u{202f}' | '\u{205f}' | '\u{3000}'
                         if open.is_none() =>
@@ -91,17 +95,21 @@ pub(super) fn replace_lookalikes(text: &[u8]) -> (Cow<'_, [u8]>, Vec<MisleadingC
                                 );
                             }
                         }
+
                         let place = &mut plain.to_mut()[at..at + len];
                         place.fill(b' ');
+
                         // Put the quote next to the text that it encloses.
                         place[if open.is_some() { len - 1 } else { 0 }] = b'"';
                     }
                     _ => {}
                 }
+
                 at += len;
             }
         }
     }
+
     (plain, found)
 }
 
@@ -129,6 +137,7 @@ fn end_of_quotes(text: &[u8], open: usize) -> usize {
             _ => at += 1,
         }
     }
+
     text.len()
 }
 
@@ -184,6 +193,7 @@ mod tests {
         ] {
             assert_eq!(read(text), (text.to_owned(), vec![]), "{text}");
         }
+
         let lost = "@ TXT \u{201c}a";
         let (plain, message) = read(lost);
         assert!(

@@ -38,6 +38,7 @@ pub(super) fn check(zone: &Zone, whole: &SourceSpan, notes: &mut ZoneFindings) {
             }
             check_size(owner, set, notes);
         }
+
         if owner.sets().len() > TYPES_MAX
             && let Some(set) = owner.sets().next()
         {
@@ -48,6 +49,7 @@ pub(super) fn check(zone: &Zone, whole: &SourceSpan, notes: &mut ZoneFindings) {
             notes.error(&set.place(0), message, None);
         }
     }
+
     check_covered(zone, notes);
 }
 
@@ -72,10 +74,12 @@ pub(super) fn check_view(view: &Zone, notes: &mut ZoneFindings) {
                 }
                 _ => None,
             };
+
             if let Some(hint) = refused {
                 let message = format!("a view cannot have this {} record", set.rtype());
                 notes.error(&set.place(0), message, Some(hint.into()));
             }
+
             check_size(owner, set, notes);
         }
     }
@@ -87,6 +91,7 @@ fn check_missing_final_dot(owner: Owner<'_>, twice: &[u8], notes: &mut ZoneFindi
     if twice.len() < 3 {
         return;
     }
+
     let hint = |name: &[u8]| {
         let full = &name[..name.len() - twice.len() / 2 - 1];
         Some(format!(
@@ -94,6 +99,7 @@ fn check_missing_final_dot(owner: Owner<'_>, twice: &[u8], notes: &mut ZoneFindi
             ShowName(&[full, &[0]].concat())
         ))
     };
+
     if let Some(first) = owner.sets().next()
         && is_at_or_under(owner.name(), twice)
     {
@@ -103,6 +109,7 @@ fn check_missing_final_dot(owner: Owner<'_>, twice: &[u8], notes: &mut ZoneFindi
         );
         notes.warn(&first.place(0), message, hint(owner.name()));
     }
+
     for set in owner.sets().filter(|set| {
         set.rtype()
             .fields()
@@ -139,6 +146,7 @@ fn check_apex(zone: &Zone, whole: &SourceSpan, notes: &mut ZoneFindings) {
             Some(help),
         );
     }
+
     if !has(RecordType::NS) {
         let help = "list its name servers: `@ IN NS ns1`";
         notes.error(
@@ -159,6 +167,7 @@ fn check_soa(zone: &Zone, owner: Owner<'_>, soa: RecordSet<'_>, notes: &mut Zone
         notes.error(&soa.place(0), message, None);
         return;
     }
+
     if soa.rdatas().len() > 1 {
         notes.error(
             &soa.place(1),
@@ -166,6 +175,7 @@ fn check_soa(zone: &Zone, owner: Owner<'_>, soa: RecordSet<'_>, notes: &mut Zone
             None,
         );
     }
+
     let minimum = soa.rdatas().next().and_then(|rdata| rdata.last_chunk());
     let kept = minimum
         .map_or(0, |octets| u32::from_be_bytes(*octets))
@@ -197,6 +207,7 @@ fn check_cname(owner: Owner<'_>, cname: RecordSet<'_>, notes: &mut ZoneFindings)
         );
         notes.error(&cname.place(0), message, None);
     }
+
     if cname.rdatas().len() > 1 {
         notes.error(
             &cname.place(1),
@@ -221,12 +232,14 @@ fn check_alias(owner: Owner<'_>, alias: RecordSet<'_>, notes: &mut ZoneFindings)
             Some("delete either the ALIAS or the address records".into()),
         );
     }
+
     if alias.rdatas().len() > 1 {
         let message = format!("a second ALIAS at {shown}; a name has at most one");
         let help = "a service in the configuration can answer with several names at once: `policy: \
              {all: …}`";
         notes.error(&alias.place(1), message, Some(help.into()));
     }
+
     if alias.rdatas().any(|target| target == owner.name()) {
         notes.error(
             &alias.place(0),
@@ -246,11 +259,13 @@ fn check_dname(zone: &Zone, owner: Owner<'_>, dname: RecordSet<'_>, notes: &mut 
             None,
         );
     }
+
     if owner.is_cut(zone) {
         let message =
             format!("{shown} is delegated and has a DNAME, which belongs in the child zone");
         notes.error(&dname.place(0), message, None);
     }
+
     if is_wildcard(owner.name()) {
         // RFC 4592 §4.4: there is no agreement on what it does to names that the wildcard matches.
         notes.warn(
@@ -283,11 +298,13 @@ fn check_targets(zone: &Zone, set: RecordSet<'_>, notes: &mut ZoneFindings) {
         if !is_at_or_under(target, zone.apex().as_wire()) {
             continue;
         }
+
         let apex = zone.apex().as_wire();
         if is_at_or_under(target, &[&apex[..apex.len() - 1], apex].concat()) {
             // The missing dot was already reported, and explains the missing address.
             continue;
         }
+
         let shown = ShowName(target);
         let answering = zone.answering(target);
         if answering.is_some_and(|owner| owner.set(RecordType::CNAME).is_some()) {
@@ -333,6 +350,7 @@ fn check_covered(zone: &Zone, notes: &mut ZoneFindings) {
     if !zone.owners().any(covers) {
         return;
     }
+
     for owner in zone.owners() {
         let (cover, answered_types): (_, &[RecordType]) = match zone.cover(owner.name()) {
             Some(cover) if cover.is_cut(zone) => (cover, &[RecordType::A, RecordType::AAAA]),
@@ -346,6 +364,7 @@ fn check_covered(zone: &Zone, notes: &mut ZoneFindings) {
         else {
             continue;
         };
+
         let what = if cover.is_cut(zone) {
             "delegation of"
         } else {

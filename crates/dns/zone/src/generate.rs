@@ -39,6 +39,7 @@ impl Range {
             };
             (parts.next().is_none() && step > 0 && range.start <= stop).then_some(range)
         };
+
         let range =
             read().ok_or_else(|| format!("`{shown}` is not a range like 1-254 or 0-100/10"))?;
         if u64::from(range.stop - range.start) / u64::from(range.step) < LINES_MAX {
@@ -87,6 +88,7 @@ pub(super) fn fill(word: &[u8], number: u32, out: &mut Vec<u8>) -> Result<(), St
             _ => out.push(*octet),
         }
     }
+
     Ok(())
 }
 
@@ -120,6 +122,7 @@ fn format(text: &[u8], number: u32, out: &mut Vec<u8>) -> Option<()> {
         }
         _ => return None,
     };
+
     out.extend(written.bytes());
     parts.next().is_none().then_some(())
 }

@@ -73,6 +73,7 @@ impl ZoneBuilder {
             self.names.truncate(start);
             return Ok(last);
         }
+
         let hash = hash_name(name);
         let known = self.index.find(hash, |owner| {
             name_at(before, self.owners[owner as usize]) == name
@@ -86,6 +87,7 @@ impl ZoneBuilder {
                 if self.names.len() > ZONE_MAX {
                     return Err("the zone is too big: its names take more than 4 GiB".into());
                 }
+
                 let owner = self.owners.len() as u32;
                 self.owners.push(start as u32);
                 let names = &self.names;
@@ -96,6 +98,7 @@ impl ZoneBuilder {
                 owner
             }
         };
+
         self.last = Some(owner);
         Ok(owner)
     }
@@ -119,6 +122,7 @@ impl ZoneBuilder {
         if self.data.len() > ZONE_MAX || self.drafts.len() >= ZONE_MAX {
             return Err("the zone is too big: its data take more than 4 GiB".into());
         }
+
         let record = RecordEntry {
             data_at: data_at as u32,
             data_len,
@@ -144,6 +148,7 @@ impl ZoneBuilder {
         {
             self.drafts.sort_by_key(|draft| (draft.owner, draft.rtype));
         }
+
         let mut zone = Zone {
             apex: self.apex,
             names: self.names,
@@ -170,6 +175,7 @@ impl ZoneBuilder {
                 drafts = rest;
             }
         }
+
         zone.names.shrink_to_fit();
         zone
     }
@@ -189,6 +195,7 @@ impl Zone {
             self.sets.push(set);
             return;
         }
+
         // Find duplicates by sorting by data, and equal records by their position: all but the
         // first are dropped.
         let mut order: Vec<_> = (0..drafts.len()).collect();
@@ -198,9 +205,11 @@ impl Zone {
             let [a, b] = [pair[0], pair[1]].map(|nth| drafts[nth].record.data(&self.data));
             repeats[pair[1]] = a == b;
         }
+
         let mut warned_of_ttl = false;
         for (draft, repeats) in drafts.iter().zip(repeats) {
             let place = || place(&self.files[usize::from(draft.record.file)], draft.record.at);
+
             // Signatures have the TTL of the set that they sign (RFC 4034 §3), so those at one name
             // may differ.
             if draft.ttl != set.ttl && draft.rtype != RecordType::RRSIG && !warned_of_ttl {
@@ -214,6 +223,7 @@ impl Zone {
                 notes.warn(&place(), message, Some(help.into()));
                 warned_of_ttl = true;
             }
+
             set.ttl = set.ttl.min(draft.ttl);
             if repeats {
                 notes.warn(
@@ -225,6 +235,7 @@ impl Zone {
                 self.records.push(draft.record);
             }
         }
+
         self.sets.push(set);
     }
 }

@@ -93,6 +93,7 @@ impl<'a> Lexer<'a> {
                 _ => break,
             }
         }
+
         self.ended = false;
         Some(self.at > line)
     }
@@ -192,6 +193,7 @@ impl<'a> Lexer<'a> {
                 Mark::Blank | Mark::Newline | Mark::Special => break,
             }
         }
+
         self.at = at;
         self.last = start..at;
         Ok(Word {
@@ -276,8 +278,10 @@ mod tests {
                     Err(why) => words.push(format!("! {why} at {:?}", lexer.last())),
                 }
             }
+
             entries.push((blank, words));
         }
+
         entries
     }
 

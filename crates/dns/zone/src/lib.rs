@@ -74,6 +74,7 @@ fn parse_with(
         check(&grouped, &mut notes);
         zone = Some(grouped);
     }
+
     notes.into_diagnostics().unless_fatal(zone)
 }
 
@@ -95,6 +96,7 @@ pub fn restore<'r>(
             let _ = builder.push(owner, rtype, ttl, data_at, 0, 0);
         }
     }
+
     builder.group(&mut notes::ZoneFindings::default())
 }
 

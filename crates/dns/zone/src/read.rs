@@ -112,6 +112,7 @@ impl<'i> Reader<'i> {
                     "split a long record over several lines in parentheses",
                 )
             };
+
             self.notes.error(
                 &SourceSpan::new(source, at..at),
                 format!("this line {what}"),
@@ -119,6 +120,7 @@ impl<'i> Reader<'i> {
             );
             return;
         }
+
         if source.text().len() > FILE_OCTETS_MAX || self.builder.files.len() >= FILES_MAX {
             let place = SourceSpan::whole(source);
             self.notes.error(
@@ -128,6 +130,7 @@ impl<'i> Reader<'i> {
             );
             return;
         }
+
         self.builder.start_file(source);
         let file = (self.builder.files.len() - 1) as u16;
         self.open.push(Arc::clone(source));
@@ -150,6 +153,7 @@ impl<'i> Reader<'i> {
                 Some(help.to_owned()),
             );
         }
+
         for (line, policy) in hints::routed_records(source.text()) {
             let message = format!(
                 "Route 53 chooses this record by a {policy} policy, but here it is always answered"
@@ -160,6 +164,7 @@ impl<'i> Reader<'i> {
                 Some(hints::USE_A_SERVICE.to_owned()),
             );
         }
+
         let mut lexer = Lexer::new(&text);
         while let Some(blank) = lexer.next_entry() {
             if let Err(EntryError { message, help }) = self.entry(&mut lexer, blank, &mut scope) {
@@ -170,6 +175,7 @@ impl<'i> Reader<'i> {
                 break;
             }
         }
+
         self.open.pop();
     }
 
@@ -182,6 +188,7 @@ impl<'i> Reader<'i> {
         let Some(first) = lexer.next_word()? else {
             return Ok(());
         };
+
         let at = lexer.last().start as u32;
         if blank {
             if first.kind == WordKind::Plain && begins_no_data(first.text) {
@@ -194,18 +201,22 @@ impl<'i> Reader<'i> {
                      previous name",
                 );
             }
+
             let owner = scope.owner.ok_or(
                 "no owner: this is the first record, so it must start with a name".to_owned(),
             )?;
             return self.record(lexer, first, owner, at, scope);
         }
+
         if first.kind == WordKind::Plain && first.text.starts_with(b"$") {
             return self.directive(lexer, first, scope);
         }
+
         let owner = self.owner(first, scope);
         if owner.is_ok() {
             scope.owner = owner.as_ref().ok().copied();
         }
+
         let owner = owner?;
         let Some(next) = lexer.next_word()? else {
             return error_with_hint(
@@ -213,6 +224,7 @@ impl<'i> Reader<'i> {
                 "write `name TTL IN type data`; a leading blank repeats the previous owner",
             );
         };
+
         self.record(lexer, next, owner, at, scope)
     }
 
@@ -221,12 +233,14 @@ impl<'i> Reader<'i> {
         if word.kind != WordKind::Plain {
             return Err(format!("\"{}\" is quoted, but a name must not be", word.shown()).into());
         }
+
         let names = &mut self.builder.names;
         let start = names.len();
         if let Err(why) = append_name(word.text, &scope.origin, names) {
             names.truncate(start);
             return Err(bad_name(word, why));
         }
+
         let apex = self.builder.apex.as_wire();
         if !is_at_or_under(&names[start..], apex) {
             let shown = ShowName(&names[start..]).to_string();
@@ -237,6 +251,7 @@ impl<'i> Reader<'i> {
                 "a name that ends in a dot is absolute",
             );
         }
+
         Ok(self.builder.intern(start)?)
     }
 
@@ -258,11 +273,13 @@ impl<'i> Reader<'i> {
                     word = next(lexer, "a type")?;
                     continue;
                 }
+
                 if ttl.is_none() && word.text.first().is_some_and(u8::is_ascii_digit) {
                     ttl = Some(read_ttl(word)?);
                     word = next(lexer, "a type")?;
                     continue;
                 }
+
                 if class.is_none()
                     && let Some(read) = Class::parse(word.text)
                 {
@@ -276,9 +293,11 @@ impl<'i> Reader<'i> {
             }
             break record_type(word)?;
         };
+
         if ttl.is_some() {
             self.last_ttl = ttl;
         }
+
         let known = |reader: &Self| ttl.or(reader.default_ttl).or(reader.last_ttl);
         if known(self).is_none() && rtype != RecordType::SOA {
             return error_with_hint(
@@ -286,11 +305,13 @@ impl<'i> Reader<'i> {
                 "put a line `$TTL 300` before the first record",
             );
         }
+
         let data_at = self.builder.data.len();
         if let Err(why) = parse_rdata(rtype, lexer, &scope.origin, &mut self.builder.data) {
             self.builder.data.truncate(data_at);
             return Err(why.into());
         }
+
         if let (RecordType::TXT | RecordType::SPF | RecordType::CAA, Some(cut)) =
             (rtype, lexer.cut())
         {
@@ -302,12 +323,14 @@ impl<'i> Reader<'i> {
                 Some("put all of the text in quotes".into()),
             );
         }
+
         let mut owner = owner;
         if rtype == RecordType::SOA {
             let octets = self.builder.data[data_at..]
                 .last_chunk()
                 .copied()
                 .unwrap_or_default();
+
             // If no TTL is stated anywhere, the last number of the SOA record applies, as in BIND
             // and NSD (RFC 1035 §3.3.13).
             self.last_ttl = self
@@ -316,6 +339,7 @@ impl<'i> Reader<'i> {
                 .or(Some(u32::from_be_bytes(octets).min(TTL_MAX)));
             owner = self.apex_for(owner)?;
         }
+
         let ttl = known(self).unwrap_or_default();
         Ok(self
             .builder
@@ -343,6 +367,7 @@ impl<'i> Reader<'i> {
         while let Some(word) = lexer.next_word()? {
             words.push(word);
         }
+
         let this = Arc::clone(&self.builder.files[usize::from(scope.file)]);
         let mut line = Vec::new();
         for number in range.numbers() {
@@ -358,6 +383,7 @@ impl<'i> Reader<'i> {
                 line.extend_from_slice(quote);
                 line.push(b' ');
             }
+
             if let Err(EntryError { message, help }) =
                 self.generated(&line, place.start as u32, scope)
             {
@@ -370,6 +396,7 @@ impl<'i> Reader<'i> {
                 break;
             }
         }
+
         Ok(())
     }
 
@@ -426,11 +453,13 @@ impl<'i> Reader<'i> {
                 "name a file in the directory of the zone file, or below it, without `..`",
             );
         }
+
         if self.open.len() > INCLUDE_DEPTH_MAX {
             return Err(
                 format!("$INCLUDE is nested more than {INCLUDE_DEPTH_MAX} levels deep").into(),
             );
         }
+
         let file_place = lexer.last();
         let origin = match lexer.next_word()? {
             Some(word) => relative_to(word, &scope.origin)?,
@@ -445,12 +474,14 @@ impl<'i> Reader<'i> {
             Ok(source) => Ok(source),
             Err(why) => Err(format!("cannot include `{}`: {why}", path.display())),
         };
+
         match source {
             Ok(source) => self.file(&source, origin),
             Err(message) => self
                 .notes
                 .error(&SourceSpan::new(&this, file_place), message, None),
         }
+
         Ok(())
     }
 }
@@ -520,6 +551,7 @@ fn record_type(word: Word<'_>) -> Result<RecordType, EntryError> {
             if let Some((what, hint)) = hints::of_type(&shown) {
                 return error_with_hint(format!("`{shown}` is {what}"), hint);
             }
+
             let near = nearest(&shown.to_ascii_uppercase(), RecordType::mnemonics())
                 .map(|near| format!("did you mean {near}?"));
             let help = near.unwrap_or_else(|| {

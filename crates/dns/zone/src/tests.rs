@@ -45,6 +45,7 @@ fn lines(zone: &Zone) -> Vec<String> {
             }
         }
     }
+
     lines
 }
 
@@ -229,6 +230,7 @@ fn includes_have_an_origin_of_their_own() {
         };
         Ok(SourceText::new(path.display().to_string(), text))
     };
+
     let text =
         format!("{HEAD}a A 192.0.2.3\n$INCLUDE \"hosts\" sub ; comment\n  TXT x\nb A 192.0.2.4\n");
     let (zone, _) = parse_with(&text, &mut include).unwrap();
@@ -256,6 +258,7 @@ fn includes_stay_inside_and_end() {
             "{messages:?}"
         );
     }
+
     assert_eq!(
         wrong("$INCLUDE x"),
         ["zone:4:10: cannot include `x`: no such file: x"]
@@ -607,6 +610,7 @@ fn a_missing_final_dot_gets_a_warning() {
             "{text}: {output:?}"
         );
     }
+
     let output = warned("www.example.com A 192.0.2.1\n");
     assert!(
         output[0].contains("this is the name www.example.com.example.com."),
@@ -620,6 +624,7 @@ fn syntax_of_other_servers_is_accepted_or_gets_a_hint() {
     let (records, _) =
         read("@ IN SOA dc1 h ( 211 900 600 86400 3600 )\n@ NS dc1\ndc1 A 192.0.2.10\n");
     assert_eq!(records[2], "dc1.example.com. 3600 A 192.0.2.10");
+
     // Cloudflare leaves out the final dot of the SOA record's owner.
     let (records, _) =
         read("example.com 3600 IN SOA a.ns. dns.b. 1 2 3 4 5\nexample.com. 60 IN NS a.ns.\n");
@@ -629,6 +634,7 @@ fn syntax_of_other_servers_is_accepted_or_gets_a_hint() {
             .any(|it| it.starts_with("example.com. 3600 SOA")),
         "{records:?}"
     );
+
     // Windows adds the age of a record.
     assert_eq!(
         body("h [AGE:3692440] 600 A 192.0.2.1\n"),

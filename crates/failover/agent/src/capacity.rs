@@ -58,6 +58,7 @@ async fn apply(
         body["expected_load"] = need.load.into();
         body["shortfall"] = need.shortfall.into();
     }
+
     let answer = post_json(net, url.clone(), headers.clone(), &body, deadline).await?;
     match answer.status.as_u16() {
         202 => {
@@ -105,6 +106,7 @@ async fn wait(
                 "the hook accepted the request but did not finish in time ({last})"
             )));
         }
+
         let request = Request {
             method: Method::GET,
             url: url.clone(),

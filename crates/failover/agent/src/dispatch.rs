@@ -37,8 +37,10 @@ impl Agents {
                     .lift(&promotion.cluster, &promotion.region)
                     .await?;
             }
+
             Ok(own)
         };
+
         // The agent gets the same time to undo a fence as the daemon would.
         let answered_by = deadline.plus(call.undo_time());
         let outcome = match (guarded.await, &op.reached) {
@@ -60,6 +62,7 @@ impl Agents {
             }
             (Ok(None), Reached::Bus { bus }) => bus::perform(net, call, op, bus, answered_by).await,
         };
+
         owing_only_fences(outcome, &op.op)
     }
 
@@ -136,6 +139,7 @@ fn owing_only_fences(outcome: Outcome, op: &Op) -> Outcome {
     else {
         return outcome;
     };
+
     let mut fences = Vec::new();
     for (owed, op) in owed
         .map(|owed| *owed)
@@ -148,6 +152,7 @@ fn owing_only_fences(outcome: Outcome, op: &Op) -> Outcome {
             fences.extend(op.restoration(lowered));
             continue;
         }
+
         let is_named = |node: &&DatabaseNode| match &named.server {
             Some(server) => node.target.address == *server,
             None => node.region == owed.region && node.region != op.region,
@@ -164,6 +169,7 @@ fn owing_only_fences(outcome: Outcome, op: &Op) -> Outcome {
                 .map(|node| op.fence_of(node, fence.clone())),
         );
     }
+
     fences.dedup();
     Outcome::applied_owing(detail, outputs, fences)
 }
@@ -191,10 +197,12 @@ mod tests {
             Outcome::Applied { owed, .. } => owed.map(|owed| owed.op),
             other => panic!("{other:?}"),
         };
+
         assert_eq!(owed(program), None);
         let Some(Op::Database(fence)) = owed(promotion) else {
             panic!("a fence is owed")
         };
+
         assert_eq!(
             (fence.role, fence.region.as_str()),
             (DatabaseRole::Reader, "eu")

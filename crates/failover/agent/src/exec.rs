@@ -80,11 +80,13 @@ async fn run(call: &Call, op: &ExecOp, argv: &[String], deadline: Deadline) -> C
             RetryAdvice::Never,
         ));
     };
+
     let environment = environment(call, op, deadline).await?;
     let is_secret = |name: &String| matches!(op.env.get(name), Some(Text::Secret(_)));
     let secrets = environment.iter().filter(|(name, _)| is_secret(name));
     let secrets: Vec<Secret> = secrets.map(|(_, value)| Secret::new(value)).collect();
     let ended = program::run(program, arguments, environment, deadline).await;
+
     // The output goes to the log, the journal and the API.
     let mask = |ended: Ended| Ended {
         stdout: masked(&ended.stdout, &secrets),
@@ -120,6 +122,7 @@ async fn environment(
         }
         environment.push((name.clone(), text(value, deadline).await?));
     }
+
     environment.push((
         "TRACEPARENT".to_owned(),
         traceparent(&call.execution, &call.stage),
@@ -135,5 +138,6 @@ async fn environment(
     ] {
         environment.push((format!("POINTSMAN_{name}"), value));
     }
+
     Ok(environment)
 }

@@ -55,6 +55,7 @@ mod tests {
                 missing
             );
         }
+
         std::fs::remove_file(path).unwrap();
     }
 }

@@ -37,6 +37,7 @@ async fn apply(net: &Net, call: &Call, op: &HttpOp, deadline: Deadline) -> CallR
             .entry(CONTENT_TYPE)
             .or_insert(HeaderValue::from_static(kind));
     }
+
     let answer = ask(
         net,
         Request {
@@ -61,6 +62,7 @@ async fn observe(net: &Net, call: &Call, op: &HttpOp, deadline: Deadline) -> Cal
             "the stage has no `observe` request to check its outcome",
         ));
     };
+
     let url =
         url(&observe.url, "`observe.url`").map_err(|_| unknown("`observe.url` is not a URL"))?;
     let headers = headers(call, &op.headers, deadline)

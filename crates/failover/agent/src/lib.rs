@@ -132,6 +132,7 @@ impl Agents {
                     .to_owned(),
             );
         }
+
         let is_restricted = self.host.as_ref().is_some_and(|host| !host.other_stages);
         let database = if let Op::Rejoin(op) = op {
             Some(&op.database)
@@ -144,6 +145,7 @@ impl Agents {
                     .to_owned(),
             );
         }
+
         (is_restricted && !matches!(op, Op::Database(_) | Op::Rejoin(_))).then(|| {
             let hint = "use another agent, or set `other_stages: true` in its file";
             format!(
@@ -186,6 +188,7 @@ impl Agents {
         if let Some(why) = self.refusal(&call.op) {
             return not_applied(why, RetryAdvice::Never);
         }
+
         let net = &self.net_for(&call.op);
         let deadline = Clock.deadline(call.timeout);
         match &call.op {

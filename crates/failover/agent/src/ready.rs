@@ -40,6 +40,7 @@ impl Agents {
         if let Some(why) = self.refusal(op) {
             return vec![ReadinessFinding::stops(why)];
         }
+
         let found = match op {
             Op::Rejoin(op) if op.database.redis => {
                 return database::rejoin_redis_ready(self, op, deadline).await;
@@ -81,6 +82,7 @@ impl Agents {
             // A wait's condition need not hold yet, and a dial changes only the daemon's own table.
             Op::Approval(_) | Op::Dial(_) | Op::Wait(_) => Ok(()),
         };
+
         match found {
             Ok(()) => Vec::new(),
             Err(outcome) => vec![ReadinessFinding::stops(outcome.kind_and_text().1)],
@@ -131,6 +133,7 @@ async fn answers(
     for header in headers {
         text(header, deadline).await?;
     }
+
     let url = url(&text(place, deadline).await?, what)?;
     web::reach(net, &url, deadline).await.map_err(|why| {
         not_applied(
@@ -149,12 +152,14 @@ async fn runs(
     for value in environment {
         text(value, deadline).await?;
     }
+
     if !can_run(program) {
         return Err(not_applied(
             format!("`{program}` is not an executable program on this host"),
             RetryAdvice::Never,
         ));
     }
+
     missing_interpreter(program).map_or(Ok(()), |interpreter| {
         Err(not_applied(
             format!("`{program}` needs {interpreter:?}, which this host lacks"),

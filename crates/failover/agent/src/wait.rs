@@ -45,6 +45,7 @@ async fn elapsed(net: &Net, call: &Call, op: &WaitOp, span: Duration) -> CallRes
             RetryAdvice::Backoff,
         ));
     }
+
     if left > call.timeout {
         let most = show_span(call.timeout);
         let why = format!(
@@ -53,10 +54,12 @@ async fn elapsed(net: &Net, call: &Call, op: &WaitOp, span: Duration) -> CallRes
         );
         return Err(not_applied(why, RetryAdvice::Never));
     }
+
     let Some(holds) = &op.holds else {
         tokio::time::sleep(left).await;
         return Ok(applied(format!("waited for {description}")));
     };
+
     let last = poll_while(net, op, holds, Clock.deadline(left)).await?;
     Ok(applied(format!("waited for {description}; {last}")))
 }
@@ -84,6 +87,7 @@ async fn poll_while(net: &Net, op: &WaitOp, holds: &Until, end: Deadline) -> Cal
                 description
             }
         };
+
         let pause = op.interval.max(INTERVAL_MIN);
         if end.sleep(pause).await.is_err() {
             if failed == 0 {
@@ -186,6 +190,7 @@ fn result(answer: &[u8], query: &str) -> Result<String, String> {
     if let Some(error) = answer["error"].as_str() {
         return Err(format!("Prometheus refuses `{query}`: {error}"));
     }
+
     match answer["data"]["result"].as_array() {
         Some(series) if series.is_empty() => Err(format!("`{query}` has no result")),
         Some(_) => Ok(format!("`{query}` has a result")),

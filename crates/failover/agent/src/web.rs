@@ -73,6 +73,7 @@ pub(super) async fn headers(
         value.set_sensitive(secret);
         headers.append(name, value);
     }
+
     for (name, value) in [
         ("idempotency-key", call.idempotency_key()),
         ("fence-token", call.token.to_string()),
@@ -86,6 +87,7 @@ pub(super) async fn headers(
         })?;
         headers.entry(name).or_insert(value);
     }
+
     Ok(headers)
 }
 
@@ -190,6 +192,7 @@ fn is_stale_token(answer: &Answer) -> bool {
     struct Problem {
         r#type: String,
     }
+
     let kind = answer
         .headers
         .get(CONTENT_TYPE)
@@ -211,6 +214,7 @@ pub(super) fn retry_after(answer: &Answer) -> Option<Duration> {
             Duration::try_from(then.duration_since(Clock.now().wall)).unwrap_or_default()
         }
     };
+
     Some(wait.min(RETRY_AFTER_MAX))
 }
 

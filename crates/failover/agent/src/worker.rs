@@ -75,6 +75,7 @@ impl Worker {
         let Some(host) = &self.agents.host else {
             return;
         };
+
         let tidying = async {
             loop {
                 database::tidy(host).await;
@@ -89,6 +90,7 @@ impl Worker {
                 let _ = tokio::time::timeout(pause, self.host_changed.notified()).await;
             }
         };
+
         tokio::join!(tidying, starting);
     }
 
@@ -172,6 +174,7 @@ impl Worker {
                 }) {
                     return ledger_failed(&why, call.act);
                 }
+
                 let (sender, outcome) = watch::channel(None);
                 under_way.insert(key.clone(), outcome.clone());
                 let worker = Arc::clone(self);
@@ -188,6 +191,7 @@ impl Worker {
                 outcome
             }
         };
+
         drop(under_way);
         match outcome.wait_for(Option::is_some).await {
             Ok(outcome) => outcome.clone().unwrap_or_else(ended),
@@ -200,6 +204,7 @@ impl Worker {
     async fn wait_for_earlier(&self, call: &mut Call) {
         let key = call.idempotency_key();
         let deadline = Clock.deadline(call.timeout);
+
         // Half of the time is reserved for the call itself.
         let patience = deadline.within(call.timeout / 2);
         let earlier = self.under_way.lock().await.get(&key).cloned();
@@ -216,6 +221,7 @@ impl Worker {
         } else {
             return;
         }
+
         call.timeout = deadline.left();
     }
 
@@ -245,6 +251,7 @@ impl Worker {
             ) if recovery(&call.op) == Recovery::Ask => Next::Answer(outcome.clone()),
             (next, _) => next,
         };
+
         Ok((known, next))
     }
 
@@ -254,6 +261,7 @@ impl Worker {
         let under_way = self.under_way.lock().await;
         let outcome = under_way.get(&call.idempotency_key());
         let is_under_way = outcome.is_some_and(|outcome| outcome.borrow().is_none());
+
         // `take` waits for a program that may still run.
         match self.next(&call, is_under_way, None) {
             Ok((_, Next::Act | Next::Check)) => None,
@@ -276,6 +284,7 @@ impl Worker {
         {
             return Ok(());
         }
+
         let state = State::Begun(Clock.now().wall);
         self.ledger.write(&Entry {
             key: key.to_owned(),
@@ -286,6 +295,7 @@ impl Worker {
 
     async fn remember(&self, key: &str, token: Token, outcome: &Outcome) -> io::Result<()> {
         let _alone = self.under_way.lock().await;
+
         // A check with a newer token may have arrived in the meantime.
         let newest = self
             .ledger

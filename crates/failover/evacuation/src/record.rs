@@ -204,6 +204,7 @@ impl Evacuation {
         if (&self.goal, state) == (&Goal::Return, EvacuationState::Succeeded) {
             self.departed = Departed::default();
         }
+
         self.end = Some(EvacuationEnd {
             at,
             state,

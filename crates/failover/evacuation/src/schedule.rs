@@ -19,6 +19,7 @@ impl EvacuationStep {
                 }
             }
         }
+
         let mut sorted = Vec::from_iter(steps.into_iter().enumerate());
         sorted.sort_by_key(|(at, _)| Reverse(heights[*at]));
         let positions =
@@ -56,6 +57,7 @@ impl Evacuation {
                 .map(|at| end.unfinished.get(&at).cloned().unwrap_or(StepState::Moved))
                 .collect();
         }
+
         let mut states = Vec::from_iter(
             self.steps
                 .iter()
@@ -82,10 +84,12 @@ impl Evacuation {
                 {
                     states[at] = StepState::Held(culprit);
                 }
+
                 if let Some((group, culprit)) = step.group.as_ref().zip(self.culprit(&states, at)) {
                     broken_groups.entry(group).or_insert(culprit);
                 }
             }
+
             if broken_groups.len() == known {
                 return states;
             }
@@ -105,12 +109,14 @@ impl Evacuation {
         if self.is_paused || self.end.is_some() {
             return Vec::new();
         }
+
         let has_moved = |at: &usize| states[*at] == StepState::Moved;
         let ready = |state: StepState| {
             (0..states.len()).filter(move |at| {
                 states[*at] == state && self.steps[*at].after.iter().all(has_moved)
             })
         };
+
         // A group's services cannot write from its promotion until their turn, so it waits for the
         // dependencies of all.
         let not_due = self.steps.iter().zip(states).filter(|(step, state)| {
@@ -121,6 +127,7 @@ impl Evacuation {
                     .any(|it| !has_moved(it) && self.steps[*it].group != step.group)
         });
         let mut not_due = BTreeSet::from_iter(not_due.filter_map(|(step, _)| step.group.as_ref()));
+
         // For the same reason, no further database moves while services wait for a place.
         let due = ready(StepState::Pending).filter(|at| {
             self.steps[*at]

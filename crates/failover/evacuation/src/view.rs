@@ -114,9 +114,11 @@ impl Evacuation {
             let verb = if step.shares.is_some() { "dial" } else { "run" };
             lines.push(format!("{verb} {} to {}{after}", step.name, step.target()));
         }
+
         if self.steps.is_empty() {
             lines = vec!["no workflow or dial is needed".to_owned()];
         }
+
         lines.extend(self.warnings());
         lines
     }
@@ -170,6 +172,7 @@ impl Evacuation {
             EvacuationState::Failed => "has failed",
             EvacuationState::Cancelled => "was cancelled",
         };
+
         EvacuationView {
             region: self.region.clone(),
             goal: self.goal.clone(),
@@ -205,6 +208,7 @@ impl Evacuation {
                 self.region
             ));
         }
+
         let waiting = states
             .iter()
             .find(|it| matches!(it, StepState::Waiting(_)))?;

@@ -61,6 +61,7 @@ impl TargetFailure<'_> {
         {
             return Some(Repair::Database);
         }
+
         let mut causes = promotions
             .iter()
             .filter(|it| self.began_with_loss(config, it));
@@ -111,6 +112,7 @@ impl TargetFailure<'_> {
             // result.
             delay = 2 * delay + time_to_truth;
         }
+
         let earliest = promotion.lost_at.and_then(|at| at.checked_sub(delay).ok());
         earliest.is_some() && self.since >= earliest
     }

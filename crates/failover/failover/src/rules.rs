@@ -35,6 +35,7 @@ fn recovery<'a>(case: &Case<'a>, trigger: &Trigger) -> Option<Stay<'a>> {
     if !case.agreed.is_current() {
         return None;
     }
+
     let has_recovered =
         trigger.leaves() && known.health.serves() && !trigger.turns.contains(&known.health);
     has_recovered.then_some(Stay::Recovered {
@@ -49,12 +50,14 @@ fn before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDecision<'a
     let Some(known) = case.agreed.known().filter(|known| known.armed) else {
         return blocked(Blocker::NeverHealthy { region });
     };
+
     if known.why.cluster_loss {
         return blocked(Blocker::WholeClusterLost {
             region,
             why: &known.why,
         });
     }
+
     let (source, target) = match &proposal.ends {
         Ok(ends) => ends,
         Err(why) => return blocked(Blocker::NoTarget(why.clone())),
@@ -64,15 +67,18 @@ fn before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDecision<'a
             source: source.name,
         });
     }
+
     match proposal.precedent.clone() {
         Some(Precedent::Awaited(why)) => return MoveDecision::Wait(Wait::Behind(why)),
         Some(Precedent::Stuck(why)) => return blocked(Blocker::Dependency(why)),
         None => {}
     }
+
     let trigger = proposal.trigger;
     if left_within(target, trigger.hold, now.wall).is_some_and(|left| known.since < left) {
         return MoveDecision::Wait(Wait::Arrived);
     }
+
     // Questions precede the remaining blockers, because waiting would not answer them.
     if let Some(why) = proposal.too_few_voters.clone() {
         return MoveDecision::Ask(FailoverQuestion::TooFewVoters {
@@ -81,15 +87,18 @@ fn before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDecision<'a
             why,
         });
     }
+
     if let Some(decision) = drain(trigger, source).or_else(|| cooldown(trigger, source, target)) {
         return decision;
     }
+
     if let Some(database) = source.bystander {
         return MoveDecision::Ask(FailoverQuestion::Bystander {
             source: source.name,
             database,
         });
     }
+
     if let Some(order) = source
         .order
         .filter(|order| order.kind == OverrideKind::Force)
@@ -99,18 +108,21 @@ fn before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDecision<'a
             order,
         });
     }
+
     // Only an operator may promote a server whose own check fails.
     let repair = target.repair.filter(|repair| *repair != Repair::Database);
     let unfit = target.eligibility.and_then(|it| unfit(target.name, &it));
     if let Some(unfit) = unfit.filter(|unfit| repair.is_none() || !unfit.is_by_health()) {
         return blocked(Blocker::UnfitTarget(unfit));
     }
+
     if let Some(at) = target
         .recovered
         .filter(|at| source.health.is_bad() && now.mono.since(*at) < trigger.hold)
     {
         return MoveDecision::Wait(Wait::TargetRecovered(at));
     }
+
     let needed_repair = if unfit.is_some() { repair } else { None };
     match doubt(known, needed_repair) {
         Some(doubt) => MoveDecision::Ask(FailoverQuestion::Confirm {

@@ -41,6 +41,7 @@ pub(super) fn replace_promotion(case: Case<'_>, plan: &mut AttemptPlan) {
     if case.op().cloud.is_none() {
         return;
     }
+
     let ahead = plan
         .steps
         .split_off(at)
@@ -77,6 +78,7 @@ pub(super) fn complete(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict>
     let terms = RequestTerms::of(case.op())
         .ok_or_else(|| refuse("the request cannot be read".to_owned()))?;
     let is_later = |state: &ReportedState| state.promotion() > Some(terms.token);
+
     // A restored journal can hold a request that has long been settled.
     let has_moved_on = |(_, state): &Reachable<'_>| {
         is_later(state) && !state.record.as_ref().is_some_and(|it| case.wrote(it))
@@ -87,6 +89,7 @@ pub(super) fn complete(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict>
             case.name(id)
         )));
     }
+
     let others = case.snapshot.reachable().filter(|(id, state)| {
         case.op().candidate() != Some(&case.op().nodes[*id])
             && state.is_primary()
@@ -111,6 +114,7 @@ pub(super) fn complete(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict>
             .into(),
         ));
     }
+
     let why = match case.candidate() {
         Ok(candidate) if candidate.1.is_primary() => {
             let has_written = |(_, state): &Reachable<'_>| {
@@ -120,6 +124,7 @@ pub(super) fn complete(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict>
                         .as_ref()
                         .is_some_and(|it| it.token > terms.token)
             };
+
             let returned = Vec::from_iter(others.filter(has_written).map(|(id, _)| id));
             return Ok(AttemptVerdict::Go(
                 admission(case, terms, candidate, returned).into(),
@@ -129,6 +134,7 @@ pub(super) fn complete(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict>
         Err(AttemptVerdict::Unreachable(why)) => why,
         Err(verdict) => return Err(verdict),
     };
+
     Err(AttemptVerdict::Wait {
         awaited: Awaited::Provider,
         why,
@@ -154,6 +160,7 @@ fn admission(
             after: own.promotion().unwrap_or_default(),
         },
     };
+
     // Their obligations also count their commits.
     let mut unfenced = [terms.unfenced, terms.ahead, returned].concat();
     unfenced.sort_unstable();
@@ -193,6 +200,7 @@ pub fn replicas_follow(snapshot: &Snapshot, request: &Request<'_>) -> Result<(),
     let Some(id) = own.find(|id| !snapshot.state(*id).is_some_and(follows)) else {
         return Ok(());
     };
+
     let old = case.address(id);
     let region = case.region(id);
     let writer = case.address(writer);

@@ -183,6 +183,7 @@ fn ends_at_shared_fence(server: &ReportedState, other: &ReportedState) -> bool {
             record.notes.own.clone(),
         ))
     };
+
     let is_replayed =
         matches!(server.log, Log::Wal { received, replayed, .. } if replayed >= received);
     server.role != WriteRole::Writer

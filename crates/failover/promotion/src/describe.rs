@@ -68,6 +68,7 @@ pub(super) fn more(
             lsn(log.position())
         ),
     };
+
     match state.role {
         WriteRole::Writer if state.has_unfinished_fence() => format!(
             "{has}: the commits in that part are lost. Its fence was interrupted, so sessions that \

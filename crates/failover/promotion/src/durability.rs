@@ -68,6 +68,7 @@ impl<'a> Case<'a> {
             if is_connected {
                 return None;
             }
+
             Some((standby, name?))
         });
         named.collect()
@@ -87,6 +88,7 @@ impl<'a> Case<'a> {
         else {
             return Forecast::default();
         };
+
         let with = |commits| Forecast {
             commits,
             ..Forecast::default()
@@ -106,6 +108,7 @@ impl<'a> Case<'a> {
             let gives_up = waits.can_change && self.may_commit_alone() && waited >= FOLLOWS_WITHIN;
             return with(if gives_up { lowered } else { awaited() });
         }
+
         let followers: Vec<&str> = self
             .followers(candidate, is_planned)
             .into_iter()
@@ -114,6 +117,7 @@ impl<'a> Case<'a> {
         if waits.is_met_with(&followers) {
             return with(awaited());
         }
+
         let obstacle = hang(&name, waits, &followers);
         if waits.can_change && self.op().may_commit_alone {
             with(lowered)

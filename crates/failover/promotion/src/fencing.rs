@@ -33,6 +33,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
     {
         return Err(case.unreachable(id, absence));
     }
+
     let mut hazards = Vec::new();
     let mut reasons = Vec::new();
     for target @ (id, state) in targets {
@@ -47,6 +48,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
             rejoin(case, target, writer, &mut plan);
             continue;
         }
+
         if let Some(why) = case
             .op()
             .owed
@@ -56,6 +58,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
             plan.remarks.push(why);
             continue;
         }
+
         let successor = writer.filter(|(_, writer)| by_promotion(writer, state).is_gt());
         let rival =
             writer.filter(|(_, writer)| writer.role == WriteRole::Writer && successor.is_none());
@@ -81,6 +84,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
                 ));
             }
         }
+
         plan.steps.push(Step::Fence {
             server: id,
             record: was_writer && state.role == WriteRole::Writer,
@@ -94,8 +98,10 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
                 .remarks
                 .push("no other server that answers is a writer".to_owned()),
         }
+
         rejoin(case, target, successor.or(rival), &mut plan);
     }
+
     if case.needs_approval(&hazards) {
         let reasons = reasons.join(". ");
         let region = &case.op().region;
@@ -110,6 +116,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
         );
         return Err(AttemptVerdict::Ask { question, hazards });
     }
+
     Ok(if plan.steps.is_empty() {
         AttemptVerdict::Already(plan.into())
     } else {
@@ -157,12 +164,14 @@ pub(super) fn exemption(
                 && state.timeline() > record.timeline
         }),
     };
+
     if has_rejoined {
         return Some(format!(
             "{name} has followed the writer that replaced it, and was promoted again since: what \
              was owed is settled"
         ));
     }
+
     let is_successor = |writer: &ReportedState| match owed.promotion {
         Some(promotion) => !writer.predates(promotion),
         None => by_history(writer, state).is_gt(),
@@ -207,6 +216,7 @@ pub(super) fn rejoin(
     {
         return;
     }
+
     match cut(case, state, writer) {
         Some(cut) => plan.steps.push(Step::Count {
             server: id,
@@ -235,12 +245,14 @@ pub(super) fn cut(
     let record = writer.and_then(|(_, writer)| writer.record.as_ref());
     let of_writer =
         record.and_then(|record| record.promotion().zip(record.notes.took_over.as_ref()));
+
     // The promotion that replaced this server: the server has the one before it, and lacks this
     // one.
     let mut promotions = of_obligation.into_iter().chain(of_writer);
     let replaced_at = promotions
         .find(|(promotion, cut)| state.predates(*promotion) && !state.predates(cut.after));
     let exact = writer.and_then(|(_, writer)| writer.log.as_cut());
+
     // A later promotion may have given up commits within the cut, unless it continues this one.
     let is_kept = |promotion| {
         let mut known = case
@@ -252,6 +264,7 @@ pub(super) fn cut(
             || of_writer.is_some_and(|(_, cut)| cut.after == promotion)
             || record.is_some_and(|record| record.promotion() == Some(promotion))
     };
+
     let cut = replaced_at.map(|(promotion, cut)| TookOver {
         late: cut.late || !is_kept(promotion),
         ..cut.clone()

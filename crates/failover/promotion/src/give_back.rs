@@ -39,6 +39,7 @@ pub fn give_back(snapshot: &Snapshot, request: &Request<'_>) -> Result<ServerId,
             case.name(id)
         ));
     }
+
     let fenced = snapshot
         .reachable()
         .filter(|(_, state)| case.has_fenced_writer(state));
@@ -54,6 +55,7 @@ pub fn give_back(snapshot: &Snapshot, request: &Request<'_>) -> Result<ServerId,
     if case.declaration(id).is_some_and(|own| !own.is_primary()) {
         return Err(format!("{} is being demoted", case.name(id)));
     }
+
     for (other, state) in case.others(id) {
         let name = case.name(other);
         if state.role == WriteRole::Writer
@@ -62,15 +64,18 @@ pub fn give_back(snapshot: &Snapshot, request: &Request<'_>) -> Result<ServerId,
         {
             return Err(format!("{name} was promoted"));
         }
+
         if (state.chosen || provider::may_be_promoted(case, other)) && !state.is_primary() {
             return Err(format!("{name} was asked to become the writer"));
         }
+
         let is_beyond =
             by_promotion(state, writer).is_eq() && surplus(state, writer) != Surplus::None;
         if is_beyond && case.is_own(other) {
             return Err(format!("{name} has commits that {} lacks", case.name(id)));
         }
     }
+
     Ok(id)
 }
 
@@ -91,12 +96,14 @@ pub fn may_resume(
             case.name(id)
         ));
     }
+
     let may_lead = |(id, state): &Reachable<'_>| {
         state.role == WriteRole::Writer || (case.is_own(*id) && state.is_primary())
     };
     if let Some((id, _)) = case.others(retired).find(may_lead) {
         return Err(format!("{} was promoted", case.name(id)));
     }
+
     let fence = case
         .candidate()
         .ok()

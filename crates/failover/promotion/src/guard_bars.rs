@@ -117,6 +117,7 @@ impl WriterHistory {
                 other => other,
             },
         };
+
         let needs_bar = |region: &str| {
             if writes(region) {
                 // Without the promoted writer, an operator may have put this one in its place.
@@ -129,6 +130,7 @@ impl WriterHistory {
                         && has(region, Some(WriteRole::Fenced)))
             }
         };
+
         let regions = servers.iter().map(|server| &server.region);
         let barred = regions
             .filter(|region| **region != writer && needs_bar(region))
@@ -181,6 +183,7 @@ impl WriterHistory {
                 if !self.superseded || !regions.is_empty() {
                     return None;
                 }
+
                 Some((only, "an operator's move".to_owned(), Lift::None))
             }
         }
@@ -266,6 +269,7 @@ mod tests {
             superseded: true,
             ..promoted()
         };
+
         // History, servers → barred regions with PostgreSQL, and with MySQL.
         let table = [
             (WriterHistory::default(), "w - -", ["", ""]),
@@ -310,6 +314,7 @@ mod tests {
             };
             barred(history.plan_bars(&servers("s - -"), &[memory], false))
         };
+
         assert_eq!(plan(promoted(), 1), "c");
         assert_eq!(plan(promoted(), 3), "b");
         assert_eq!(plan(WriterHistory::default(), 1), "b");

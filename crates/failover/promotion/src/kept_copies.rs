@@ -161,6 +161,7 @@ mod tests {
                 );
                 note.rejoined("b", token(1), Timestamp::UNIX_EPOCH);
             }
+
             let expires = !has_commits && exact && is_compared && is_same_writer && has_rejoined;
             assert_eq!(note.expires(Duration::MAX).is_some(), expires, "{note:?}");
         }

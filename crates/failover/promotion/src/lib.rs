@@ -98,9 +98,11 @@ fn decide(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
             RetryAdvice::Never,
         ));
     }
+
     if case.request.act == Act::Apply || op.sent_request().is_some() {
         superseded(case.snapshot, case.request).map_or(Ok(()), Err)?;
     }
+
     match (op.role, case.request.act) {
         (DatabaseRole::Bootstrap, _) => Err(AttemptVerdict::refuse(
             format!("`{}` is not a Galera cluster", op.cluster),
@@ -169,6 +171,7 @@ pub fn promoted(snapshot: &Snapshot, request: &Request<'_>) -> Option<Promoted> 
         return (request.act == Act::Observe && state.role == WriteRole::Writer)
             .then(Promoted::default);
     };
+
     let unfenced = unknown_outcome::unfenced(case, state)
         .into_iter()
         .map(|id| request.op.nodes[id].target.address.clone());

@@ -76,6 +76,7 @@ impl KnownLoss {
                 amount(self.known, unit),
             ),
         };
+
         // "At least 0 bytes" would read as no loss.
         if bytes == 0 {
             return format!(
@@ -83,6 +84,7 @@ impl KnownLoss {
                  position, {position}, but that is {age} old, and later commits are unknown"
             );
         }
+
         format!(
             "at least {lost} are lost, and {new} is at least {behind} behind; the old writer's \
              last known position, {position}, is {age} old, and later commits are unknown"
@@ -167,6 +169,7 @@ impl Counted {
     /// exact.
     pub fn by_offsets(own: &Offsets, is_primary: bool, cut: &Offsets) -> Self {
         let bytes = cut.lacks(own);
+
         // A primary that restarted from an older snapshot has lost writes itself, which may be
         // missing everywhere.
         let is_whole = !is_primary
@@ -200,6 +203,7 @@ impl Counted {
         if self.is_nothing() {
             return format!("nothing that {server} had committed is missing in {writer}");
         }
+
         let count = self.quantity();
         format!(
             "{count} that {server} had committed {} missing in {writer}{}; {server} may hold the \

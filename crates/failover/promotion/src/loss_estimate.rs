@@ -64,6 +64,7 @@ pub(super) fn estimate(
             doubt: Some(Doubt::NeverFollowed),
         };
     }
+
     let recorded = recorded.filter(|log| log.timeline == timeline);
     if let (Log::Offsets(offsets), Some(log)) = (&candidate.log, recorded)
         && log.is_of_other_than(std::slice::from_ref(&offsets.current.id))
@@ -73,12 +74,14 @@ pub(super) fn estimate(
             doubt: Some(Doubt::OtherStream),
         };
     }
+
     let now = case.snapshot.at;
     let before = |age: Duration| now.saturating_sub(age).unwrap_or(now);
     let standbys = case.snapshot.reachable().map(|(_, state)| state);
     let standbys = standbys.filter(|state| !state.is_primary() && state.timeline() == timeline);
     let standbys =
         standbys.filter(|state| crate::compare_histories::by_promotion(state, candidate).is_eq());
+
     // A cascading standby's stream says nothing about the writer.
     let streams = standbys
         .clone()
@@ -103,6 +106,7 @@ pub(super) fn estimate(
             doubt: Some(Doubt::NoPosition),
         };
     };
+
     heard.iter().for_each(|mark| log.note(*mark));
     for late in case
         .snapshot
@@ -112,6 +116,7 @@ pub(super) fn estimate(
     {
         log.note(late.mark);
     }
+
     // The writer has got at least as far as any standby, at an unknown time.
     for standby in standbys.clone() {
         log.note(LogMark {

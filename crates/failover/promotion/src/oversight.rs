@@ -124,6 +124,7 @@ pub fn assess(snapshot: &KnownRoles) -> Assessment {
             .collect::<Vec<_>>()
     };
     let writers = having(|role| role == NodeRole::Writer);
+
     // A primary whose commits hang, or that is read-only by default, lets applications in and may
     // commit at any time.
     let mut unfenced = having(|role| matches!(role, NodeRole::Writer | NodeRole::Stuck));
@@ -138,6 +139,7 @@ pub fn assess(snapshot: &KnownRoles) -> Assessment {
         snapshot.successor.as_ref()
     };
     let promoted = successor.map_or(&[][..], |successor| &successor.servers);
+
     // A provider's fence leaves a standby. If that is a primary again, the fence was reverted.
     if snapshot.has_provider
         && !snapshot.changing_roles
@@ -147,6 +149,7 @@ pub fn assess(snapshot: &KnownRoles) -> Assessment {
         unfenced.extend(fenced.filter(|at| !promoted.contains(at) && !servers[*at].fence_owed));
         unfenced.sort_unstable();
     }
+
     let replaced = unfenced
         .iter()
         .copied()
@@ -157,6 +160,7 @@ pub fn assess(snapshot: &KnownRoles) -> Assessment {
     } else {
         None
     };
+
     // A successor that has become a standby has handed the role over.
     let usurper = if promoted.iter().any(|at| role(at) != NodeRole::Standby) {
         only_replaced
@@ -171,6 +175,7 @@ pub fn assess(snapshot: &KnownRoles) -> Assessment {
     if unfenced.len() > 1 {
         problems.push(Problem::SeveralWriters(unfenced));
     }
+
     problems.extend(usurper.map(Problem::ReplacedWriter));
     let may_write = |at: &usize| match role(at) {
         NodeRole::Writer => true,
@@ -188,6 +193,7 @@ pub fn assess(snapshot: &KnownRoles) -> Assessment {
     if !misdirected.is_empty() {
         problems.push(Problem::MisdirectedClients(misdirected));
     }
+
     let beside = |at: &usize| {
         promoted
             .iter()
@@ -204,6 +210,7 @@ pub fn assess(snapshot: &KnownRoles) -> Assessment {
     if !snapshot.stranded.is_empty() {
         problems.push(Problem::StrandedStandbys(snapshot.stranded.clone()));
     }
+
     problems.extend(snapshot.commits_alone.map(Problem::LoweredDurability));
 
     let may_restore = successor.is_some_and(|successor| successor.has_token)

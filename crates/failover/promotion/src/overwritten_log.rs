@@ -80,12 +80,14 @@ pub fn log_is_intact(
     let (Some(own), Some(state)) = (snapshot.state(id), snapshot.state(writer)) else {
         return Ok(());
     };
+
     let Log::Wal {
         received, replayed, ..
     } = own.log
     else {
         return Ok(());
     };
+
     let is_stuck = received > replayed
         && awaited.is_some_and(|record| !record.is_unfinished(replayed, received));
     let is_being_overwritten = snapshot
@@ -93,10 +95,12 @@ pub fn log_is_intact(
         .is_some_and(|(upstream, _)| upstream == writer)
         && own.timeline() == state.timeline()
         && received > state.log.position();
+
     // After a recorded rewind, the rejoin asks an operator to accept that.
     if (!is_stuck && !is_being_overwritten) || request.op.have_diverged(id, writer) {
         return Ok(());
     }
+
     let case = Case { snapshot, request };
     let name = case.name(id);
     let writer = case.name(writer);

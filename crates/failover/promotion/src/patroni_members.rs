@@ -57,10 +57,12 @@ impl Member {
         if !matches!(self.state.as_str(), "running" | "streaming") {
             return Some(format!("{name} is in state `{}`", self.state));
         }
+
         let priority = &self.tags["failover_priority"];
         let priority = priority
             .as_i64()
             .or_else(|| priority.as_str()?.trim().parse().ok());
+
         // As in Patroni, `nofailover` decides if it is set at all.
         let is_barred = match &self.tags["nofailover"] {
             serde_json::Value::Null => priority.is_some_and(|priority| priority <= 0),
@@ -69,6 +71,7 @@ impl Member {
         if is_barred {
             return Some(format!("the tags of {name} forbid it"));
         }
+
         (synchronous && !self.is_synchronous()).then(|| {
             format!("{name} is not a synchronous standby (raise `synchronous_node_count`)")
         })
@@ -92,6 +95,7 @@ impl Members {
                 "{region} is a standby cluster of its own: leave out `spans_regions`"
             ));
         }
+
         let own: Vec<&Member> = self
             .members
             .iter()
@@ -109,6 +113,7 @@ impl Members {
                  `patronictl list` shows them"
             ));
         }
+
         let synchronous = self.members.iter().any(Member::is_synchronous);
         let fit = own
             .iter()
@@ -150,6 +155,7 @@ mod tests {
         for (place, value) in changes {
             *message.pointer_mut(place).unwrap() = value.clone();
         }
+
         let cluster: Members = serde_json::from_value(message).unwrap();
         match cluster.next("west", |member| member.name.starts_with('w')) {
             Next::Leads(member) => format!("{} leads", member.name),

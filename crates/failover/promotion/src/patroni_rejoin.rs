@@ -199,9 +199,11 @@ impl Situation {
         {
             return Next::Done;
         }
+
         if let (Some(Phase::Copying { copy }), true) = (phase, is_standby_cluster) {
             return self.while_copying(copy);
         }
+
         let is_gathered =
             phase == Some(Phase::Gathered) && is_standby_cluster && !self.spans_regions;
         let leader = match leader {
@@ -219,9 +221,11 @@ impl Situation {
             Some(leader) if self.spans_regions == (leader == self.writer) => leader,
             _ => return Next::Wait(Awaited::Leader),
         };
+
         if self.spans_regions {
             return self.for_members();
         }
+
         let is_detached = matches!(phase, Some(Phase::Detached { .. }));
         match self.standing(leader) {
             Standing::Silent => Next::Wait(Awaited::Answer(leader)),
@@ -297,6 +301,7 @@ pub fn for_leader(
         rejoin::Next::Detach(plan) | rejoin::Next::Replace(plan) => Some(plan),
         _ => return LeaderStep::Wait(Awaited::Answer(leader)),
     };
+
     // If an operator has promoted the region meanwhile, the phase says nothing about its data.
     let phase = if situation.patroni.is_standby_cluster {
         situation.patroni.phase
@@ -381,6 +386,7 @@ mod tests {
                     it.standing(id) == CaughtUp
                 }
             };
+
             let has_copy = phase == Some(Phase::Copying { copy: 7 }) && it.copy == Some(7);
             let is_gathered = phase == Some(Phase::Gathered) && is_standby_cluster;
             let holds = match it.next() {
@@ -407,6 +413,7 @@ mod tests {
                 Next::Start | Next::AbandonCopy => is_standby_cluster,
                 Next::Wait(_) => true,
             };
+
             assert!(holds, "{:?} in {it:?}", it.next());
         }
     }

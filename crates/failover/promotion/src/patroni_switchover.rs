@@ -18,10 +18,12 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
     if case.op().role == DatabaseRole::Reader {
         return reader(case);
     }
+
     let own = || case.snapshot.reachable().filter(|(id, _)| case.is_own(*id));
     if own().next().is_none() {
         case.candidate()?;
     }
+
     let members = match &case.snapshot.members {
         Some(Ok(members)) => members,
         Some(Err(why)) => {
@@ -35,6 +37,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
             ));
         }
     };
+
     let server = |member: &Member| own().find(|(_, state)| state.names.contains(&member.place()));
     let wait = |why: String| {
         Err(AttemptVerdict::Wait {
@@ -67,11 +70,13 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
             let Some((old, new)) = leader_elsewhere(case).zip(server(candidate)) else {
                 return wait(format!("{} still has the leader key; Patroni replaces a lost leader after its `ttl`", leader.name));
             };
+
             none_of([old, new].into_iter().flat_map(|one| case.defects(one, &[Concern::Access, Concern::Promotion])).collect())?;
             if let Some(why) = &new.1.stalled {
                 let why = format!("{} receives nothing from {}: {why}", candidate.name, leader.name);
                 return Err(AttemptVerdict::Wait { awaited: Awaited::Stream(new.0), why });
             }
+
             let hazards = vec![Hazard::Ahead { server: case.address(old.0), by: None }];
             if case.op().have_diverged(old.0, new.0) && case.needs_approval(&hazards) {
                 let question = format!(
@@ -81,6 +86,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
                 );
                 return Err(AttemptVerdict::Ask { question, hazards });
             }
+
             let names = (leader.name.clone(), candidate.name.clone());
             let steps = vec![Step::CatchUp(old.0), Step::Switchover { leader: old.0, names }, Step::Recheck];
             Ok(AttemptVerdict::Go(AttemptPlan { steps, writer: Some(new.0), how: switched(case, new), ..AttemptPlan::default() }.into()))
@@ -128,6 +134,7 @@ fn admit(
         ) => Some(KnownLoss::since(log, *fork, false)),
         _ => None,
     };
+
     let how = if asked {
         "Patroni has switched over to"
     } else {
@@ -172,6 +179,7 @@ fn reader(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
             RetryAdvice::Backoff,
         ));
     };
+
     let mut plan = AttemptPlan {
         writer: Some(leader),
         ..AttemptPlan::default()
@@ -185,6 +193,7 @@ fn reader(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
                 RetryAdvice::Backoff,
             ));
         }
+
         none_of(case.defects(server, &[Concern::Access, Concern::Fence]))?;
         plan.steps.push(Step::Fence {
             server: id,
@@ -192,6 +201,7 @@ fn reader(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
             was_writer: false,
         });
     }
+
     let absent = case.snapshot.absent().filter(|(id, _)| case.is_own(*id));
     plan.remarks.extend(
         absent.map(|(id, _)| format!("{} does not answer, and is left to Patroni", case.name(id))),

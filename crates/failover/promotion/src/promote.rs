@@ -121,6 +121,7 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
             hazards,
         });
     }
+
     unseen.outlast(case)?;
     lineup.plan(&unseen, forecast.commits)
 }
@@ -136,6 +137,7 @@ fn prospect(case: Case<'_>, other: Reachable<'_>) -> Prospect {
     {
         return Prospect::Blocked("the workflow cannot move clients to that region".to_owned());
     }
+
     let op = DatabaseOp {
         region: case.region(other.0).to_owned(),
         ..case.op().clone()
@@ -162,6 +164,7 @@ fn prospect(case: Case<'_>, other: Reachable<'_>) -> Prospect {
             .map(|((id, _), _)| case.name(*id))
             .collect::<Vec<_>>())
     };
+
     match ahead() {
         Ok(names) if names.is_empty() => Prospect::Complete,
         Ok(names) => Prospect::Loses(names.join(" or ")),
@@ -201,8 +204,10 @@ fn one_cluster(case: Case<'_>, (id, candidate): Reachable<'_>) -> Result<(), Att
             }
             _ => continue,
         };
+
         return Err(AttemptVerdict::refuse(why, RetryAdvice::Never));
     }
+
     // If a proxy routes both addresses to the writer, the same server would be fenced and promoted.
     for (one, state) in case
         .snapshot
@@ -224,6 +229,7 @@ fn one_cluster(case: Case<'_>, (id, candidate): Reachable<'_>) -> Result<(), Att
             return Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff));
         }
     }
+
     none_of(
         case.snapshot
             .reachable()
@@ -239,6 +245,7 @@ fn no_gap(case: Case<'_>, (id, candidate): Reachable<'_>) -> Result<(), AttemptV
     let Some((other, _)) = case.others(id).find(has_more) else {
         return Ok(());
     };
+
     let new = case.name(id);
     let other = case.name(other);
     let why = format!(
@@ -274,6 +281,7 @@ impl<'a> Lineup<'a> {
             );
             return Err(AttemptVerdict::refuse(why, RetryAdvice::Never));
         }
+
         for server in case.others(id) {
             let surplus = if source.is_some_and(|(source, _)| source == server.0) {
                 lineup.weigh_source(server)?
@@ -284,6 +292,7 @@ impl<'a> Lineup<'a> {
                 .ahead
                 .extend(surplus.map(|surplus| (server, surplus)));
         }
+
         lineup.transfer = Transfer::of(case, candidate, lineup.handover().map(|(id, _)| id))?;
         Ok(lineup)
     }
@@ -309,6 +318,7 @@ impl<'a> Lineup<'a> {
             );
             return Err(AttemptVerdict::refuse(why, RetryAdvice::Never));
         }
+
         let lacks = if case.op().have_diverged(id, self.candidate.0) {
             Surplus::Unknown
         } else {
@@ -324,6 +334,7 @@ impl<'a> Lineup<'a> {
     fn weigh(&self, (id, server): Reachable<'_>) -> Result<Option<Surplus>, AttemptVerdict> {
         let case = self.case;
         let own = self.candidate.1;
+
         // The primary that holds the candidate's history, and whether applications are meant to
         // write there.
         let head = if own.is_primary() {
@@ -341,6 +352,7 @@ impl<'a> Lineup<'a> {
             head.map_or(Surplus::Unknown, |head| surplus(server, head))
                 .min(surplus(server, own))
         };
+
         // A primary that is behind its standby was restored, and has overwritten an unknown part.
         let is_overwritten = matches!((beyond, &own.log), (Surplus::Known(_), Log::Wal { .. }))
             && !server.is_primary()
@@ -350,6 +362,7 @@ impl<'a> Lineup<'a> {
         } else {
             beyond
         };
+
         // Positions on different histories cannot show that nothing is lost, or how much with a
         // later promotion.
         let is_incomparable = beyond == Surplus::None || by_promotion(server, own).is_gt();
@@ -371,6 +384,7 @@ impl<'a> Lineup<'a> {
             );
             refuse(why, RetryAdvice::Backoff)
         };
+
         match relation(case, server, own) {
             Relation::Replaced => {
                 let has_successor = match head {
@@ -413,6 +427,7 @@ impl<'a> Lineup<'a> {
     fn may_have_overwritten_log(&self, standby @ (_, state): Reachable<'_>) -> bool {
         let log = self.case.op().writer_log.as_deref();
         let (head, heads) = self.source.unwrap_or(self.candidate);
+
         // The daemon watches only one log, so it misses a rewind while it watches that of another
         // server.
         let is_doubtful = |log: &WriterLog| {
@@ -475,9 +490,11 @@ impl<'a> Lineup<'a> {
         {
             return Ok(UnreachableRisks::default());
         }
+
         if !case.all_answer() {
             return UnreachableRisks::assess(case, self.candidate, self.source);
         }
+
         // Every server is reachable, so no further commits can be recovered. But a writer that
         // restarted may have lost commits.
         let position = own
@@ -546,6 +563,7 @@ impl<'a> Lineup<'a> {
         {
             refusals.extend(case.defects(server, &[Concern::Access, Concern::Fence]));
         }
+
         // While the writer works, a move that cannot succeed is not worth the outage.
         if let Some(writer) = self.planned() {
             // A failover must not wait for the subscribers, so it only reports them.
@@ -567,6 +585,7 @@ impl<'a> Lineup<'a> {
                     .flat_map(|one| case.defects(one, &[Concern::Handover])),
             );
         }
+
         refusals
     }
 
@@ -579,6 +598,7 @@ impl<'a> Lineup<'a> {
                 .iter()
                 .any(|step| matches!(step, Step::Fence { server, .. } if *server == id))
         };
+
         for (id, state) in self.primaries().filter(|(id, _)| was_fenced(*id)) {
             let name = self.case.name(id);
             let is_source = self.handover().is_some_and(|(source, _)| source == id);
@@ -599,8 +619,10 @@ impl<'a> Lineup<'a> {
                 }
                 _ => continue,
             };
+
             return Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff));
         }
+
         Ok(())
     }
 
@@ -613,11 +635,13 @@ impl<'a> Lineup<'a> {
         let Some((id, why)) = case.detachment(self.candidate, source) else {
             return Ok(());
         };
+
         let mut why = format!(
             "{} receives nothing from {}: {why}",
             case.name(id),
             case.name(source)
         );
+
         // This execution undoes only its own fence, and a fenced Redis server accepts no replica.
         if state.role == WriteRole::Fenced && !case.has_fenced_writer(state) {
             let region = case.region(source);
@@ -626,6 +650,7 @@ impl<'a> Lineup<'a> {
                  run the workflow with `--to {region}`"
             );
         }
+
         Err(AttemptVerdict::Wait {
             awaited: Awaited::Stream(id),
             why,
@@ -677,11 +702,13 @@ impl<'a> Lineup<'a> {
             plan.steps = vec![self.transfer.step(id), Step::Recheck];
             return Ok(AttemptVerdict::Go(plan.into()));
         }
+
         let is_new = !self.is_completed() || !self.ahead.is_empty();
         let retiring = self.retiring();
         if own.role != WriteRole::Writer {
             plan.steps.push(Step::AllowWriter);
         }
+
         if !own.is_primary() {
             plan.steps.push(Step::Replay(id));
             plan.steps.extend(
@@ -691,6 +718,7 @@ impl<'a> Lineup<'a> {
                     .chain([self.transfer.step(id)]),
             );
         }
+
         let number = 1 + case
             .snapshot
             .reachable()
@@ -722,6 +750,7 @@ impl<'a> Lineup<'a> {
             plan.unfenced.retain(is_absent);
             plan.loss = own.record.as_ref().and_then(|record| record.notes.loss);
         }
+
         for (other, state) in case
             .others(id)
             .filter(|(other, _)| retiring != Some(*other))
@@ -745,6 +774,7 @@ impl<'a> Lineup<'a> {
                 );
             }
         }
+
         Transfer::owe_fences(case, &mut plan);
         let slots = self
             .source
@@ -764,6 +794,7 @@ impl<'a> Lineup<'a> {
             plan.remarks
                 .push("approved: an unknown number of commits are lost".to_owned());
         }
+
         cloud::replace_promotion(case, &mut plan);
         Ok(if own.role == WriteRole::Writer {
             AttemptVerdict::Already(plan.into())
@@ -797,11 +828,13 @@ impl<'a> Lineup<'a> {
         if own.role != WriteRole::Writer {
             steps.push(Step::AllowWriter);
         }
+
         steps.extend(
             self.retiring()
                 .filter(|writer| pending == Some(*writer))
                 .map(Step::Checkpoint),
         );
+
         // Once the writer is fenced, every second of catching up is a second without a writer.
         steps.extend(
             pending
@@ -810,6 +843,7 @@ impl<'a> Lineup<'a> {
         );
         steps.extend(self.primaries().map(|(server, state)| {
             let is_pending = pending == Some(server);
+
             // On a MySQL server that may have lost the end of its log, a record would reuse a GTID.
             let record = is_pending
                 && (state.role == WriteRole::Writer || matches!(state.log, Log::Wal { .. }));

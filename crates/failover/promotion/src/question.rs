@@ -48,6 +48,7 @@ pub(super) fn promotion(
             "The last record on {new} says that {region} was fenced at {since}, by {key}."
         ));
     }
+
     text.extend(
         unseen
             .estimate
@@ -83,6 +84,7 @@ pub(super) fn promotion(
             obstacle.what
         ));
     }
+
     text.push(standing(case, &new, candidate));
     text.push(format!("Make {new} the writer of `{}`?", case.op().cluster));
     text.join(" ")
@@ -132,6 +134,7 @@ fn suspects(case: Case<'_>, new: &str, unseen: &UnreachableRisks<'_>) -> Vec<Str
     let Some((first, _)) = absent().next() else {
         return text;
     };
+
     text.push(if unseen.guarded && !absent().any(|(id, _)| case.is_own(id)) {
         format!("Its guard stops it before {new} is promoted.")
     } else if absent().all(|(_, absence)| absence.stuck.is_some()) {
@@ -149,6 +152,7 @@ fn suspects(case: Case<'_>, new: &str, unseen: &UnreachableRisks<'_>) -> Vec<Str
                 .to_owned(),
         );
     }
+
     text
 }
 
@@ -202,6 +206,7 @@ fn loss(case: Case<'_>, new: &str, estimate: &Estimate) -> Vec<String> {
         };
         text.push(format!("The loss is unknown: {why}."));
     }
+
     if let Some(loss) = estimate.at_least {
         text.push(format!(
             "If {new} is promoted, {}.",
@@ -215,6 +220,7 @@ fn loss(case: Case<'_>, new: &str, estimate: &Estimate) -> Vec<String> {
             ));
         }
     }
+
     text
 }
 
@@ -233,6 +239,7 @@ fn standing(case: Case<'_>, new: &str, candidate: &ReportedState) -> String {
         Log::Gtids { executed, received } => (executed.lacks(received), received.to_string()),
         Log::Offsets(offsets) => (0, format!("offset {}", offsets.current.offset)),
     };
+
     let state = match (candidate.role, waiting) {
         (WriteRole::Writer, _) if candidate.has_unfinished_fence() => {
             "has a fence that was interrupted".to_owned()
@@ -247,6 +254,7 @@ fn standing(case: Case<'_>, new: &str, candidate: &ReportedState) -> String {
             )
         }
     };
+
     let commit = candidate
         .last_commit
         .map(|age| format!("; its last commit is {} old", show_span(whole_seconds(age))));

@@ -38,6 +38,7 @@ impl Stream {
         } else {
             return None;
         };
+
         Some((defect, TIMEOUT_ADVISED))
     }
 }
@@ -84,10 +85,12 @@ pub fn readiness(
             absence.why
         )));
     }
+
     let writer = newest_primary(snapshot).filter(|(_, state)| state.role == WriteRole::Writer);
     if writer.is_none() && case.all_answer() {
         found.add(ReadinessFinding::stops("no server is the writer"));
     }
+
     let spans = op.spanning_patroni().is_some();
     if let Some(writer) = writer {
         let concerns = [
@@ -103,12 +106,14 @@ pub fn readiness(
             None,
         );
     }
+
     let writer_region = writer.map(|(id, _)| case.region(id));
     for server @ (id, state) in snapshot
         .reachable()
         .filter(|(id, _)| writer.is_none_or(|(writer, _)| writer != *id))
     {
         let region = case.region(id);
+
         // The other servers of a region take over only if its candidate cannot.
         let stops = writer_region != Some(region) && candidate(case, region) == Some(id);
         let to = Some(region.to_owned());
@@ -123,6 +128,7 @@ pub fn readiness(
         if !state.is_primary() {
             found.compare(case, server, writer, stops);
         }
+
         let concerns = [Concern::Promotion, Concern::Handover, Concern::Readiness];
         found.refusals(
             case.defects(server, &concerns[if state.is_primary() { 2 } else { 0 }..]),
@@ -140,9 +146,11 @@ pub fn readiness(
             });
         }
     }
+
     for server in snapshot.reachable() {
         found.refusals(case.defects(server, &[Concern::Note]), false, None);
     }
+
     for id in 0..snapshot.declarations.len() {
         let notes = case.declaration(id).into_iter().flat_map(|it| &it.notes);
         notes.for_each(|note| {
@@ -152,9 +160,11 @@ pub fn readiness(
             )))
         });
     }
+
     if let Some(what) = left_standbys(case, writer) {
         found.add(ReadinessFinding::advice(what));
     }
+
     found.0
 }
 
@@ -195,6 +205,7 @@ pub(super) fn candidate(case: Case<'_>, region: &str) -> Option<ServerId> {
             *id,
         )
     };
+
     servers.min_by_key(rank).map(|(id, _)| id)
 }
 
@@ -249,6 +260,7 @@ fn without_region(
     if waits.is_met_with(&left.map(|(_, name)| name).collect::<Vec<_>>()) {
         return None;
     }
+
     let alone = format!(
         "if {lost} is lost, {} has no synchronous standby",
         case.name(id)
@@ -259,6 +271,7 @@ fn without_region(
         );
         return (!op.may_commit_alone).then(|| ReadinessFinding::advice(what));
     }
+
     let user = op.nodes[id].target.user.replace('"', "\"\"");
     let what = format!(
         "{alone}, and its commits wait until an operator changes synchronous_standby_names"
@@ -308,6 +321,7 @@ fn left_standbys(case: Case<'_>, writer: Option<Reachable<'_>>) -> Option<String
             )
         });
     }
+
     (!is_repointed && names.len() > 1).then(|| {
         format!(
             "{} replicate from {}: after a move to one of them the other standbys cannot follow \
@@ -370,9 +384,11 @@ impl Findings {
                 );
             }
         }
+
         if !stops {
             return;
         }
+
         for defect in writer
             .into_iter()
             .flat_map(|writer| case.lost_with_role(writer, own))
@@ -383,6 +399,7 @@ impl Findings {
                 to.clone(),
             );
         }
+
         let unable = case
             .others(id)
             .filter_map(|other| Some(case.refusal(other.0, &case.cannot_follow(other, own)?)));

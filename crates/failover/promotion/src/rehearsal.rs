@@ -52,6 +52,7 @@ pub fn takeovers(
             vec![id],
         )
     });
+
     // A Patroni cluster over all regions replaces its leader itself, and the stage then only makes
     // a switchover.
     let losses = if op.spanning_patroni().is_none() {
@@ -76,6 +77,7 @@ pub fn takeovers(
                 absence.guarded = guards_in(&node.region).lease.is_some();
             }
         }
+
         for to in regions
             .iter()
             .filter(|to| lost.as_ref().is_none_or(|lost| lost.region != ***to))
@@ -96,6 +98,7 @@ pub fn takeovers(
             });
         }
     }
+
     let timeouts = snapshot
         .reachable()
         .filter_map(|(_, state)| Some(state.stream.as_ref()?.timeout));
@@ -111,6 +114,7 @@ pub fn takeovers(
 fn without(before: &Snapshot, op: &DatabaseOp, lost: &[ServerId], with_provider: bool) -> Snapshot {
     const LOST: &str = "it is assumed to be lost";
     let mut after = before.clone();
+
     // The checks would continue, so the age of this test is no gap in the observation of the
     // writer.
     after.at = match &op.writer_log {
@@ -148,6 +152,7 @@ fn without(before: &Snapshot, op: &DatabaseOp, lost: &[ServerId], with_provider:
             Server::Absent(_) => {}
         }
     }
+
     for (_, declaration) in after
         .declarations
         .iter_mut()
@@ -156,6 +161,7 @@ fn without(before: &Snapshot, op: &DatabaseOp, lost: &[ServerId], with_provider:
     {
         *declaration = Err(LOST.to_owned());
     }
+
     after
 }
 
@@ -197,6 +203,7 @@ fn judge(before: &Snapshot, after: &Snapshot, op: &DatabaseOp, to: &str) -> (Sur
     match move_to(&after, op, id) {
         AttemptVerdict::Go(_) | AttemptVerdict::Already(_) => {
             let standby = before.state(id).filter(|state| !state.is_primary());
+
             // The rules accept these now, but would not after the next commits, or would wait for
             // an unknown time.
             let stalled = standby.and_then(|state| state.stalled.as_ref());

@@ -127,6 +127,7 @@ pub fn source(
             ))
         };
     }
+
     let [(writer, state)] = writers[..] else {
         return refuse(match writers.len() {
             0 => {
@@ -137,6 +138,7 @@ pub fn source(
             }
         });
     };
+
     let writer_name = case.name(writer);
     let is_replaced = case
         .op()
@@ -150,6 +152,7 @@ pub fn source(
             "{writer_name} accepts writes, but a later promotion has replaced it"
         ));
     }
+
     // The attempt that has waited for a synchronous standby locks the writer as soon as that
     // standby streams.
     let is_verifying = state
@@ -162,12 +165,14 @@ pub fn source(
     if (state.busy && !is_verifying) || state.has_unfinished_fence() {
         return refuse(format!("the writer is being moved away from {writer_name}"));
     }
+
     if own.is_some_and(|own| system(own) != system(state)) {
         let why = format!(
             "{name} holds another database than {writer_name}: their system identifiers differ"
         );
         return Err(AttemptVerdict::refuse(why, RetryAdvice::Never));
     }
+
     Ok(writer)
 }
 
@@ -252,6 +257,7 @@ pub fn method(
     if case.op().have_diverged(id, writer) {
         return after_rewind(case, (id, own), writer, comparison, policy);
     }
+
     let end = own.log.position();
     let method = match comparison.lineage {
         Lineage::Shared(Kinship::Same) if !own.is_primary() => return Ok(Next::Repoint),
@@ -265,6 +271,7 @@ pub fn method(
         }
         Lineage::Shared(_) | Lineage::Differs | Lineage::Unknown => Method::Copy,
     };
+
     let has_only_fallen_behind = !own.is_primary()
         && by_promotion(own, state).is_eq()
         && surplus(own, state) == Surplus::None;
@@ -273,6 +280,7 @@ pub fn method(
         bytes: None,
         exact: has_only_fallen_behind,
     });
+
     // Transaction ids mean nothing across different histories.
     let lost = Counted {
         exact: lost.exact && comparison.lineage != Lineage::Differs,
@@ -320,6 +328,7 @@ fn after_rewind(
         );
         return Err(AttemptVerdict::Ask { question, hazards });
     }
+
     approved(case, (id, writer), lost, policy)?;
     let replacement = Replacement {
         method: Method::Copy,
@@ -354,5 +363,6 @@ fn approved(
         );
         return Err(AttemptVerdict::Ask { question, hazards });
     }
+
     Ok(())
 }

@@ -103,6 +103,7 @@ impl<'a> Case<'a> {
         if let Some((id, absence)) = self.snapshot.absent().find(|(id, _)| is_meant(*id)) {
             return Err(self.unreachable(id, absence));
         }
+
         let answering = self.snapshot.reachable().filter(|(id, _)| is_meant(*id));
         answering
             .max_by_key(|(id, state)| {
@@ -182,6 +183,7 @@ impl<'a> Case<'a> {
             sql: sql.clone(),
             redis: op.redis,
         };
+
         let on_subscribers = defect
             .fix_on_subscribers
             .iter()
@@ -245,6 +247,7 @@ impl Case<'_> {
         let Some(last) = self.op().writer_log.as_ref().and_then(|log| log.server()) else {
             return false;
         };
+
         // An operation reorders the servers of its own region.
         let may_be_last = |id: ServerId| {
             id == last
@@ -255,6 +258,7 @@ impl Case<'_> {
                         .get(last)
                         .is_some_and(|it| it.region == self.region(id)))
         };
+
         self.snapshot
             .absent()
             .any(|(id, _)| self.region(id) != region && may_be_last(id))
@@ -284,6 +288,7 @@ impl Case<'_> {
                 }
             }
         });
+
         // The checks miss a promoted server that becomes unreachable at once.
         let misses_promoted = state.record.as_ref().is_some_and(|record| {
             let is_absent = self
@@ -341,6 +346,7 @@ impl<'a> Case<'a> {
             .changeable(id)
             .ok()
             .filter(|own| own.is_primary() || (is_primary && !own.is_fenced()))?;
+
         // Any other name fences the server, so the writer's API need not answer.
         let successor = writer
             .and_then(|writer| self.declaration(writer))

@@ -112,6 +112,7 @@ pub fn assess(
             }
         }
     };
+
     Ok((writer, turn))
 }
 
@@ -143,6 +144,7 @@ fn awaited(
             STALLED_AFTER,
         ),
     };
+
     Turn::Wait {
         why,
         progress: id as u64,
@@ -212,6 +214,7 @@ pub fn next(
     {
         return change(*id, Change::Detach);
     }
+
     if let Some(server @ (id, own)) = contained.first() {
         spares_replicas(case, known, *server, state)?;
         let is_safe = is_partial(own.log.position(), state)
@@ -225,6 +228,7 @@ pub fn next(
             },
         );
     }
+
     approved(case, &diverged, (writer, state), policy)?;
     if let Some(server @ (id, own)) = diverged.first() {
         spares_replicas(case, known, *server, state)?;
@@ -241,9 +245,11 @@ pub fn next(
             },
         );
     }
+
     let waiting = targets
         .into_iter()
         .filter(|id| !snapshot.state(*id).is_some_and(|own| follows((*id, own))));
+
     // A server that is down ends the attempt, so it comes last.
     let awaited = waiting.min_by_key(|id| {
         snapshot
@@ -289,6 +295,7 @@ fn spares_replicas(
     let Some((other, _)) = at_risk else {
         return Ok(());
     };
+
     let name = case.name(id);
     let replica = case.name(other);
     let region = case.region(other);
@@ -313,6 +320,7 @@ fn approved(
     if policy == LostCommits::Save || !case.needs_approval(&hazards) {
         return Ok(());
     }
+
     let writer = case.name(writer);
     let each = diverged
         .iter()

@@ -40,6 +40,7 @@ pub fn cannot_follow(
 /// lower than the writer's.
 fn cannot_hold(name: &str, own: RedisMemory, writers: Option<RedisMemory>) -> Option<Defect> {
     let limit = own.limit?;
+
     // A cache is always at its limit, so without the writer's limit only a clear excess shows a
     // difference.
     let (is_too_small, wanted) = match writers {
@@ -64,6 +65,7 @@ fn cannot_hold(name: &str, own: RedisMemory, writers: Option<RedisMemory>) -> Op
             format!("{name} has a lower maxmemory than the writer: {limit}"),
         )
     };
+
     Some(defect.fix([
         format!("CONFIG SET maxmemory {wanted};"),
         "CONFIG REWRITE;".to_owned(),

@@ -73,6 +73,7 @@ fn names(list: &str) -> Vec<String> {
             _ => {}
         }
     }
+
     names.push(name);
     names
 }

@@ -253,6 +253,7 @@ fn a_planned_move_promotes_only_after_the_fence_was_replayed_and_has_held() {
             0,
         )
     };
+
     let recheck =
         |old: ReportedState, new: ReportedState| assess(&snapshot([Some(old), Some(new)]), &again);
     let second = plan(recheck(
@@ -310,6 +311,7 @@ fn a_writer_outside_the_fence_prevents_a_planned_move_and_no_failover() {
             "a superuser writes"
         );
     }
+
     assert!(
         readiness(&servers, &servers, &promote)
             .iter()
@@ -352,6 +354,7 @@ fn a_stuck_writer_is_left_only_after_its_guard_or_an_approval() {
         ];
         assess(&Snapshot::new(servers, at(0)), &request(op))
     };
+
     assert!(
         plan(verdict(&op, Stuck::Hangs, true, Some(&stream)))
             .steps
@@ -397,6 +400,7 @@ fn a_stuck_writer_is_left_only_after_its_guard_or_an_approval() {
         ))[..],
         [Hazard::Unfenced { .. }]
     ));
+
     // The standby was behind before the writer began to hang.
     op.writer_log.as_mut().unwrap().note(LogMark {
         position: 90,
@@ -427,6 +431,7 @@ fn an_unattended_promotion_needs_recent_evidence_of_a_small_loss() {
         }]
     );
     assert_eq!(hazards(verdict(op("ab"), &standby)), [Hazard::UnknownLoss]);
+
     // The daemon was down. Only the standby can show that it followed until the end.
     assert_eq!(
         hazards(verdict(seen("ab", 1, 50, 60), &standby)),
@@ -450,11 +455,13 @@ fn loss_is_measured_against_the_last_writer_and_never_against_a_fenced_one() {
             0,
         )
     };
+
     let servers = snapshot([
         Some(fenced(WriteRole::Fenced)),
         Some(fenced(WriteRole::Standby)),
         None,
     ]);
+
     // Each kind of history is enough: the checks, the journal, or the fence record alone.
     for op in [
         seen("abc", 2, 900, 1),
@@ -534,6 +541,7 @@ fn a_standby_that_was_promoted_by_hand_does_not_win_unasked() {
         let AttemptVerdict::Ask { question, hazards } = assess(&servers, &request(&op)) else {
             panic!("{op:?}")
         };
+
         assert!(
             question.contains("a has 50 bytes of log that b lacks"),
             "{question}"
@@ -580,6 +588,7 @@ fn an_approval_covers_a_standby_that_still_follows_the_rival_writer() {
             Some(standby),
         ])
     };
+
     let op = op("abc");
     let asked = hazards(assess(&servers(90), &request(&op)));
     let approved = Request {
@@ -669,6 +678,7 @@ fn a_server_whose_fence_was_interrupted_is_not_said_to_accept_writes() {
             &request(op),
         ))
     };
+
     let demote = DatabaseOp {
         role: DatabaseRole::Reader,
         region: "a".to_owned(),
@@ -694,6 +704,7 @@ fn a_completed_promotion_stands_against_the_server_that_it_replaced() {
         5,
         5,
     );
+
     // The old writer has more of its log, and even a newer timeline.
     let servers = snapshot([Some(wal(WriteRole::Writer, 3, 900)), Some(writer)]);
     assert_eq!(fences(&plan(assess(&servers, &request(&op("ab"))))), [0]);
@@ -755,6 +766,7 @@ fn an_undone_fence_is_restored_only_while_the_successor_accepts_writes() {
             5,
         ))
     };
+
     for (successor, fenced) in [
         (successor(WriteRole::Writer), vec![0]),
         (successor(WriteRole::Fenced), vec![]),

@@ -34,6 +34,7 @@ impl Timelines {
             let half = |digits| u32::from_str_radix(digits, 16).ok().map(u64::from);
             Some((timeline, half(high)? << 32 | half(low)?))
         };
+
         let lines = history
             .lines()
             .map(str::trim)
@@ -73,6 +74,7 @@ impl Timelines {
     /// The log file that holds the byte before `end`, and the number of its bytes up to `end`.
     pub fn segment(&self, end: u64, segment_size: u64) -> (String, u64) {
         let number = end.saturating_sub(1) / segment_size;
+
         // The file in which a timeline ends is copied to the next timeline, and only the copy is
         // certain to be kept.
         let ancestor = self

@@ -19,6 +19,7 @@ pub(super) fn writer(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
     if state.role == WriteRole::Writer {
         return promoted(case, candidate);
     }
+
     if !state.is_primary() && state.chosen {
         let why =
             format!("{name} was asked to become the writer, and Patroni has yet to promote it");
@@ -27,6 +28,7 @@ pub(super) fn writer(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
             why,
         });
     }
+
     if case.request.patient {
         let why = format!("{name} may still be promoted by an earlier attempt");
         return Err(AttemptVerdict::Wait {
@@ -34,6 +36,7 @@ pub(super) fn writer(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
             why,
         });
     }
+
     let stands = if state.is_primary() {
         "accepts no writes yet"
     } else {
@@ -72,12 +75,14 @@ pub(super) fn promoted(
     let Some(record) = &state.record else {
         return unfinished("it has no fence record yet");
     };
+
     if record.key != case.request.key && record.token > case.request.token {
         return Err(AttemptVerdict::Stale(format!(
             "{name} was taken over by {} ({})",
             record.key, record.token
         )));
     }
+
     if record.key != case.request.key || record.is_fence() {
         return unfinished("its fence record does not show the promotion yet");
     }
@@ -87,6 +92,7 @@ pub(super) fn promoted(
     if !record.notes.written {
         return unfinished("no commit has been acknowledged there yet");
     }
+
     let mut plan = AttemptPlan {
         writer: Some(id),
         how: How::Earlier,
@@ -101,6 +107,7 @@ pub(super) fn promoted(
         }
         provider::Transfer::owe_fences(case, &mut plan);
     }
+
     Ok(AttemptVerdict::Already(plan.into()))
 }
 
@@ -108,6 +115,7 @@ pub(super) fn reader(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
     if let Some((id, absence)) = case.snapshot.absent().find(|(id, _)| is_target(case, *id)) {
         return Err(case.unreachable(id, absence));
     }
+
     let writer = fencing::writer(case);
     let mut plan = AttemptPlan {
         writer: writer.map(|(id, _)| id),
@@ -129,6 +137,7 @@ pub(super) fn reader(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
         writer.map_or(Ok(()), |writer| follows(case, target, writer))?;
         fencing::rejoin(case, target, writer, &mut plan);
     }
+
     Ok(AttemptVerdict::Already(plan.into()))
 }
 
@@ -137,6 +146,7 @@ pub(super) fn unfenced(case: Case<'_>, writer: &ReportedState) -> Vec<ServerId> 
     let Some(record) = &writer.record else {
         return Vec::new();
     };
+
     let is_named = |id: &ServerId| match &record.notes.unfenced {
         Some(servers) => servers.contains(&case.op().nodes[*id].target.address.to_string()),
         None => record.owed.as_deref() == Some(case.region(*id)),
@@ -145,6 +155,7 @@ pub(super) fn unfenced(case: Case<'_>, writer: &ReportedState) -> Vec<ServerId> 
     if case.op().patroni.is_some() {
         servers.dedup_by_key(|id| case.region(*id));
     }
+
     servers
 }
 
@@ -189,6 +200,7 @@ fn follows(
     {
         return Ok(());
     }
+
     Err(AttemptVerdict::refuse(
         format!(
             "{} does not follow {} yet",

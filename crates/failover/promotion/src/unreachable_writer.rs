@@ -78,6 +78,7 @@ impl<'a> UnreachableRisks<'a> {
             );
             return Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff));
         }
+
         let (within, elsewhere): (Vec<_>, Vec<_>) =
             absent.clone().partition(|(id, _)| case.is_own(*id));
         if let ([(id, absence), ..], []) = (within.as_slice(), elsewhere.as_slice())
@@ -126,6 +127,7 @@ impl<'a> UnreachableRisks<'a> {
                     server: case.address(id),
                 }));
         }
+
         let alive = unseen.writer_is_alive();
         if alive {
             unseen.hazards.push(Hazard::WriterAlive);
@@ -137,6 +139,7 @@ impl<'a> UnreachableRisks<'a> {
         {
             unseen.hazards.push(Hazard::StillConnected);
         }
+
         match unseen.estimate {
             Some(Estimate { doubt: Some(_), .. }) => unseen.hazards.push(Hazard::UnknownLoss),
             Some(Estimate {
@@ -149,6 +152,7 @@ impl<'a> UnreachableRisks<'a> {
             }
             _ => {}
         }
+
         Ok(unseen)
     }
 
@@ -162,6 +166,7 @@ impl<'a> UnreachableRisks<'a> {
             .writer_log
             .as_ref()
             .is_some_and(|log| log.has_rival());
+
         // The daemon has opened no obligations for a promotion whose outcome it never got.
         let is_unknown = case
             .op()
@@ -254,6 +259,7 @@ fn allowed_loss(case: Case<'_>, (_, candidate): Reachable<'_>) -> MaximumLag {
         .absent()
         .all(|(_, absence)| absence.stuck == Some(Stuck::Hangs));
     let is_connected = candidate.stream.is_some() && case.snapshot.upstream(candidate).is_none();
+
     // A guard ends the connection, and is asked only once the loss is accepted.
     let has_asked_guard = case
         .request
@@ -281,6 +287,7 @@ fn connected(case: Case<'_>) -> Vec<(ServerId, &Stream)> {
     {
         return Vec::new();
     }
+
     let standbys = case
         .snapshot
         .reachable()
@@ -322,6 +329,7 @@ fn loss(
             position.max(source.map_or(0, |source| source.log.position())),
         ),
     };
+
     // The log describes one writer, and says nothing about what is lost with its unreachable rival.
     let is_contested = case.op().writer_log.as_ref().is_some_and(|log| {
         if candidate.is_primary() {
@@ -330,6 +338,7 @@ fn loss(
                     .others(own.0)
                     .any(|(other, _)| Some(other) == log.server());
         }
+
         // Patroni replaces a leader within its region. Between regions, only a recorded promotion
         // decides.
         let mut regions = case.snapshot.absent().map(|(id, _)| case.region(id));
@@ -345,6 +354,7 @@ fn loss(
     {
         estimate.doubt.get_or_insert(Doubt::Rewound);
     }
+
     let has_given_way = case.declaration(own.0).is_some_and(|it| it.is_fenced());
     if is_contested
         || has_given_way
@@ -352,6 +362,7 @@ fn loss(
     {
         estimate.doubt.get_or_insert(Doubt::Usurped);
     }
+
     if case
         .snapshot
         .absent()
@@ -359,6 +370,7 @@ fn loss(
     {
         estimate.doubt.get_or_insert(Doubt::Unflushed);
     }
+
     // A fence proves nothing about a server that the same move may have promoted.
     let fences = [Some(candidate), source]
         .into_iter()
@@ -374,5 +386,6 @@ fn loss(
     if is_open && estimate.doubt != Some(Doubt::NeverFollowed) {
         estimate.doubt = Some(Doubt::UnfinishedMove);
     }
+
     (estimate.at_least.is_some() || estimate.doubt.is_some()).then_some(estimate)
 }

@@ -240,6 +240,7 @@ impl std::fmt::Display for ChangeRefusal {
             };
             write!(f, "; on {region} ({address}{database}):")?;
         }
+
         self.fix
             .iter()
             .try_for_each(|statement| write!(f, " {}", statement.sql))

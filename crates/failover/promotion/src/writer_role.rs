@@ -30,6 +30,7 @@ impl Case<'_> {
                 .iter()
                 .any(|it| it.name == slot.name && is_copy(it))
         };
+
         let missing = writer
             .profile
             .role
@@ -69,6 +70,7 @@ impl Case<'_> {
             );
             defects.push(Defect::new(Concern::Readiness, what));
         }
+
         let settings = [
             (
                 theirs.archives && !own.archives,
@@ -89,6 +91,7 @@ impl Case<'_> {
                 Defect::new(Concern::Note, what).fix([format!("ALTER SYSTEM SET {setting};")]),
             );
         }
+
         defects
     }
 }
@@ -100,6 +103,7 @@ pub fn superseded_slots(snapshot: &Snapshot, writer: ServerId) -> Vec<(ServerId,
     let Some(state) = snapshot.state(writer) else {
         return Vec::new();
     };
+
     let theirs = &state.profile.role;
     let has_moved = |slot: &Slot| {
         let successor = theirs
@@ -117,6 +121,7 @@ pub fn superseded_slots(snapshot: &Snapshot, writer: ServerId) -> Vec<(ServerId,
             })
         }
     };
+
     let standbys = snapshot
         .reachable()
         .filter(|(_, it)| !it.is_primary() && it.promotion() == state.promotion());

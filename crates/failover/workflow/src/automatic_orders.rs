@@ -36,6 +36,7 @@ impl Execution {
         if self.returned.is_some() {
             return;
         }
+
         for position in 0..self.stages.len() {
             let stage = &self.stages[position];
             let answers = if is_crashing(stage, seen) {
@@ -45,6 +46,7 @@ impl Execution {
             };
             self.stages[position].obsolete_question = answers.map(|(description, _)| description);
         }
+
         self.certain_since = self
             .is_loss_certain(seen)
             .then(|| self.certain_since.unwrap_or(now));
@@ -68,10 +70,12 @@ impl Execution {
         let Some(stage) = self.position(name).map(|position| &self.stages[position]) else {
             return Ok(());
         };
+
         stage.check_enough_approvers(*what, by)?;
         if *what != OrderVerb::Approve {
             return Ok(());
         }
+
         match stage.obsolete_question.as_ref() {
             None => Ok(()),
             Some(why) => Err(format!(
@@ -100,6 +104,7 @@ impl Execution {
                 why,
             ),
         };
+
         let order = ExecutionOrder {
             of,
             what,
@@ -123,6 +128,7 @@ impl Execution {
         if !waits {
             return None;
         }
+
         Some(format!(
             "{gone}; it stays open, because {} may have changed something",
             changed.join(", ")
@@ -139,6 +145,7 @@ impl Execution {
         if !self.waits_for_operator() {
             return None;
         }
+
         if self
             .stages
             .iter()
@@ -149,6 +156,7 @@ impl Execution {
                 return Some(AutomaticOrder::Ends(self.describe_early_end(&why)));
             }
         }
+
         self.confirmed(seen, now)
             .or_else(|| self.asks_again(seen, now))
             .or_else(|| self.adopts_writer(seen))
@@ -185,6 +193,7 @@ impl Execution {
         if self.hold.is_some() || !self.cause.is_automatic() {
             return None;
         }
+
         let stage = &self.stages[position];
         let is_outdated = matches!(stage.phase, Phase::Asking { .. } | Phase::Failed)
             && node.since > stage.waits_since?;
@@ -204,6 +213,7 @@ impl Execution {
                 stage.plan.name
             );
         }
+
         text
     }
 
@@ -221,6 +231,7 @@ impl Execution {
         let Cause::Flip { region: name, .. } = &self.cause else {
             return None;
         };
+
         let asks = |stage: &Stage| {
             stage.plan.confirms_loss
                 && matches!(stage.phase, Phase::Asking { .. })
@@ -230,6 +241,7 @@ impl Execution {
         if self.held() {
             return None;
         }
+
         self.certain_since
             .filter(|since| now.since(*since) >= self.stages[position].plan.confirms_after)?;
         seen.regions
@@ -257,6 +269,7 @@ impl Execution {
             if waiting.peek().is_none() || self.hold.is_some() {
                 return None;
             }
+
             let mut description = None;
             for stage in waiting {
                 let (why, since) = self.answers_again(stage, seen)?;
@@ -267,12 +280,15 @@ impl Execution {
                 };
                 description.as_ref()?;
             }
+
             return description;
         };
+
         // The source also serves as a standby, and the clients must still follow their writer.
         if !self.plan.ties.follows.is_empty() || self.promoted_by_hand(seen).is_some() {
             return None;
         }
+
         let region = seen.regions.get(&self.plan.health_key(name))?;
         let since = moment(region.since);
         match health {
@@ -297,10 +313,12 @@ impl Execution {
         let (Cause::Person(_), Some((workflow, region))) = (&self.cause, &self.blocks) else {
             return None;
         };
+
         // A trigger would only start it again, with the same question.
         if !self.plan.ties.follows.is_empty() && *workflow == self.plan.workflow {
             return None;
         }
+
         let lost = seen
             .regions
             .get(region)
@@ -369,6 +387,7 @@ impl Execution {
         else {
             return None;
         };
+
         let asked = stage.waits_since?;
         let back = |node: &SeenNode| {
             matches!(node.role, NodeRole::Writer | NodeRole::Fenced) && node.since > asked
@@ -394,6 +413,7 @@ impl Execution {
         if self.held() {
             return None;
         }
+
         self.stages
             .iter()
             .enumerate()

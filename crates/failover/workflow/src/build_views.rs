@@ -111,6 +111,7 @@ impl Execution {
                 .collect::<Vec<_>>()
                 .join(", ")
         };
+
         let undone = names(true);
         let left = names(false);
         let undone = if undone.is_empty() {
@@ -144,6 +145,7 @@ impl Execution {
             }
         });
         let ending = self.ending.is_some() || self.main_is_over();
+
         // In a part that is no longer active, only a stage with an unknown outcome still needs an
         // order.
         let stages = self
@@ -164,16 +166,19 @@ impl Execution {
                 choices.insert(0, OrderVerb::Retry);
                 what.push_str(&format!(" (Since then: {why})"));
             }
+
             if stage.cannot_be_checked() {
                 what.push_str(
                     ". Check at its target whether the call has taken effect: `not-applied` \
                      repeats it, and `applied` continues with the next stage",
                 );
             }
+
             // A cancelled execution would still wait for the outcome of this stage.
             if !ending && !stage.is_open() {
                 choices.push(OrderVerb::Cancel);
             }
+
             let commands = choices
                 .iter()
                 .map(|order| self.command(*order, stage))
@@ -234,6 +239,7 @@ impl Execution {
                 .collect(),
             _ => Vec::new(),
         };
+
         StageView {
             name: stage.plan.name.clone(),
             agent: stage.plan.op.agent().to_owned(),

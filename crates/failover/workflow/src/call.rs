@@ -413,6 +413,7 @@ impl DatabaseOp {
         for own in op.nodes.iter_mut().filter(|own| *own == node) {
             own.region.clone_from(&op.region);
         }
+
         op.owed = Some(Box::new(fence));
         let what = format!(
             "fence the old writer of `{}` in {name}, which {} has replaced",

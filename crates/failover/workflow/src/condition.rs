@@ -72,12 +72,14 @@ impl Condition {
                 .collect();
             names.join(" or ")
         };
+
         if !self.from.is_empty() && !self.from.contains(&ends.deactivate) {
             return Some(format!("only for a move from {}", names(&self.from)));
         }
         if !self.to.is_empty() && !self.to.contains(&ends.activate) {
             return Some(format!("only for a move to {}", names(&self.to)));
         }
+
         self.parameter.clone()
     }
 }
@@ -108,6 +110,7 @@ impl Only {
                 self.describe_health()
             ));
         }
+
         if !self.failed.is_empty() {
             let names: Vec<String> = self
                 .failed
@@ -116,10 +119,12 @@ impl Only {
                 .collect();
             description.push(format!("{} has failed", names.join(" or ")));
         }
+
         if !self.ended.is_empty() {
             let ends: Vec<&str> = self.ended.iter().map(|end| end.as_str()).collect();
             description.push(format!("the execution has {}", ends.join(" or ")));
         }
+
         format!("only if {}", description.join(" and "))
     }
 

@@ -26,6 +26,7 @@ impl Plan {
         });
         let stage = PlannedStage::new(self.unused_name("confirm", ".loss"), Vec::new(), policy, op);
         self.make_room(0);
+
         // Not only the first stages, because those can be skipped.
         self.stages.iter_mut().for_each(|stage| stage.needs.push(0));
         self.stages.insert(

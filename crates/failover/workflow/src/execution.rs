@@ -206,6 +206,7 @@ impl Execution {
             next.records
                 .extend(given_up.find_map(|stage| stage.give_up(self.subject(stage))));
         }
+
         if next.records.is_empty() {
             let order = self
                 .giving_way_record()
@@ -213,6 +214,7 @@ impl Execution {
             next.records
                 .extend(order.or_else(|| self.automatic_order_record()));
         }
+
         if next.records.is_empty() && context.open {
             self.expire(context, &mut next);
         }
@@ -226,6 +228,7 @@ impl Execution {
         if context.open {
             self.call(context, &mut next);
         }
+
         next
     }
 
@@ -286,6 +289,7 @@ impl Execution {
                     next.wake(over);
                     continue;
                 }
+
                 let reason = "the daemon was restarted before the answer came".to_owned();
                 let outcome = Outcome::Unknown { reason, shut: None };
                 next.records
@@ -372,6 +376,7 @@ impl Execution {
         if self.held() || disarmed || self.awaits_provider() {
             return;
         }
+
         for stage in self
             .stages
             .iter()
@@ -384,6 +389,7 @@ impl Execution {
             if !expires {
                 continue;
             }
+
             if context.now >= deadline {
                 next.records.push(Record::Expired(Expired {
                     of: self.subject(stage),
@@ -392,6 +398,7 @@ impl Execution {
                 next.wake(deadline);
             }
         }
+
         if !next.records.is_empty()
             || self.waits_for_operator()
             || self.ending.is_some()
@@ -399,6 +406,7 @@ impl Execution {
         {
             return;
         }
+
         let deadline = self.clock + self.plan.timeout;
         if context.now >= deadline {
             next.records.push(Record::Expired(Expired {
@@ -428,12 +436,14 @@ impl Execution {
                             .push(Record::Order(ExecutionOrder { of, what, by }));
                         continue;
                     }
+
                     if stage.plan.awaits_ttls
                         && stage.ttl_wait.is_none_or(|wait| context.now < wait.ends())
                     {
                         stage.ttl_wait.inspect(|wait| next.wake(wait.ends()));
                         continue;
                     }
+
                     Act::Apply
                 }
                 Phase::Backoff { until } if !held && self.is_in_active_part(stage) => {
@@ -454,6 +464,7 @@ impl Execution {
                 }
                 _ => continue,
             };
+
             let attempt = stage.attempt_of(act);
             let of = self.subject(stage);
             let heard = String::new();
@@ -477,9 +488,11 @@ impl Execution {
                 Phase::Checking { intent, .. } => (*intent, Act::Observe),
                 _ => continue,
             };
+
             if intent.epoch != context.epoch || stage.in_flight.overdue(intent.index).is_some() {
                 continue;
             }
+
             let call = Call {
                 execution: self.id.clone(),
                 stage: stage.plan.name.clone(),
@@ -543,6 +556,7 @@ impl Execution {
                 return Err(Illegal(format!("`{}` is under way", self.id)));
             }
         }
+
         Turn::note(&mut self.turns, record, stamp.at);
         if before
             .into_iter()
@@ -554,11 +568,13 @@ impl Execution {
             // zero.
             self.restart_clocks(now);
         }
+
         for stage in &mut self.stages {
             let since = stage.waits_since.unwrap_or(stamp.at);
             stage.waits_since = stage.waits_for_operator().then_some(since);
             stage.obsolete_question = None;
         }
+
         // The next comparison with observations computes these again.
         self.automatic_order = None;
         self.stays_because = None;
@@ -571,6 +587,7 @@ impl Execution {
         let Subject::Stage { stage: name, .. } = &intent.of else {
             return Err(Illegal(format!("intent {token} names no stage")));
         };
+
         let stage = self.position(name).map(|at| &self.stages[at]);
         let stage = stage.ok_or_else(|| Illegal(format!("`{}` has no stage `{name}`", self.id)))?;
         if intent.act == Act::Apply {
@@ -592,6 +609,7 @@ impl Execution {
                 )));
             }
         }
+
         Ok(())
     }
 
@@ -602,6 +620,7 @@ impl Execution {
         let Some(failed) = self.position(stage) else {
             return;
         };
+
         let undone = match self.stages[failed].plan.policy.on_failure {
             OnFailure::Abort => false,
             OnFailure::Rollback => true,
@@ -618,6 +637,7 @@ impl Execution {
             self.stages[failed].needs_operator(&why);
             return;
         }
+
         let why = self.stages[failed].description.clone();
         self.ending.get_or_insert(Ending::Failed {
             stage: stage.clone(),

@@ -29,6 +29,7 @@ impl Execution {
                 })
             })
         };
+
         let give_up = |stage: &Stage| {
             let intent = match stage.phase {
                 _ if stage.request.is_sent() => return None,
@@ -39,6 +40,7 @@ impl Execution {
                 | Phase::Unresolved { apply } => apply,
                 _ => return None,
             };
+
             let outcome = Outcome::Unknown {
                 reason: "its answer is no longer awaited".to_owned(),
                 shut: None,
@@ -54,6 +56,7 @@ impl Execution {
                 lost: false,
             })))
         };
+
         let mut active = self
             .stages
             .iter()

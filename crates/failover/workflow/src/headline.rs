@@ -30,6 +30,7 @@ pub fn headline(view: &ExecutionView, seen: &Seen) -> String {
     if !databases.is_empty() {
         return joined(databases, view);
     }
+
     // A service that moves in steps has several moves. Show the last completed move, or else the
     // last planned one.
     let last = |what: &Moved| {
@@ -47,6 +48,7 @@ pub fn headline(view: &ExecutionView, seen: &Seen) -> String {
             lines.push(service(name, each, seen, view));
         }
     }
+
     joined(lines, view)
 }
 
@@ -84,6 +86,7 @@ fn database(name: &str, each: &Move, all: &Seen, view: &ExecutionView) -> String
     let Some(seen) = all.databases.get(name).filter(|seen| seen.asked > news) else {
         return unobserved(name, each, all, view);
     };
+
     let writers: Vec<_> = seen.writers().collect();
     match writers.as_slice() {
         [(region, writer)] => {
@@ -100,6 +103,7 @@ fn database(name: &str, each: &Move, all: &Seen, view: &ExecutionView) -> String
                      {since}"
                 );
             }
+
             // A later change of the writer within the region had an outage of its own.
             let is_from_move = each
                 .done
@@ -111,6 +115,7 @@ fn database(name: &str, each: &Move, all: &Seen, view: &ExecutionView) -> String
                 _ => String::new(),
             };
             let since = moment(writer.since);
+
             // An old writer that has answered since the move is fenced, or will be in a moment.
             let out_of_sight = |old: &&str| {
                 let node = seen.nodes.get(*old);
@@ -170,6 +175,7 @@ fn without_writer(
     } else {
         format!("Nobody can write to `{name}`{since}: {nodes}")
     };
+
     // Running the move again would target the server that has just stopped responding.
     let is_silent = seen
         .nodes
@@ -178,6 +184,7 @@ fn without_writer(
     if is_silent && view.state.is_over() && each.done.is_some() {
         return who;
     }
+
     format!("{who}{}", recovery_commands(each, all, view))
 }
 
@@ -221,6 +228,7 @@ fn service(name: &str, each: &Move, seen: &Seen, view: &ExecutionView) -> String
             None => format!("The clients of `{name}` were not moved"),
         };
     };
+
     let lost: BTreeMap<_, _> = regions
         .iter()
         .filter_map(|region| {
@@ -282,6 +290,7 @@ fn recovery_commands(each: &Move, seen: &Seen, view: &ExecutionView) -> String {
         None if view.state == State::Paused => {}
         None => ways.push("The execution is still running".to_owned()),
     }
+
     if let Some(Shut {
         region, way_back, ..
     }) = each.shut.as_ref().filter(|shut| !shut.way_back.is_empty())
@@ -293,5 +302,6 @@ fn recovery_commands(each: &Move, seen: &Seen, view: &ExecutionView) -> String {
             "To let applications write again{place}, if no other server was promoted: {way_back}"
         ));
     }
+
     ways.iter().map(|way| format!(". {way}")).collect()
 }

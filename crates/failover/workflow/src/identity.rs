@@ -63,18 +63,21 @@ impl Identity {
                         uid: uid.parse().ok()?,
                     });
                 }
+
                 if let Some(credential) = proof.strip_prefix("credential ") {
                     return Some(Self::Person {
                         name,
                         credential: credential.to_owned(),
                     });
                 }
+
                 if let Some(credential) = proof.strip_prefix("unlinked, ") {
                     return Some(Self::Unlinked {
                         name,
                         credential: credential.to_owned(),
                     });
                 }
+
                 Some(Self::Program {
                     name,
                     credential: proof.strip_prefix("program, credential ")?.to_owned(),

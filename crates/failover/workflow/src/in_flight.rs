@@ -49,10 +49,12 @@ impl InFlight {
             outcome,
             Outcome::Applied { .. } | Outcome::NotApplied { .. }
         );
+
         // A late answer to a call that was given up counts only if it is certain.
         if self.answer(intent).is_some() || (self.overdue(intent).is_none() && !certain) {
             return false;
         }
+
         self.received = Some((intent, outcome.clone()));
         true
     }

@@ -34,12 +34,14 @@ impl Turn {
             Record::Expired(expired) => (&expired.of, None, "has timed out".to_owned()),
             _ => return,
         };
+
         if turns.len() >= TURNS_MAX {
             let spare = (0..turns.len())
                 .filter(|at| turns[*at].person().is_none())
                 .min_by_key(|at| at.abs_diff(TURNS_MAX / 2));
             turns.remove(spare.unwrap_or(TURNS_MAX / 2));
         }
+
         let stage = if let Subject::Stage { stage, .. } = of {
             Some(stage.clone())
         } else {

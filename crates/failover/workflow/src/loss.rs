@@ -78,6 +78,7 @@ mod tests {
             detail: String::new(),
             at: Timestamp::UNIX_EPOCH,
         };
+
         assert!(loss(false).summary().starts_with("No transaction"));
         assert!(loss(true).summary().contains("may be lost") && !loss(true).repeats(&loss(false)));
     }

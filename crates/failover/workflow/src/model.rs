@@ -93,6 +93,7 @@ impl Workflow {
     /// The positions of the stages, in dependency order.
     pub(super) fn in_order(&self) -> Vec<usize> {
         let mut order: Vec<usize> = Vec::with_capacity(self.stages.len());
+
         // The needs form no cycle, so that each round places at least one stage.
         while order.len() < self.stages.len() {
             let next = (0..self.stages.len()).find(|at| {
@@ -107,6 +108,7 @@ impl Workflow {
                 None => break,
             }
         }
+
         order
     }
 

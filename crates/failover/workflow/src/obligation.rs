@@ -156,6 +156,7 @@ impl Obligation {
             }
             Phase::Idle { .. } | Phase::Unresolved => {}
         }
+
         next
     }
 
@@ -184,6 +185,7 @@ impl Obligation {
             // it from a stage.
             fence.owed.get_or_insert_default();
         }
+
         Call {
             execution: self.execution.clone(),
             // The key differs from the stage's key, so that a target which remembers idempotency
@@ -245,6 +247,7 @@ impl Obligation {
                 let Phase::Idle { .. } = self.phase else {
                     return Err(Illegal(format!("{} is not idle", self.subject())));
                 };
+
                 self.attempts = intent.attempt;
                 intent.heard.clone_into(&mut self.description);
                 self.phase = Phase::Running {
@@ -256,6 +259,7 @@ impl Obligation {
                 let Phase::Running { intent, .. } = self.phase else {
                     return Err(Illegal(format!("{} awaits no answer", self.subject())));
                 };
+
                 if intent.index != answer.intent {
                     return Err(Illegal(format!(
                         "{} awaits no answer to {}",
@@ -263,6 +267,7 @@ impl Obligation {
                         answer.intent
                     )));
                 }
+
                 outcome_text(&answer.outcome).clone_into(&mut self.description);
                 self.in_flight.settle();
                 self.phase = match &answer.then {
@@ -292,6 +297,7 @@ impl Obligation {
                 if *what == OrderVerb::Applied {
                     return Ok(true);
                 }
+
                 let act = match self.phase {
                     Phase::Idle { act, .. } => act,
                     Phase::Running { .. } | Phase::Unresolved => Act::Apply,
@@ -300,6 +306,7 @@ impl Obligation {
             }
             _ => return Err(Illegal(format!("{} takes no such record", self.subject()))),
         }
+
         Ok(false)
     }
 }

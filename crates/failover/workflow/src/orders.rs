@@ -79,6 +79,7 @@ impl Execution {
                         names.join(", ")
                     ));
                 };
+
                 // A stage whose outcome is unknown can still be resolved or checked again while the
                 // execution ends.
                 let resolves_outcome = matches!(what, OrderVerb::Applied | OrderVerb::NotApplied)
@@ -89,6 +90,7 @@ impl Execution {
                 {
                     return Err(format!("`{}` is ending", self.id));
                 }
+
                 self.stages[at].may(what)
             }
             Subject::Obligation(id) => Err(format!("{id} is an obligation, not an execution")),
@@ -109,9 +111,11 @@ impl Execution {
                 .filter(|stage| takes(stage))
                 .collect();
         }
+
         if meant.is_empty() && what != OrderVerb::Skip {
             meant = self.stages.iter().filter(takes).collect();
         }
+
         match (meant.as_slice(), waiting.as_slice()) {
             ([one], _) => Ok(self.subject(one)),
             ([], []) => Err(format!(
@@ -162,6 +166,7 @@ impl Execution {
                 let stage = self.stage_mut(&order.of)?;
                 stage.retried = retried;
                 stage.order(what, &order.by, at, now)?;
+
                 // Skipping a stage whose condition does not hold is not an exception.
                 if let Some(why) = not_needed
                     && what == OrderVerb::Skip
@@ -178,6 +183,7 @@ impl Execution {
             }
             _ => {}
         }
+
         Ok(())
     }
 }
@@ -213,9 +219,11 @@ impl Stage {
                 ));
             }
         };
+
         if fits {
             return Ok(());
         }
+
         let choices: Vec<_> = self
             .choices()
             .iter()
@@ -257,6 +265,7 @@ impl Stage {
         let Some(approvers) = self.joint_approvers() else {
             return Ok(());
         };
+
         Err(
             match (what, by.identity().objection_to_approving(&approvers)) {
                 (OrderVerb::Approve, Some(NotAnotherPerson::Same)) => {
@@ -304,6 +313,7 @@ impl Stage {
         let Op::Approval(approval) = &self.plan.op else {
             return false;
         };
+
         // Replay must count as the release that wrote the journal did. New orders pass a stricter
         // check.
         if !self
@@ -313,6 +323,7 @@ impl Stage {
         {
             self.approvers.push(by.clone());
         }
+
         let missing = (approval.persons as usize).saturating_sub(self.approvers.len());
         if missing > 0 {
             let who = self
@@ -327,6 +338,7 @@ impl Stage {
                 question: self.description.clone(),
             };
         }
+
         missing > 0
     }
 
@@ -344,13 +356,16 @@ impl Stage {
             _ if matches!(self.phase, Phase::Asking { .. }) => self.approved_by.clear(),
             _ => {}
         }
+
         if what == OrderVerb::Approve && self.needs_more(by) {
             return Ok(());
         }
+
         self.approvers.clear();
         if what == OrderVerb::NotApplied {
             self.request = Default::default();
         }
+
         match (what, &self.phase) {
             (OrderVerb::Retry, Phase::Unresolved { apply } | Phase::Uncertain { apply, .. }) => {
                 self.inconclusive_checks = 0;
@@ -365,9 +380,11 @@ impl Stage {
                 let is_recheck = what == OrderVerb::Retry
                     && matches!(phase, Phase::Asking { .. } | Phase::Declined);
                 self.approved = (self.approved && !is_recheck) || what == OrderVerb::Approve;
+
                 // For a database, "not applied" does not prove that nothing changed: a server may
                 // be fenced without a promotion.
                 self.touched &= what != OrderVerb::NotApplied || self.plan.op.database().is_some();
+
                 // The stage gets all its attempts and its whole timeout again.
                 self.tries = 0;
                 self.inconclusive_checks = 0;
@@ -403,10 +420,12 @@ impl Stage {
                         .collect();
                     self.unfenced.dedup();
                 }
+
                 self.settle(Settled::Vouched, at);
             }
             (OrderVerb::Pause | OrderVerb::Resume | OrderVerb::Cancel, _) => {}
         }
+
         Ok(())
     }
 }

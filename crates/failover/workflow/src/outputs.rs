@@ -59,6 +59,7 @@ impl Shut {
                 ..Self::since(at)
             });
         }
+
         match outcome.shut() {
             Some(Self {
                 request: Some(_),
@@ -114,6 +115,7 @@ fn identifier(text: &str) -> usize {
             .find(|c: char| !c.is_alphanumeric() && c != '_')
             .unwrap_or(text.len());
     };
+
     // A quote within it is doubled.
     let mut ends = quoted.match_indices('"').map(|(at, _)| at);
     while let Some(at) = ends.next() {
@@ -122,5 +124,6 @@ fn identifier(text: &str) -> usize {
         }
         ends.next();
     }
+
     text.len()
 }

@@ -54,12 +54,14 @@ impl Workflow {
                 Unplannable::new("the target region is not known").help("name it with `activate`")
             })?,
         };
+
         if activate == deactivate {
             let name = config.regions.name(activate);
             return Err(Unplannable::new(format!(
                 "`{name}` cannot be both the source and the target"
             )));
         }
+
         Ok(Ends {
             activate,
             deactivate,
@@ -83,6 +85,7 @@ impl Workflow {
                 ..PlannedStage::new(name, needs, stage.policy, op)
             })
         };
+
         let each = self.stages.iter().enumerate();
         let stages: Vec<PlannedStage> = each
             .map(|(at, stage)| {
@@ -123,6 +126,7 @@ impl Workflow {
         {
             return Ok(Vec::new());
         }
+
         let mut undos = Vec::new();
         for of in self.in_order().into_iter().rev() {
             let stage = &self.stages[of];
@@ -144,6 +148,7 @@ impl Workflow {
                     }
                 }
             };
+
             // A failed rollback must not go unnoticed.
             let policy = StagePolicy {
                 on_failure: OnFailure::Pause,
@@ -154,6 +159,7 @@ impl Workflow {
                 stage: PlannedStage::new(stage.undone_by(), Vec::new(), policy, op),
             });
         }
+
         Ok(undos)
     }
 
@@ -172,6 +178,7 @@ impl Workflow {
             "workflow" => Some(self.name.clone()),
             _ => None,
         };
+
         op.operation_mut()
             .each_text(&mut |text| *text = template::fill(text, &value));
         op.operation().check_filled()?;
@@ -182,6 +189,7 @@ impl Workflow {
         else {
             return Ok(op);
         };
+
         let agent = template::fill(agent, &value);
         let mut agents = named_agents(config, &agent);
         let Some(PlannedAgent { name, reached }) = agents.next() else {
@@ -197,6 +205,7 @@ impl Workflow {
                 )),
             );
         };
+
         Ok(Op::Remote(RemoteOp {
             agent: name,
             reached,

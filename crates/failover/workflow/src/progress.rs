@@ -56,6 +56,7 @@ impl ExecutionView {
             let Moved::Database(cluster) = &each.what else {
                 return None;
             };
+
             let of_earlier_release = || {
                 let execution = self.id.clone();
                 let region = each.done.and(each.to.first())?.clone();
@@ -68,6 +69,7 @@ impl ExecutionView {
                     occasion: None,
                 })
             };
+
             Some((
                 cluster.as_str(),
                 each.promotion.clone().or_else(of_earlier_release)?,
@@ -128,6 +130,7 @@ impl Execution {
                 _ => {}
             }
         }
+
         for (cluster, promotion) in self.promotions() {
             let own = moves
                 .iter_mut()
@@ -135,6 +138,7 @@ impl Execution {
             own.into_iter()
                 .for_each(|each| each.promotion = Some(promotion.clone()));
         }
+
         moves
     }
 }
@@ -152,6 +156,7 @@ impl Move {
                 unfenced
             };
         }
+
         let earlier = self.shut.take();
         self.shut = match (earlier, stage.shut.clone()) {
             (Some(earlier), Some(later)) => Some(Shut {
@@ -160,6 +165,7 @@ impl Move {
             }),
             (earlier, later) => earlier.or(later),
         };
+
         // The promotion lets applications in at the new writer.
         if self.done.is_some() || stage.is_promoted {
             self.shut = None;

@@ -117,6 +117,7 @@ impl RequestProgress {
                 ..Self::default()
             };
         };
+
         self.request = request;
         let taken = Duration::try_from(at.duration_since(*self.sent_at.get_or_insert(at)))
             .unwrap_or_default();
@@ -130,6 +131,7 @@ impl RequestProgress {
             }
             _ => return,
         };
+
         self.question = Some(format!(
             "{doubt} ({}). The stage continues automatically once the replica is promoted, also if \
              you promote it yourself. Resolve it as `not-applied` only if the provider shows that \

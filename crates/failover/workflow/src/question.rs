@@ -47,6 +47,7 @@ impl Execution {
         if order.what != OrderVerb::Retry || order.by != By::daemon(&order.by.why) {
             return Vec::new();
         }
+
         let last = self
             .question(stage)
             .zip(stage.hazards.clone())
@@ -100,6 +101,7 @@ impl Execution {
         {
             return Ok(self.subject(stage));
         }
+
         if what == OrderVerb::Approve
             && let Some(stage) = self
                 .stages
@@ -109,6 +111,7 @@ impl Execution {
         {
             return Ok(self.subject(stage));
         }
+
         let current: Vec<String> = open
             .map(|stage| self.describe_question(stage, what))
             .collect();
@@ -136,6 +139,7 @@ impl Execution {
             ),
             _ => format!("stage `{name}` now asks: {description}"),
         };
+
         match &stage.obsolete_question {
             Some(why) => format!("{question} (Since then: {why})"),
             None if stage.may(what).is_ok() => {

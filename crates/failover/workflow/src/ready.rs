@@ -115,6 +115,7 @@ impl Statement {
         if address.is_empty() {
             return format!("-- {region}, as the owner of its subscription\n");
         }
+
         let database = if database.is_empty() {
             String::new()
         } else {
@@ -224,6 +225,7 @@ impl ReadinessFinding {
                 quoted(path)
             ),
         };
+
         let what = format!(
             "{server} keeps {} of old data in {path}{contents}. {end}",
             Lag::Bytes(*bytes)
@@ -250,6 +252,7 @@ pub fn script<'a>(findings: impl IntoIterator<Item = &'a ReadinessFinding>) -> S
             statements.push(statement);
         }
     }
+
     // Each database once, in order of appearance.
     let mut places: Vec<String> = Vec::new();
     for statement in &statements {
@@ -258,6 +261,7 @@ pub fn script<'a>(findings: impl IntoIterator<Item = &'a ReadinessFinding>) -> S
             places.push(place);
         }
     }
+
     let block = |at: &String| {
         let here = statements
             .iter()
@@ -266,6 +270,7 @@ pub fn script<'a>(findings: impl IntoIterator<Item = &'a ReadinessFinding>) -> S
             .chain(here.map(|statement| statement.line()))
             .collect::<String>()
     };
+
     places.iter().map(block).collect()
 }
 
@@ -282,6 +287,7 @@ mod tests {
             sql: sql.into(),
             redis: false,
         };
+
         let of_redis = ReadinessFinding::stops("memory").with_fix([Statement {
             redis: true,
             ..say("eu", "CONFIG REWRITE;")
@@ -325,6 +331,7 @@ mod tests {
                 &[target.to_owned()].into(),
             )
         };
+
         assert!(of("us").is_ready() && !of("eu").is_ready());
         let towards = |region| {
             of("eu")

@@ -256,9 +256,11 @@ impl Record {
             }
             Self::Owes(owes) => owes.of.thread().into_iter().collect(),
         };
+
         if self.owed().is_some() {
             threads.push(Thread::Opens);
         }
+
         threads
     }
 }

@@ -105,6 +105,7 @@ fn again(case: &Case<'_>, reason: &str, asked: Duration, rng: &mut fastrand::Rng
             after: Duration::ZERO,
         };
     }
+
     if case.tries >= case.retry.max_attempts {
         let attempts = if case.tries == 1 {
             "attempt"
@@ -115,12 +116,14 @@ fn again(case: &Case<'_>, reason: &str, asked: Duration, rng: &mut fastrand::Rng
             why: format!("given up after {} {attempts}: {reason}", case.tries),
         };
     }
+
     let after = case.retry.wait(case.tries, rng).max(asked);
     if after >= case.left {
         return Then::Fail {
             why: format!("no time left for another attempt: {reason}"),
         };
     }
+
     Then::Again { after }
 }
 
@@ -133,11 +136,13 @@ fn unreachable(case: &Case<'_>, reason: &str, rng: &mut fastrand::Rng) -> Then {
         let Some(database) = case.op.database() else {
             return again(case, reason, Duration::ZERO, rng);
         };
+
         let tried = rounded_span(case.elapsed);
         let what = format!(
             "`{}` in {} must become a reader (not reached in {tried}: {reason})",
             database.cluster, database.region
         );
+
         // The daemon meets obligations itself, because the server may be back before its local
         // agent is.
         let op = case.op.inner().clone();
@@ -147,6 +152,7 @@ fn unreachable(case: &Case<'_>, reason: &str, rng: &mut fastrand::Rng) -> Then {
             op,
         }));
     }
+
     Then::Again {
         after: case.retry.wait(case.tries, rng).min(patience),
     }
@@ -205,6 +211,7 @@ pub(super) fn judge_owed(
     if op.database().is_some_and(|op| op.provider.is_some()) {
         after = after.min(PROVIDER_INTERVAL_MAX);
     }
+
     match (outcome, recovery(op)) {
         (Outcome::Applied { .. }, _) => Then::Done,
         // The backoff has preceded the check, and an old writer may be committing meanwhile.
@@ -606,6 +613,7 @@ mod tests {
                 "{case:?} {outcome:?}"
             );
         }
+
         for case in [
             Case {
                 op: &reader,
@@ -628,6 +636,7 @@ mod tests {
             let Then::Defer(owed) = judge(&case, &dead(), &mut rng) else {
                 panic!("{case:?}")
             };
+
             assert_eq!((owed.region.as_str(), &owed.op), ("eu", &reader));
             assert!(
                 owed.what.contains("`petstore` in eu must become a reader"),

@@ -291,6 +291,7 @@ impl Stage {
         let Some(clock) = self.clock else {
             return whole;
         };
+
         let elapsed = now.since(clock);
         let mut timeout = match act {
             Act::Apply => whole.min(self.plan.policy.timeout.saturating_sub(elapsed)),
@@ -300,6 +301,7 @@ impl Stage {
             // An address that drops packets silently must not use up more time than `DEFER_AFTER`.
             timeout = timeout.min(DEFER_AFTER.saturating_sub(elapsed));
         }
+
         timeout.max(CALL_MIN.min(whole))
     }
 
@@ -315,6 +317,7 @@ impl Stage {
         if let Some(then) = self.request.judge(act, outcome) {
             return then;
         }
+
         // Each attempt of a planned move would fence the writer again.
         if self.shut.is_none()
             && let Some(then) = self
@@ -323,6 +326,7 @@ impl Stage {
         {
             return then;
         }
+
         // The attempt has ended early, so that obligations and rejoins need not wait for the
         // verification.
         let may_continue =
@@ -332,6 +336,7 @@ impl Stage {
                 after: Duration::ZERO,
             };
         }
+
         let elapsed = self.clock.map_or(Duration::ZERO, |clock| now.since(clock));
         let left = self.plan.policy.timeout.saturating_sub(elapsed);
         if outcome.has_yielded() {
@@ -339,6 +344,7 @@ impl Stage {
                 after: LASTING_IN_A_LOST_REGION.min(left / 2),
             };
         }
+
         let case = Case {
             op: &self.plan.op,
             retry: &self.plan.policy.retry,
@@ -362,6 +368,7 @@ impl Stage {
             }
             then => then,
         };
+
         self.without_waiting(then, retry_rules::outcome_text(outcome))
     }
 
@@ -442,6 +449,7 @@ impl Stage {
                 self.attempts
             )));
         }
+
         match (act, &self.phase) {
             (Act::Apply, Phase::Waiting | Phase::Backoff { .. }) => {
                 self.attempts += 1;
@@ -458,6 +466,7 @@ impl Stage {
             }
             _ => return Err(self.illegal("no call can follow")),
         }
+
         Ok(())
     }
 
@@ -483,6 +492,7 @@ impl Stage {
         let Some(act) = self.awaits(answer.intent) else {
             return Err(self.illegal(&format!("no answer to {} is awaited", answer.intent)));
         };
+
         let fits = match (&answer.outcome, &answer.then) {
             (Outcome::Applied { .. }, then) | (_, then @ Then::Done) => {
                 matches!(
@@ -498,9 +508,11 @@ impl Stage {
             // is safe or nothing waits for the stage.
             _ => true,
         };
+
         if !fits {
             return Err(self.illegal("the decision does not fit the outcome"));
         }
+
         let apply = match &self.phase {
             Phase::Running { intent } => intent.index,
             Phase::Uncertain { apply, .. }
@@ -508,6 +520,7 @@ impl Stage {
             | Phase::Unresolved { apply } => *apply,
             _ => answer.intent,
         };
+
         retry_rules::outcome_text(&answer.outcome).clone_into(&mut self.description);
         let reached = !matches!(answer.outcome, Outcome::Unreachable { .. }) && !answer.lost;
         self.contacted |= reached;
@@ -517,8 +530,10 @@ impl Stage {
             // The writer may be fenced now, so the timeout must not prevent the request.
             self.clock = Some(now);
         }
+
         self.request
             .note(act, &answer.outcome, at, self.plan.policy.timeout);
+
         // An attempt does not count if a restart interrupted it, if it yielded or announced a
         // request, or if it reached no target and the stage can be deferred.
         let free = answer.lost
@@ -528,6 +543,7 @@ impl Stage {
         if act == Act::Apply && free {
             self.tries = self.tries.saturating_sub(1);
         }
+
         let is_conclusive =
             act == Act::Apply || matches!(answer.outcome, Outcome::NotApplied { .. });
         self.inconclusive_checks = match (is_conclusive, answer.lost) {
@@ -550,6 +566,7 @@ impl Stage {
                 .map(|owed| owed.region.clone());
             self.left_unfenced = region.or(self.left_unfenced.take());
         }
+
         self.note_promotion(&answer.outcome);
         self.touched = match (&answer.outcome, self.plan.op.inner()) {
             // A node that already was a reader has not changed, unless it was fenced.
@@ -583,6 +600,7 @@ impl Stage {
         {
             shut.way_back.clear();
         }
+
         match &answer.then {
             Then::Done => self.settle(Settled::Applied, at),
             Then::Again { after } => {
@@ -624,6 +642,7 @@ impl Stage {
                 self.settle(Settled::Deferred, at);
             }
         }
+
         self.in_flight.clear(answer.intent, act);
         Ok(())
     }
@@ -638,6 +657,7 @@ impl Stage {
         let Some((op, promoted)) = writer.zip(outcome.promoted()) else {
             return;
         };
+
         self.is_promoted = true;
         self.promotion = promoted.token.or(self.promotion);
         for owed in op.obligations(promoted) {
@@ -708,6 +728,7 @@ impl Stage {
         if !self.can_expire() {
             return Err(self.illegal("its time cannot be up"));
         }
+
         let heard = match self.phase {
             Phase::Asking { .. } => "nobody has decided",
             _ if self.description.is_empty() => "the agent reported nothing",

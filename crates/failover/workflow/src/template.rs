@@ -35,6 +35,7 @@ pub(crate) fn fill_after(
             }
         }
     }
+
     out.push_str(rest);
     out
 }
@@ -51,6 +52,7 @@ pub(crate) fn fault(text: &str) -> Option<String> {
         }
         rest = after;
     }
+
     None
 }
 

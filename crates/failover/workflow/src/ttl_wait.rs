@@ -80,6 +80,7 @@ impl Plan {
                 open.extend(&self.stages[need].needs);
             }
         }
+
         false
     }
 
@@ -100,6 +101,7 @@ impl Plan {
             awaits_ttls: true,
             ..wait
         };
+
         // The fence keeps its own needs, because the wait can be skipped before they are met.
         fence.needs.push(at);
         self.stages.insert(at, wait);
@@ -127,6 +129,7 @@ impl Execution {
         if !self.awaits_ttls(stage) {
             return None;
         }
+
         let left = stage.ttl_wait?.ends.since(now?);
         let skip = self.command_naming(OrderVerb::Skip, stage, true);
         Some(format!(

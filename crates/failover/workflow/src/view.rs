@@ -161,6 +161,7 @@ impl Decision {
         if self.question.is_none() || !self.choices.contains(&OrderVerb::Approve) {
             return None;
         }
+
         let text = self
             .declined_question
             .as_deref()

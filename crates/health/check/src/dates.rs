@@ -45,6 +45,7 @@ impl Dates {
         let Some(last) = self.last.replace(now) else {
             return;
         };
+
         let wall = i128::from(now.wall.as_millisecond()) - i128::from(last.wall.as_millisecond());
         let apart = wall - now.mono.since(last.mono).as_millis() as i128;
         if is_step(apart) {
@@ -120,6 +121,7 @@ mod tests {
             [false, true],
             "back is a step as well"
         );
+
         // A second step before the clock was steady again.
         assert_eq!(
             run(&[(0, 0), (1, DAYS), (50, 2 * DAYS), (100, 2 * DAYS + 50)]),

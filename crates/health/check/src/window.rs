@@ -122,6 +122,7 @@ impl Window {
                 description.clone_into(&mut self.reason);
             }
         }
+
         self.seen |=
             self.known.is_some() || matches!(finding, Finding::Unknown(_) | Finding::Hold(_));
         self.verdict() != before
@@ -142,6 +143,7 @@ impl Window {
                 return;
             }
         }
+
         self.known = Some(pass);
         self.against = 0;
         description.clone_into(&mut self.reason);
@@ -273,6 +275,7 @@ mod tests {
                 Verdict::Unknown => 'U',
             });
         }
+
         verdicts
     }
 
@@ -286,6 +289,7 @@ mod tests {
     fn unknown_neither_adds_nor_breaks() {
         // One unknown between two failures: still two failures in a row.
         assert_eq!(run(&mut window(), "pfuf"), "PPPF");
+
         // Two unknown results in a row show as unknown until a result confirms the conclusion, or
         // enough refute it.
         assert_eq!(run(&mut window(), "puup"), "PPUP");
@@ -293,6 +297,7 @@ mod tests {
         assert_eq!(run(&mut window(), "puufp"), "PPUUP");
         assert_eq!(run(&mut window(), "fuuppp"), "FFUUUP");
         assert_eq!(run(&mut window(), "fuupf"), "FFUUF");
+
         // Nothing was ever known: the verdict stays unknown, whatever the count.
         assert_eq!(run(&mut window(), "uup"), "UUP");
     }
@@ -357,6 +362,7 @@ mod tests {
             });
             each.collect::<String>()
         };
+
         // Whatever the results are, the window soon returns to the regular interval.
         assert_eq!(early_probes(&schedule, "ppfpffppfppp"), "..f.f.rr.rr.");
         assert_eq!(early_probes(&schedule, "pupuuup"), ".f.f...");

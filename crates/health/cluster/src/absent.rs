@@ -28,6 +28,7 @@ impl Absent {
                 NodeView::Unmeasured(_) => absent.unmeasured += 1,
             }
         }
+
         absent
     }
 
@@ -130,6 +131,7 @@ pub(super) fn standing_without_answers(
     views: &[NodeView],
 ) -> (Standing, String) {
     let description = absent.describe();
+
     // A rejected password is why the group cannot be judged, even if another member is down.
     let denied = views
         .iter()

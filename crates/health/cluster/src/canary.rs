@@ -47,6 +47,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past) -> Judgement {
         margin: passed as i64 - 1,
         ..Evidence::default()
     };
+
     // Standings are ordered from good to bad, except for the two that mean that nothing was
     // measured.
     let best = regions
@@ -69,6 +70,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past) -> Judgement {
         (None, Some(worst)) => worst.clone(),
         (None, None) => (Standing::Unknown, "no members".to_owned()),
     };
+
     let regions = if case.group.inside.is_none() {
         regions
     } else {
@@ -106,6 +108,7 @@ fn region_standing(
             ),
         );
     }
+
     let failures: Vec<String> = members_there
         .iter()
         .filter_map(|position| match &case.round.views[*position] {
@@ -129,6 +132,7 @@ fn region_standing(
                     NodeView::Answered(Facts::Canary(CanaryFacts::ReadOnly(_)))
                 )
             };
+
             // Read-only only if all members say so; otherwise one that should take writes does not.
             let then = if case.views_of(members_there).all(read_only) {
                 Standing::ReadOnly
@@ -241,6 +245,7 @@ mod tests {
                 _ if count("r") > 0 => Standing::ReadOnly,
                 _ => Standing::NoQuorum,
             };
+
             assert_eq!(judged.verdict, expected, "{states}: {}", judged.reason);
             for (n, state) in states.chars().enumerate() {
                 let own = match state {
@@ -266,6 +271,7 @@ mod tests {
                     "{failing}"
                 );
             }
+
             assert_eq!(
                 bench.round("p").verdict,
                 Standing::Quorum,
@@ -278,12 +284,14 @@ mod tests {
                     "{failing}"
                 );
             }
+
             let lost = if failing == "r" {
                 Standing::ReadOnly
             } else {
                 Standing::NoQuorum
             };
             assert_eq!(bench.round(failing).verdict, lost, "{failing}");
+
             // A round that could not be measured restarts the timer.
             assert_eq!(bench.round("?").verdict, Standing::Unknown);
             assert_eq!(

@@ -193,6 +193,7 @@ impl Facts {
                 (!facts.errors.is_empty()).then(|| format!("errors: {}", facts.errors.join("; "))),
             ],
         };
+
         let parts = parts
             .into_iter()
             .chain([self.shards().map(Shards::describe)]);

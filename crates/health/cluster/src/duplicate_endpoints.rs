@@ -38,6 +38,7 @@ impl DuplicateEndpoints {
         for (server, places) in &mut names {
             places.retain(|place| servers[*place].as_ref().is_none_or(|other| other == server));
         }
+
         for (place, server) in servers.into_iter().enumerate() {
             let Some(server) = server else { continue };
             let places = names.entry(server).or_default();
@@ -45,6 +46,7 @@ impl DuplicateEndpoints {
                 places.push(place);
             }
         }
+
         names.retain(|_, places| places.len() > 1);
         names
             .values_mut()
@@ -58,6 +60,7 @@ impl DuplicateEndpoints {
         if self.0.is_empty() {
             return None;
         }
+
         let extra: BTreeSet<usize> = extra(&self.0).collect();
         let kept: Vec<usize> = (0..group.members.len())
             .filter(|place| !extra.contains(place))
@@ -112,6 +115,7 @@ impl DuplicateEndpoints {
                 {
                     continue;
                 }
+
                 let view = &case.round.views[place];
                 let standing = match view {
                     NodeView::Answered(_) => server.clone(),
@@ -121,6 +125,7 @@ impl DuplicateEndpoints {
                 judgement.regions.insert(region(place), standing);
             }
         }
+
         for places in self.0.values() {
             let names: Vec<String> = places
                 .iter()
@@ -247,6 +252,7 @@ mod tests {
             assert!(judged.regions[&RegionId(1)].1.ends_with(description));
             assert!(!judged.regions[&RegionId(2)].1.ends_with(description));
         }
+
         // Server `a` is down: half of the names, but only one voter of three.
         assert_eq!(bench.round("xxbc", etcd(None, 4)).verdict, Electing);
         let judged = bench.round("xxbc", etcd(Some('b'), 4));
@@ -255,6 +261,7 @@ mod tests {
             (Degraded, 3),
             "{judged:?}"
         );
+
         // A silent name affects its own region alone, whichever of the two it is.
         for (servers, silent) in [("a-bc", 1), ("-abc", 0)] {
             let judged = bench.round(servers, etcd(Some('a'), 5));
@@ -266,10 +273,12 @@ mod tests {
                 "{servers}"
             );
         }
+
         // The second name now leads to a server of its own, which is a voter again.
         let judged = bench.round("adbc", etcd(Some('a'), 5));
         assert_eq!((judged.verdict, judged.evidence.voters), (Quorum, 4));
         assert!(!judged.reason.contains("same server"), "{}", judged.reason);
+
         // A virtual address that moves with the leader.
         assert_eq!(bench.round("abbc", etcd(Some('b'), 6)).evidence.voters, 3);
         assert_eq!(bench.round("acbc", etcd(Some('c'), 7)).evidence.voters, 3);
@@ -312,6 +321,7 @@ mod tests {
                 })
             }
         };
+
         assert_eq!(bench.round("abc", writes('a')).verdict, Standing::Quorum);
         let judged = bench.round("bbc", writes('b'));
         assert_eq!(
@@ -319,9 +329,11 @@ mod tests {
             (Standing::Quorum, 2),
             "{judged:?}"
         );
+
         // All names lead to the writer, so that no standby follows it.
         let judged = bench.round("bbb", writes('b'));
         assert_eq!(standings(&judged), [Standing::Degraded; 3], "{judged:?}");
+
         // Standbys of one writer are servers of their own.
         assert_eq!(bench.round("abc", writes('b')).evidence.voters, 3);
     }

@@ -49,9 +49,11 @@ impl GtidSet {
                 }
             }
         }
+
         for intervals in series.values_mut() {
             join(intervals);
         }
+
         Some(Self::Mysql(series))
     }
 
@@ -70,6 +72,7 @@ impl GtidSet {
                 .or_default();
             *last = number.max(*last);
         }
+
         Some(Self::Mariadb(domains))
     }
 
@@ -216,6 +219,7 @@ fn common(one: &[Interval], other: &[Interval]) -> u64 {
         let from = first.max(others_first);
         let to = last.min(others_last);
         both += to.saturating_add(1).saturating_sub(*from);
+
         // The one that ends first has nothing more in common with the rest of the other.
         let _ = if last < others_last {
             one.next()
@@ -223,6 +227,7 @@ fn common(one: &[Interval], other: &[Interval]) -> u64 {
             other.next()
         };
     }
+
     both
 }
 
@@ -290,6 +295,7 @@ mod tests {
         );
         assert_eq!(mysql("A:4-6:1-3"), mysql("A:1-6"));
         assert_eq!(mysql(""), GtidSet::Mysql(BTreeMap::new()));
+
         // MySQL 8.3 and later: series with a tag.
         let tagged = mysql("A:1-3:backup:1-2:9");
         assert_eq!((tagged.count(), tagged.lacks(&mysql("A:1-9"))), (6, 6));
@@ -332,14 +338,17 @@ mod tests {
         let old = mariadb("0-1-105");
         let new = mariadb("0-1-100,0-2-120");
         assert_eq!((new.lacks(&old), old.lacks(&new)), (5, 20));
+
         // Server 1 has the role again, and server 2 follows.
         let writer = mariadb("0-1-150,0-2-120");
         let standby = mariadb("0-1-140,0-2-120");
         assert_eq!((standby.lacks(&writer), writer.lacks(&standby)), (10, 0));
+
         // A standby that began from a copy never saw the transactions before it, but has what they
         // did.
         let copy = mariadb("0-1-150");
         assert_eq!((copy.lacks(&writer), writer.lacks(&copy)), (0, 0));
+
         // Without anything in common everything is missing.
         assert_eq!(mariadb("").lacks(&writer), 150);
         assert_eq!(mariadb("0-3-9").lacks(&mariadb("0-1-7,5-1-2")), 9);
@@ -390,6 +399,7 @@ mod tests {
                 number += count;
                 last.insert(server, number);
             }
+
             let gone_on = |server: u32, count: u64| {
                 let mut last = last.clone();
                 if count > 0 {
@@ -397,6 +407,7 @@ mod tests {
                 }
                 GtidSet::Mariadb(BTreeMap::from([(0, last)]))
             };
+
             let one = gone_on(8, ours);
             let other = gone_on(9, theirs);
             prop_assert_eq!((one.lacks(&other), other.lacks(&one)), (theirs, ours));

@@ -14,6 +14,7 @@ pub(super) fn unified(round: &Round) -> Option<Round> {
     if !reported(round).any(|facts| elsewhere(facts).is_some()) {
         return None;
     }
+
     let mut unified = round.clone();
     for view in &mut unified.views {
         let NodeView::Answered(Facts::Raft(facts)) = view else {
@@ -22,6 +23,7 @@ pub(super) fn unified(round: &Round) -> Option<Round> {
         let Some(common) = elsewhere(facts) else {
             continue;
         };
+
         let names = std::mem::replace(&mut facts.electable, common.to_vec());
         for name in std::iter::once(&mut facts.member).chain(&mut facts.leader) {
             if let Some(place) = names.iter().position(|known| known == name) {
@@ -29,6 +31,7 @@ pub(super) fn unified(round: &Round) -> Option<Round> {
             }
         }
     }
+
     Some(unified)
 }
 
@@ -77,6 +80,7 @@ mod tests {
                 ..RaftFacts::default()
             }))
         };
+
         let views: Vec<NodeView> = members.iter().map(view).collect();
         let place = |n: usize| {
             Endpoint::Port(HostPort {
@@ -118,6 +122,7 @@ mod tests {
                 "{judged:?}"
             );
         }
+
         // One member is configured twice, by two of its names.
         let judged = judged(&[("inside", 0), ("outside", 0), ("outside", 1), ("inside", 2)]);
         assert_eq!(

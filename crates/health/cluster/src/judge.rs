@@ -36,6 +36,7 @@ pub fn judge(
         // The family's history is keyed by position among the judged members, which has changed.
         *family = Family::default();
     }
+
     let decides_at = Cell::new(None);
     let all = Case {
         cluster,
@@ -53,6 +54,7 @@ pub fn judge(
         },
         None => all,
     };
+
     let mut judgement = match cluster.kind.profile().family {
         SystemFamily::Raft => raft::judge(&case, past, family.raft()),
         SystemFamily::Peers => peers::judge(&case, past, family.peers()),
@@ -68,6 +70,7 @@ pub fn judge(
         SystemFamily::Replicas(options) => replicas::judge(options, &case, past, family.replicas()),
         SystemFamily::Canary => canary::judge(&case, past),
     };
+
     shards::weigh(&case, parts, &mut past.losses, &mut judgement);
     member_report::record_round(&Case { now, ..all }, &mut past.members);
     match judgement.verdict {
@@ -77,8 +80,10 @@ pub fn judge(
         }
         _ => {}
     }
+
     past.decides_at = decides_at.get();
     duplicates.add_to(&mut judgement, &all, case.group);
+
     // A region that lies outside the judged ones has the group's own standing.
     for member in &group.members {
         judgement
@@ -86,6 +91,7 @@ pub fn judge(
             .entry(member.region)
             .or_insert_with(|| (judgement.verdict, judgement.reason.clone()));
     }
+
     past.losses.settle(&all, &mut judgement);
     legible_judgement(judgement)
 }
@@ -101,5 +107,6 @@ fn legible_judgement(mut judgement: Judgement) -> Judgement {
             *description = fit;
         }
     }
+
     judgement
 }

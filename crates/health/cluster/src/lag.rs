@@ -71,6 +71,7 @@ impl LagHistory {
                     *self = Self::default();
                     return standing;
                 }
+
                 let lasting = rounded_span(lasting);
                 let needed = rounded_span(bound.lasting);
                 Finding::Hold(format!(
@@ -94,6 +95,7 @@ pub fn reports_lag(group: &Group, round: &Round, region: RegionId) -> bool {
         NodeView::Answered(facts) => Some(facts.reports_log()),
         _ => None,
     });
+
     // That no member answers is a passing state: the bound stays.
     answers
         .next()
@@ -106,6 +108,7 @@ pub fn lags(cluster: &Cluster, group: &Group, round: &Round) -> BTreeMap<RegionI
     let Some(unit) = cluster.kind.lag() else {
         return BTreeMap::new();
     };
+
     let mut answers: Vec<(RegionId, &Facts)> = group
         .members
         .iter()
@@ -115,6 +118,7 @@ pub fn lags(cluster: &Cluster, group: &Group, round: &Round) -> BTreeMap<RegionI
             _ => None,
         })
         .collect();
+
     // Lag is not measured against another cluster, nor against a master that was left behind and
     // keeps writing.
     of_one_cluster(&mut answers, |(_, facts)| facts.cluster());
@@ -133,6 +137,7 @@ pub fn lags(cluster: &Cluster, group: &Group, round: &Round) -> BTreeMap<RegionI
     let Some(end) = ends.map(|(_, log)| log.position).max() else {
         return BTreeMap::new();
     };
+
     let mut lags: BTreeMap<RegionId, u64> = BTreeMap::new();
     for (region, log) in reported {
         let lag = end.saturating_sub(log.has);
@@ -140,6 +145,7 @@ pub fn lags(cluster: &Cluster, group: &Group, round: &Round) -> BTreeMap<RegionI
             .and_modify(|least| *least = lag.min(*least))
             .or_insert(lag);
     }
+
     lags.into_iter()
         .map(|(region, lag)| (region, unit.of(lag)))
         .collect()
@@ -269,6 +275,7 @@ mod tests {
             };
             NodeView::Answered(Facts::Raft(facts))
         };
+
         let round = |learner| {
             // A voter, a learner, an arbiter, and a member that reports no more than its leader.
             let views = vec![
@@ -279,6 +286,7 @@ mod tests {
             ];
             Round::of(GroupId(0), views)
         };
+
         let reported = |applied| lags(&cluster, &group, &round(view(true, false, 5, applied)));
         assert_eq!(
             reported(10),
@@ -331,6 +339,7 @@ mod tests {
                 ..RaftFacts::default()
             })
         };
+
         let voters = vec![voter("theirs", 9000), voter("ours", 100), voter("ours", 90)];
         let expected = [
             (RegionId(1), Lag::Entries(0)),
@@ -348,6 +357,7 @@ mod tests {
                 ..RedisFacts::default()
             })
         };
+
         let sentinel = SentinelFacts {
             reaches: true,
             run_id: "new".to_owned(),
@@ -395,6 +405,7 @@ mod tests {
                 port,
             }),
         };
+
         let group = group([(0, 1), (1, 2), (1, 3), (2, 4)].map(member), false);
         let view = |standby: bool, replayed: u64| {
             let facts = DatabaseFacts {
@@ -405,6 +416,7 @@ mod tests {
             };
             NodeView::Answered(Facts::Database(facts))
         };
+
         let silent = || NodeView::Silent("no answer".to_owned());
         let round = |views| Round::of(GroupId(0), views);
         let reported = round(vec![

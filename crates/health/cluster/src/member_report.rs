@@ -29,6 +29,7 @@ pub(super) fn record_round(case: &Case<'_>, members: &mut Vec<MemberHistory>) {
         let NodeView::Answered(facts) = view else {
             continue;
         };
+
         let log = facts.log();
         let leader = log.leader.filter(|leader| !leader.is_empty());
         let position = known(log.position);
@@ -38,6 +39,7 @@ pub(super) fn record_round(case: &Case<'_>, members: &mut Vec<MemberHistory>) {
         if history.leader.as_deref() != leader {
             history.leader = leader.map(str::to_owned);
         }
+
         history.answered = Some(case.now);
         history.term = known(log.term);
         history.position = position;
@@ -66,6 +68,7 @@ pub(super) fn reports(case: &Case<'_>, members: &[MemberHistory]) -> Vec<MemberR
         behind: end.zip(history.position).map(|(end, own)| end - own),
         grew_ago: ago(history.grew),
     };
+
     members
         .iter()
         .zip(&case.round.views)
@@ -113,6 +116,7 @@ mod tests {
             record_round(&case, &mut members);
             super::reports(&case, &members)
         };
+
         let at = |index| {
             let leader = Some("a\u{1b}[2J".to_owned());
             let term = 7;
@@ -123,6 +127,7 @@ mod tests {
                 ..RaftFacts::default()
             }))
         };
+
         let reports = report(0, [at(50), NodeView::Silent("no answer".into())]);
         assert_eq!(
             (

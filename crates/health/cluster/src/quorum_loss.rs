@@ -36,15 +36,18 @@ pub(super) fn without_quorum_among(
     if !may_have_hidden_quorum(case, absent, turnout) {
         return (Standing::NoQuorum, description, regions);
     }
+
     let unknown = format!("{description}; the others may still have a quorum");
     if case.group.inside.is_some() {
         return (Standing::Unknown, unknown, regions);
     }
+
     for (region, mut local) in case.group.by_region() {
         local.retain(|position| may_vote(*position));
         if local.is_empty() {
             continue;
         }
+
         let there = Absent::count(case.views_of(&local));
         let standing = if case
             .views_of(&local)
@@ -62,7 +65,9 @@ pub(super) fn without_quorum_among(
                 ),
             )
         };
+
         regions.insert(region, standing);
     }
+
     (Standing::Unknown, unknown, regions)
 }

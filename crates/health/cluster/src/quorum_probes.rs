@@ -39,6 +39,7 @@ impl QuorumProbes {
         let Some(proof) = &case.round.linearizable else {
             return;
         };
+
         match proof.result {
             LinearizableResult::Passed => {
                 self.passed = self.passed.max(Some(proof.at));
@@ -114,6 +115,7 @@ impl QuorumProbes {
         if !lasted {
             case.waits_for(first + case.cluster.time_to_truth);
         }
+
         lasted.then(|| rounded_span(case.ended().since(first)))
     }
 }

@@ -42,6 +42,7 @@ impl Replication {
     /// Reads the replication of a keyspace from the schema: a class and its options.
     pub fn read(options: &BTreeMap<String, String>) -> Self {
         let class = options.get("class").map_or("", String::as_str);
+
         // Of `3/1` one replica is transient (CASSANDRA-14404): it counts for reads all the same.
         let count = |text: &str| {
             text.split('/')
@@ -61,6 +62,7 @@ impl Replication {
                 .map(Self::ByDatacenter),
             _ => None,
         };
+
         known.unwrap_or_else(|| Self::Unknown(class.to_owned()))
     }
 
@@ -103,6 +105,7 @@ impl Ring {
                 .insert(&host.rack);
             *sizes.entry(&host.datacenter).or_default() += 1;
         }
+
         let mut found: BTreeMap<BTreeSet<HostId>, (i128, u64)> = BTreeMap::new();
         for (start, (token, _)) in tokens.iter().enumerate() {
             let walk = tokens[start..]
@@ -116,6 +119,7 @@ impl Ring {
             };
             found.entry(hosts).or_insert((*token, 0)).1 += 1;
         }
+
         let mut ranges: Vec<Ranges> = found
             .into_iter()
             .map(|(hosts, (first, count))| Ranges {
@@ -141,10 +145,12 @@ impl Ring {
             repeats: i64,
             racks: BTreeSet<&'a str>,
         }
+
         let mut wanted: BTreeMap<&str, Wanted<'_>> = BTreeMap::new();
         for (datacenter, n) in each {
             let size = sizes.get(datacenter.as_str()).copied().unwrap_or(0);
             let racks = racks.get(datacenter.as_str()).map_or(0, BTreeSet::len);
+
             // A rack is used twice only where there are fewer racks than replicas.
             let repeats = i64::from(*n) - racks as i64;
             wanted.insert(
@@ -156,6 +162,7 @@ impl Ring {
                 },
             );
         }
+
         let mut hosts = BTreeSet::new();
         let mut left: u32 = wanted.values().map(|wanted| wanted.left).sum();
         for id in walk {
@@ -168,22 +175,26 @@ impl Ring {
             if hosts.contains(&id) {
                 continue;
             }
+
             let Some(wanted) = wanted
                 .get_mut(host.datacenter.as_str())
                 .filter(|wanted| wanted.left > 0)
             else {
                 continue;
             };
+
             if !wanted.racks.insert(&host.rack) {
                 if wanted.repeats <= 0 {
                     continue;
                 }
                 wanted.repeats -= 1;
             }
+
             wanted.left -= 1;
             left -= 1;
             hosts.insert(id);
         }
+
         hosts
     }
 }
@@ -261,6 +272,7 @@ mod tests {
                 (30, vec![1, 4], 1)
             ]
         );
+
         // More replicas than hosts: every host.
         assert_eq!(
             shown(&four, &Replication::Simple(9)),
@@ -291,6 +303,7 @@ mod tests {
             shown(&four, &by(&[("a", 2)])),
             [(0, vec![1, 3], 2), (10, vec![2, 3], 1), (30, vec![1, 4], 1)]
         );
+
         // Three replicas on two racks: one rack has two.
         assert_eq!(
             shown(&four, &by(&[("a", 3)])),

@@ -63,6 +63,7 @@ impl HealthTracker {
         });
         let gap = config.clusters[group.cluster].schedule.falling();
         let soon = counted.or(turned.then_some(gap)).map(|gap| now + gap);
+
         // Planned so that the members answer when the time is up, however long they take.
         let answers_in = round.took.saturating_sub(round.waited);
         let then = state
@@ -72,6 +73,7 @@ impl HealthTracker {
         if let Some(at) = soon.into_iter().chain(then).min() {
             self.again.want(Target::Group(round.group), at);
         }
+
         if self.awaits_survivors(config, round, judgement, now) {
             self.again.hint(
                 Target::Group(round.group),

@@ -36,6 +36,7 @@ impl Hints {
             let checks: Arc<[CheckId]> = layer.deciding().collect();
             alternatives.extend(layer.deciding().map(|check| (check, Arc::clone(&checks))));
         }
+
         Self {
             alternatives,
             followed: BTreeMap::new(),

@@ -83,6 +83,7 @@ impl HealthTracker {
                 .filter(|check| self.checks[*check].verdict() == verdict)
                 .collect()
         };
+
         // In a rolling restart, the previous server is back although its check still fails. Those
         // checks get the time to pass first, or the layer would fail with a working server in it.
         let mut suspects = having(suspects, Verdict::Pass);
@@ -98,6 +99,7 @@ impl HealthTracker {
         if suspects.is_empty() {
             return;
         }
+
         for check in failed
             .into_iter()
             .filter(|check| !self.checks[*check].window().may_change_soon())
@@ -106,6 +108,7 @@ impl HealthTracker {
                 .into_iter()
                 .for_each(|target| self.again.add(target, now, ProbeCause::Recovery));
         }
+
         for check in suspects {
             let schedule = schedule(&check);
             targets(config, check)
@@ -116,6 +119,7 @@ impl HealthTracker {
                     .waiting
                     .insert(check, (now + delay, schedule.interval.mul_f64(JITTER)));
             }
+
             if schedule.rising() < schedule.interval {
                 self.hints
                     .followed
@@ -130,6 +134,7 @@ fn targets(config: &Config, check: CheckId) -> Vec<Target> {
     let CheckKind::Cluster(cluster) = config.checks[check].kind else {
         return vec![Target::Check(check)];
     };
+
     let is_its = |group: &&GroupId| {
         config.groups[**group]
             .inside

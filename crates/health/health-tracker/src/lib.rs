@@ -300,9 +300,11 @@ impl HealthTracker {
                 }
             }
         }
+
         for (check, pass) in presumed {
             self.checks[check].presume(pass);
         }
+
         self.resume_losses(config);
     }
 
@@ -316,6 +318,7 @@ impl HealthTracker {
             if !self.checks[check].window().has_failed() {
                 continue;
             }
+
             for id in &config.clusters[*cluster].groups {
                 let group = &config.groups[*id];
                 let state = &mut self.groups[*id];
@@ -351,6 +354,7 @@ impl HealthTracker {
                 }
             })
         };
+
         let region = |before: RegionId| new.regions.id(old.regions.name(before));
         let mut senses = Self {
             checks: new
@@ -441,6 +445,7 @@ impl HealthTracker {
                 ..sample.clone()
             }
         });
+
         // An anchor has answered even if its certificate fails, as long as only our own clock is to
         // blame.
         let passes = matches!(sample.finding, Finding::Pass(_)) || undated.is_some();
@@ -452,12 +457,14 @@ impl HealthTracker {
         for (sample, at) in &intake.earlier {
             self.fold(sample, *at);
         }
+
         if let Some(sample) = intake.counted {
             self.fold(&sample, now.mono);
         }
         if let Some(doubt) = intake.doubt {
             self.doubted(check, doubt, now.mono);
         }
+
         self.change(check, from)
     }
 
@@ -470,6 +477,7 @@ impl HealthTracker {
             self.news = true;
             self.revision += 1;
         }
+
         if let Some(gap) = check.again_in() {
             self.again.want(
                 Target::Check(sample.check),
@@ -481,6 +489,7 @@ impl HealthTracker {
             self.again.hint(Target::Check(sample.check), next);
             self.news = true;
         }
+
         if let Some(region) = self.owners[sample.check] {
             self.stale.insert(region);
         }
@@ -512,6 +521,7 @@ impl HealthTracker {
             self.sampled = self.checks.ids().collect();
             self.revision += 1;
         }
+
         let mut changes = Vec::new();
         let decided = self.self_check.decide(now);
         for decided in decided.chunk_by(|(one, _), (next, _)| one.check == next.check) {
@@ -522,6 +532,7 @@ impl HealthTracker {
             }
             changes.extend(self.change(check, from));
         }
+
         let blind = self.self_check.blind().is_some();
         self.self_check
             .await_answers(|check| is_settled(&self.checks[check], blind));
@@ -558,6 +569,7 @@ impl HealthTracker {
         let cluster = &config.clusters[group.cluster];
         let state = &mut self.groups[round.group];
         let doubt = self.self_check.round(group, round, now.mono);
+
         // A group that asks for itself would otherwise be probed without a pause.
         let is_own = |source: &ProbeSource| matches!(source, ProbeSource::Voters(of, _) if *of == round.group);
         let (own, others) = doubt.ask.into_iter().partition(is_own);
@@ -580,6 +592,7 @@ impl HealthTracker {
         if let Some(why) = doubt.why {
             hold_back(&mut judgement, why);
         }
+
         let from = state
             .judgement
             .as_ref()
@@ -591,12 +604,14 @@ impl HealthTracker {
                 to: judgement.verdict,
             });
         }
+
         state.lags = lags(cluster, group, round);
         state.proven(
             round.linearizable.as_ref(),
             cluster.schedule.interval * (group.members.len() as u32 + 1),
             now.mono,
         );
+
         // While the group is lost, its members are expected to refuse such a read.
         let unproven = state.proof.as_ref().filter(|proof| {
             judgement.verdict <= Standing::Degraded
@@ -608,6 +623,7 @@ impl HealthTracker {
         } else {
             state.unknown_since.get_or_insert(now.mono);
         }
+
         // If a group across regions is lost as a whole, no single region is to blame. It is not
         // lost as long as it works in some region, which can take over. If one region is lost and
         // nothing is known of the others, that may be part of such a loss.
@@ -618,6 +634,7 @@ impl HealthTracker {
             Standing::Unreachable => silent_means == SilentMeans::NoQuorum,
             _ => false,
         };
+
         let stands = |(standing, _): &(Standing, String)| standing <= &Standing::Degraded;
         let group_lost = group.inside.is_none() && lost && !judgement.regions.values().any(stands);
         let loss = match (group_lost, state.memory.presumes_loss()) {
@@ -633,6 +650,7 @@ impl HealthTracker {
             if group.inside.is_some_and(|inside| inside != region) {
                 continue;
             }
+
             let (standing, reason) = judgement.regions.get(&region).map_or(
                 (judgement.verdict, judgement.reason.as_str()),
                 |(standing, reason)| (*standing, reason.as_str()),
@@ -653,6 +671,7 @@ impl HealthTracker {
                 changes.push(HealthChange::Verdict { check, from, to });
             }
         }
+
         self.hints.round(round.group);
         self.unsettled(config, round, &judgement, now.mono);
         self.groups[round.group].judgement = Some((judgement, now));
@@ -698,6 +717,7 @@ impl HealthTracker {
                 .extend(self.regions[region].take(region, assessment, now));
             self.spans[region] = self.turns_in(layers, &self.regions[region]);
         }
+
         for ((service, region), state) in self
             .places
             .iter_mut()
@@ -719,6 +739,7 @@ impl HealthTracker {
                 self.revision += u64::from(before != (state.health(), state.measured()));
             }
         }
+
         turns
     }
 
@@ -759,6 +780,7 @@ impl HealthTracker {
         let CheckKind::Cluster(cluster) = config.checks[check].kind else {
             return None;
         };
+
         let region = config.checks[check].region;
         let groups = config.clusters[cluster].groups.iter();
         let own = groups.filter(|group| {
@@ -775,6 +797,7 @@ impl HealthTracker {
             let LinearizableResult::Unmeasured(why) = &proof.as_ref()?.result else {
                 return None;
             };
+
             Some((now.since((*unproven_since)?), format!("{NO_PROOF}: {why}")))
         });
         unproven.max()

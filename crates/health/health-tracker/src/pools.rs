@@ -63,6 +63,7 @@ impl HealthTracker {
         {
             return;
         }
+
         let health = &mut self.pools[pool.id];
         for &PoolMember { address, check, .. } in &pool.members {
             let Some(&passes) = verdicts.get(&address) else {

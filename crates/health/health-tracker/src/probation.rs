@@ -46,6 +46,7 @@ pub fn changed_checks(old: &Config, new: &Config) -> BTreeSet<CheckId> {
     {
         return BTreeSet::new();
     }
+
     let before: BTreeSet<_> = deciding(old).map(|id| fingerprint(old, id)).collect();
     deciding(new)
         .filter(|id| !before.contains(&fingerprint(new, *id)))
@@ -77,6 +78,7 @@ pub fn fingerprint(config: &Config, id: CheckId) -> CheckFingerprint {
         }
         kind => format!("{kind:?}"),
     };
+
     let region = check.region.map(|region| config.regions.name(region));
     stable_hash(format!("{region:?} {target}").as_bytes())
 }
@@ -103,9 +105,11 @@ impl HealthTracker {
                 .retain(|it| present.contains(it));
             self.probation.is_unsaved |= self.probation.first_passes != earlier.first_passes;
         }
+
         if earlier.unproven.is_empty() && changed.is_empty() {
             return;
         }
+
         // A name changes with the check's position, and a fingerprint with the release.
         let fingerprints: BTreeSet<_> = earlier.unproven.values().collect();
         for id in deciding(config) {
@@ -119,11 +123,13 @@ impl HealthTracker {
                 // about the old servers.
                 self.checks[id] = CheckState::new(&config.checks[id]);
             }
+
             self.checks[id].set_unproven(is_unproven);
             if is_unproven {
                 self.probation.unproven.insert(name, fingerprint);
             }
         }
+
         self.probation.is_unsaved = true;
     }
 
@@ -145,12 +151,14 @@ impl HealthTracker {
             if self.checks[id].verdict() != Verdict::Pass && !has_passed_elsewhere(*fingerprint) {
                 return true;
             }
+
             self.checks[id].set_unproven(false);
             self.sampled.insert(id);
             self.revision += 1;
             if let Some(region) = self.owners[id] {
                 self.stale.insert(region);
             }
+
             first_passes.push_front(*fingerprint);
             *is_unsaved = true;
             false

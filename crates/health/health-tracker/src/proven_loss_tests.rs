@@ -90,6 +90,7 @@ impl Site {
                     .map(|flip| flip.to),
             );
         }
+
         flips
     }
 

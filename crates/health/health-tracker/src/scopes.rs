@@ -104,6 +104,7 @@ impl HealthTracker {
                 {
                     continue;
                 }
+
                 let assessment = self.blinded().unwrap_or_else(|| {
                     assess(
                         config.layers_in(Some(scope), region).iter().copied(),
@@ -114,6 +115,7 @@ impl HealthTracker {
                 changed.extend(known.map(|it| (config.health_key(Some(scope), region), it)));
             }
         }
+
         changed
     }
 }

@@ -53,6 +53,7 @@ fn skipped_assessments_change_nothing() {
             now = now.after(Duration::from_millis(rng.u64(1..500)));
             let heard = rng.u32(0..10) > 0;
             let took = Duration::from_millis(1);
+
             // What time alone decides is decided at the next tick.
             senses.settle(now.mono);
             senses.sample(
@@ -82,6 +83,7 @@ fn skipped_assessments_change_nothing() {
                 );
                 continue;
             }
+
             loud += 1;
             senses.settle(now.mono);
             senses.turns(&config, now);
@@ -97,6 +99,7 @@ fn skipped_assessments_change_nothing() {
             }
         }
     }
+
     assert!(quiet > 1000 && loud > 1000, "{quiet} and {loud}");
 }
 
@@ -130,6 +133,7 @@ fn a_clock_step_withdraws_no_region() {
             senses.checks[CheckId(0)].reason().to_owned(),
         )
     };
+
     let expired = || Finding::Fail("certificate expired".to_owned());
     assert_eq!(
         see(Finding::Pass("fine".to_owned()), false, 0).0,
@@ -146,12 +150,14 @@ fn a_clock_step_withdraws_no_region() {
             .contains("certificate expired; our own clock was set ahead by 60 d"),
         "{seen:?}"
     );
+
     // Failures that have nothing to do with dates count as usual.
     see(Finding::Fail("status 500".to_owned()), false, 60);
     assert_eq!(
         see(Finding::Fail("status 500".to_owned()), false, 60).0,
         Verdict::Fail
     );
+
     // Once the clock is set back, it is trusted again, and so are the dates.
     (0..2).for_each(|_| drop(see(Finding::Pass("fine".to_owned()), false, 0)));
     assert_eq!(
@@ -216,8 +222,10 @@ fn a_quorum_probe_that_all_members_deny_counts_as_unknown() {
         assert_eq!(senses.checks[check].verdict(), Verdict::Pass);
         senses.unmeasured(&config, check, now.mono)
     };
+
     let denied = || LinearizableResult::Unmeasured("authentication failed".to_owned());
     assert_eq!(see(LinearizableResult::Passed), None);
+
     // A single member may refuse for a reason of its own.
     assert_eq!(
         (
@@ -310,6 +318,7 @@ fn a_failed_canary_program_counts_only_while_another_region_responds() {
                     .verdict,
             );
         }
+
         let is_lost = |standing: &Standing| *standing == Standing::NoQuorum;
         (
             found.iter().any(is_lost),
@@ -317,6 +326,7 @@ fn a_failed_canary_program_counts_only_while_another_region_responds() {
             senses.blinded().is_some(),
         )
     };
+
     assert_eq!(run(&|_| true), (true, true, false), "somebody else answers");
     assert_eq!(run(&|_| false), (false, false, true));
     assert_eq!(
@@ -380,6 +390,7 @@ fn a_reporter_without_data_does_not_end_blindness() {
                     now,
                 );
             }
+
             senses.settle(now.mono);
             lost += senses
                 .turns(&config, now)
@@ -388,8 +399,10 @@ fn a_reporter_without_data_does_not_end_blindness() {
                 .filter(|flip| flip.to.is_bad())
                 .count();
         }
+
         (senses.self_check.blind().is_some(), lost)
     };
+
     let mut letters = vec!["pp", "pp", "ff", "ff", "ff"];
     assert_eq!(run(&letters), (true, 0));
     letters.extend(["f?"; 20]);
@@ -445,6 +458,7 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
         deaf: usize,
         blind: bool,
     }
+
     let run = |is_dead: &dyn Fn(usize, usize) -> bool| {
         let mut rng = fastrand::Rng::with_seed(7);
         let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
@@ -480,6 +494,7 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
                     now,
                 );
             };
+
             for region in 0..2 {
                 let check = CheckId((region * CHECKS + step % CHECKS) as u32);
                 if is_dead(region, step) || (region == 1 && rng.u32(0..100) < 2) {
@@ -488,11 +503,13 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
                     hear(check, true);
                 }
             }
+
             while late.front().is_some_and(|(at, _)| *at == step)
                 && let Some((_, check)) = late.pop_front()
             {
                 hear(check, false);
             }
+
             let ticks = step % TICK == 0;
             if ticks || senses.has_news() {
                 senses.settle(now.mono);
@@ -513,9 +530,11 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
                 seen.failed = seen.failed.max(failed.count());
             }
         }
+
         seen.blind = senses.self_check.blind().is_some();
         seen
     };
+
     let seen = run(&|region, step| region == 0 && step >= DIES);
     assert!(
         matches!(seen.left[..], [(region, step)] if region == eu && step < DIES + 500),
@@ -535,6 +554,7 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
         seen.left,
         seen.news
     );
+
     // This site's network fails repeatedly, for less time than a probe takes to fail.
     let mut rng = fastrand::Rng::with_seed(3);
     let outages: Vec<usize> = (0..ENDS / 100).map(|_| rng.usize(0..70)).collect();
@@ -600,6 +620,7 @@ fn rounds_with_frozen_majority(names_leader_for: Duration) -> Vec<Duration> {
         if verdict == Standing::NoQuorum || start > second * 120 {
             return starts;
         }
+
         let asked = senses
             .take_early_probes(&config)
             .into_iter()
@@ -665,6 +686,7 @@ fn a_retry_waits_for_a_recovering_alternative_within_the_detection_bound() {
             },
         );
     };
+
     let asked = |senses: &mut HealthTracker| -> Vec<Mono> {
         senses
             .take_early_probes(&config)
@@ -672,10 +694,12 @@ fn a_retry_waits_for_a_recovering_alternative_within_the_detection_bound() {
             .map(|probe| probe.at)
             .collect()
     };
+
     see(&mut senses, 0, Finding::Fail, 0);
     see(&mut senses, 1, Finding::Pass, 0);
     senses.hint(&config, pointsman_check::Hint::Check(CheckId(1)), at(4_000));
     assert_eq!(asked(&mut senses), [at(4_000), at(4_900)]);
+
     // The regular probe comes first. Its retry is late by a twentieth of the interval at most.
     see(&mut senses, 1, Finding::Fail, 4_100);
     assert_eq!(asked(&mut senses), [at(4_650)]);

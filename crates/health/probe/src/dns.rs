@@ -40,6 +40,7 @@ fn judge(check: &DnsCheck, message: &Message) -> Result<String, String> {
     if message.rcode() != expect.rcode {
         return Err(format!("{}, wanted {}", message.rcode(), expect.rcode));
     }
+
     let is_authoritative = message.flags & AUTHORITATIVE != 0;
     if let Some(wanted) = expect
         .authoritative
@@ -50,6 +51,7 @@ fn judge(check: &DnsCheck, message: &Message) -> Result<String, String> {
             "the answer is {not}authoritative ({found_records})"
         ));
     }
+
     let lacks = |wanted: &[ExpectedRecord]| {
         let missing = wanted
             .iter()
@@ -58,6 +60,7 @@ fn judge(check: &DnsCheck, message: &Message) -> Result<String, String> {
             Err(format!("there is no `{}`: {found_records}", missing.text))
         })
     };
+
     match &expect.records {
         DnsRecords::Whatever => {}
         DnsRecords::Some if records.is_empty() => {
@@ -81,6 +84,7 @@ fn judge(check: &DnsCheck, message: &Message) -> Result<String, String> {
             }
         }
     }
+
     Ok(format!("{}, {found_records}", message.rcode()))
 }
 
@@ -110,6 +114,7 @@ fn describe_records(rtype: RecordType, records: &[Vec<u8>]) -> String {
     if records.len() > SHOWN_RECORDS_MAX {
         shown.push(format!("{} more", records.len() - SHOWN_RECORDS_MAX));
     }
+
     if shown.is_empty() {
         format!("no {rtype} record")
     } else {

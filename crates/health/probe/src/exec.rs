@@ -30,6 +30,7 @@ pub(super) async fn launch(
     let Some((program, arguments)) = check.argv.split_first() else {
         return Err(Failure::unmeasured("there is no program to run"));
     };
+
     let mut environment: Vec<(String, String)> = more
         .iter()
         .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
@@ -44,6 +45,7 @@ pub(super) async fn launch(
         };
         environment.push((name.clone(), value));
     }
+
     // The limit protects this machine: many programs at once are a load on it, not on the targets.
     let turn = contact.deadline().bound(net.turn_to_run()).await;
     let _turn = turn.map_err(|_| {
@@ -80,9 +82,11 @@ pub(super) fn judge(check: &ExecCheck, ended: &Ended, contact: &Contact) -> Find
             output_summary(ended)
         ));
     };
+
     let Some(code) = status.code() else {
         return Finding::Unknown(ended.describe(contact.budget()));
     };
+
     let description = format!(
         "`{name}` exited with {code} after {}{}",
         show(contact.took()),

@@ -101,6 +101,7 @@ fn judge(check: &GrpcCheck, exchange: &Exchange, contact: &Contact) -> Finding {
     let Some((status, message)) = grpc::status(exchange) else {
         return not_grpc(answer);
     };
+
     let detail = match message.as_str() {
         "" => String::new(),
         message => format!(": {}", shown(message.as_bytes())),

@@ -110,6 +110,7 @@ impl Habits {
             self.has_room = false;
             self.has_failed = true;
         }
+
         self.pause = self.pause.saturating_sub(1);
         self.stream_pause = self.stream_pause.saturating_sub(1);
         hinted && !passed
@@ -162,6 +163,7 @@ impl Habits {
         if self.closes.len() == CLOSES_MAX {
             self.closes.remove(0);
         }
+
         self.closes.push(age);
         if is_usual {
             Closure::IdleTimeout
@@ -221,6 +223,7 @@ mod tests {
                         habits.found_room()
                     }
                 }
+
                 extra += u32::from(rng.f64() < streams && habits.begin_stream());
                 while rng.f64() < closes
                     && habits.closed(SECOND.mul_f64(5.0 * rng.f64())) == Closure::Hint
@@ -228,11 +231,13 @@ mod tests {
                     extra += 1;
                     assert!(!habits.probed(true));
                 }
+
                 if rng.f64() < crowded {
                     habits.back_off();
                 } else {
                     habits.passed_while_holding(SECOND * 5);
                 }
+
                 assert!(
                     extra <= EXTRAS_MAX + regular / 10,
                     "seed {seed}: {extra} after {regular}"
@@ -293,6 +298,7 @@ mod tests {
             }
             habits.probed(true);
         }
+
         assert_eq!(tests, [0, 10, 30, 70, 150, 310, 630, 1270, 1910]);
     }
 }

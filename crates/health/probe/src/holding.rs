@@ -79,6 +79,7 @@ impl Pool {
         {
             return None;
         }
+
         *total += 1;
         *peers.entry(peer).or_default() += 1;
         gauge!("pointsman_held_connections").increment(1.0);
@@ -215,6 +216,7 @@ impl Server {
         let Some((_turn, patience)) = turn else {
             return probing.await;
         };
+
         let prompt = match patience {
             Some(patience) => timeout(patience, &mut probing).await.ok(),
             None => Some((&mut probing).await),
@@ -235,9 +237,11 @@ impl Server {
                 .habits
                 .passed_while_holding(Clock.mono().since(held.since));
         }
+
         if was_delayed && passed {
             state.habits.back_off();
         }
+
         if state.habits.probed(passed) && self.targets.len() > 1 {
             self.pool.hint(
                 self.targets
@@ -247,12 +251,14 @@ impl Server {
                     .collect(),
             );
         }
+
         // A probe that the held connection delays must still have time to finish after the release.
         state.patience = took * 2 + self.timeout / 8;
         let offered = holder.take();
         if holds && passed && offered.is_none() {
             state.habits.declined();
         }
+
         let held = if passed && !was_delayed && took < self.timeout / 4 {
             offered
         } else {
@@ -268,6 +274,7 @@ impl Server {
         if state.held.is_none() {
             state.release();
         }
+
         outcome
     }
 
@@ -301,12 +308,14 @@ impl Server {
         if state.stream.is_some() || !state.habits.begin_stream() {
             return;
         }
+
         let server = Arc::downgrade(self);
         state.stream = self.pool.open(peer, async move {
             let end = stream.await;
             let Some(server) = server.upgrade() else {
                 return;
             };
+
             let mut state = lock(&server.state);
             if state
                 .stream
@@ -315,6 +324,7 @@ impl Server {
             {
                 return;
             }
+
             match end {
                 StreamEnd::LeaderLost => server.report(state.habits.hint(), hint),
                 StreamEnd::Refused => state.habits.stream_refused(),
@@ -344,6 +354,7 @@ async fn hold(
         let Some((patience, probe)) = test else {
             return false;
         };
+
         sleep(TEST_AFTER).await;
         let has_room = if_held(&server, |_, state| state.habits.begin_test()) == Some(true)
             && timeout(patience, probe)
@@ -352,8 +363,10 @@ async fn hold(
         if has_room {
             if_held(&server, |_, state| state.habits.found_room());
         }
+
         !has_room
     };
+
     let is_closed = tokio::select! {
         biased;
         ending = held.ended => ending == Ending::Closed,
@@ -365,6 +378,7 @@ async fn hold(
             .as_ref()
             .map_or(Duration::ZERO, |held| Clock.mono().since(held.since));
         state.release();
+
         // A probe in flight fails if the server has died, or leaves a connection that will close.
         let is_news = !(state.is_probed || is_tested && age < TEST_AFTER);
         match state.owner {

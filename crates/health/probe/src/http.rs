@@ -41,6 +41,7 @@ async fn follow(net: &Net, check: &HttpCheck, contact: &mut Contact) -> Result<F
         if !is_expected {
             contact.check_identity(answer.status.as_u16())?;
         }
+
         if is_expected || check.redirects == 0 || !answer.status.is_redirection() {
             contact.replied = is_from_application(check, &answer);
             let finding = match judge(check, &answer, contact) {
@@ -51,6 +52,7 @@ async fn follow(net: &Net, check: &HttpCheck, contact: &mut Contact) -> Result<F
             };
             return Ok(with_redirects(&redirects_followed, finding));
         }
+
         let next = match next(&hop, &answer) {
             Ok(next) => next,
             Err(why) => {
@@ -61,6 +63,7 @@ async fn follow(net: &Net, check: &HttpCheck, contact: &mut Contact) -> Result<F
                 ));
             }
         };
+
         if let Some(why) = forbidden_redirect(net, check, &hop, &next.url, contact).await {
             let status = answer.status.as_u16();
             return Ok(with_redirects(
@@ -68,6 +71,7 @@ async fn follow(net: &Net, check: &HttpCheck, contact: &mut Contact) -> Result<F
                 Finding::Fail(format!("status {status} to {} {why}", next.url)),
             ));
         }
+
         contact.note("redirect", || {
             format!("status {} to {}", answer.status.as_u16(), next.url)
         });
@@ -78,6 +82,7 @@ async fn follow(net: &Net, check: &HttpCheck, contact: &mut Contact) -> Result<F
                 Finding::Fail(format!("redirect loop, to {} again", next.url)),
             ));
         }
+
         if redirects_followed.len() > check.redirects {
             let most = check.redirects;
             return Ok(with_redirects(
@@ -88,7 +93,9 @@ async fn follow(net: &Net, check: &HttpCheck, contact: &mut Contact) -> Result<F
                 )),
             ));
         }
+
         hop = next;
+
         // From here on the phases are those of the next hop.
         contact.phases = Phases {
             begun: contact.took(),
@@ -134,12 +141,15 @@ fn next(hop: &Hop<'_>, answer: &Answer) -> Result<Hop<'static>, String> {
     if !url.username().is_empty() || url.password().is_some() {
         return Err("to a URL with credentials in it, which is not followed".to_owned());
     }
+
     if hop.url.scheme() == "https" && url.scheme() == "http" {
         return Err(format!(
             "to {at}: from https to plain http, which is not followed"
         ));
     }
+
     url.set_fragment(None);
+
     // Changing POST to GET is what all clients do, and 303 demands it; 307 and 308 exist to keep
     // the method.
     let keeps = match answer.status {
@@ -181,6 +191,7 @@ async fn forbidden_redirect(
     };
     let from = pinned.cloned().or_else(|| authority(&hop.url))?;
     let to = authority(next)?;
+
     // If the name does not resolve, the redirect cannot be followed anyway.
     let addresses = net
         .resolver()
@@ -242,6 +253,7 @@ async fn ask(
     contact: &mut Contact,
 ) -> Result<Answer, Failure> {
     let same_origin = *hop.url == check.url || hop.url.origin() == check.url.origin();
+
     // Our client certificate is not shown to other origins.
     let trust = TrustFiles {
         ca: check.ca.clone(),
@@ -282,6 +294,7 @@ async fn ask(
             format!("{length} bytes{cut}: {}", shown(&answer.body))
         });
     }
+
     Ok(answer)
 }
 
@@ -301,6 +314,7 @@ async fn headers(
         if !same_origin && (name == HOST || name == AUTHORIZATION || name == COOKIE) {
             continue;
         }
+
         let value = match value {
             HeaderValue::Plain(text) => Value::from_str(text).map_err(|_| unfit("its text"))?,
             HeaderValue::Secret(_) if !same_origin => continue,
@@ -312,8 +326,10 @@ async fn headers(
                 value
             }
         };
+
         headers.append(name, value);
     }
+
     Ok(headers)
 }
 
@@ -337,6 +353,7 @@ fn is_from_application(check: &HttpCheck, answer: &Answer) -> bool {
                 .contains(part)
         })
     };
+
     let Some(marks) = &check.application else {
         return match answer.status {
             StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => false,
@@ -346,6 +363,7 @@ fn is_from_application(check: &HttpCheck, answer: &Answer) -> bool {
             _ => true,
         };
     };
+
     (marks.status.is_empty() || is_among(&marks.status, answer.status))
         && marks
             .header
@@ -367,6 +385,7 @@ fn judge(check: &HttpCheck, answer: &Answer, contact: &Contact) -> Finding {
             Err(why) => Finding::Fail(format!("status {status}, but {why}")),
         };
     }
+
     let secret = check
         .headers
         .values()
@@ -408,6 +427,7 @@ fn judge(check: &HttpCheck, answer: &Answer, contact: &Contact) -> Finding {
 /// Checks the body; returns what is wrong with it if it is not as expected.
 fn content(check: &HttpCheck, answer: &Answer) -> Result<(), String> {
     let expect = &check.expect;
+
     // We never ask for a compressed body. Unpacking one would let the target choose how much memory
     // we use.
     if expect.is_some()
@@ -421,6 +441,7 @@ fn content(check: &HttpCheck, answer: &Answer) -> Result<(), String> {
             "its body is compressed ({encoding}), although the check did not request compression"
         ));
     }
+
     let within = if answer.cut {
         format!(" in the first {} bytes", check.body_bytes_max)
     } else {
@@ -439,15 +460,18 @@ fn content(check: &HttpCheck, answer: &Answer) -> Result<(), String> {
             test.shown()
         ));
     }
+
     if expect.json.is_empty() {
         return Ok(());
     }
+
     if answer.cut {
         return Err(format!(
             "its body is longer than {} bytes",
             check.body_bytes_max
         ));
     }
+
     let document = serde_json::from_slice(&answer.body)
         .map_err(|why| format!("its body is not JSON ({why}): `{}`", shown(&answer.body)))?;
     expect
@@ -461,6 +485,7 @@ fn with_redirects(redirects_followed: &[String], finding: Finding) -> Finding {
     let Some((first, rest)) = redirects_followed.split_first() else {
         return finding;
     };
+
     let redirects_followed = rest
         .iter()
         .fold(format!("from {first}"), |redirects_followed, hop| {
@@ -517,6 +542,7 @@ mod tests {
         ] {
             assert_eq!(of(own), Some(LocalScope::Own), "{own}");
         }
+
         for link in [
             "169.254.169.254",
             "fe80::1",
@@ -525,6 +551,7 @@ mod tests {
         ] {
             assert_eq!(of(link), Some(LocalScope::Link), "{link}");
         }
+
         for elsewhere in ["192.0.2.1", "10.0.0.1", "2001:db8::1", "fd00::1"] {
             assert_eq!(of(elsewhere), None, "{elsewhere}");
         }

@@ -34,6 +34,7 @@ async fn ping(net: &Net, check: &IcmpCheck, contact: &mut Contact) -> Result<Fin
             }
         }
     }
+
     Err(addresses.failure())
 }
 
@@ -72,6 +73,7 @@ async fn ping_one(
             }
             Some(_) => until.left(),
         };
+
         tokio::select! {
             biased;
             reply = echo.reply() => match reply {
@@ -99,6 +101,7 @@ async fn ping_one(
             }
         }
     }
+
     let back: Vec<Duration> = times.into_iter().flatten().collect();
     let slowest = show(back.iter().max().copied().unwrap_or_default());
     match back.len() {

@@ -37,6 +37,7 @@ async fn list(
         "/api/v1/nodes?labelSelector={}",
         form_encoded(&check.selector)
     );
+
     // From the API server's cache, so that frequent checks put no load on its etcd. The cache gives
     // no pages.
     match kubernetes::read(
@@ -50,6 +51,7 @@ async fn list(
         Err(trouble) if trouble.is(StatusCode::PAYLOAD_TOO_LARGE) => {}
         whole => return Ok(nodes(&whole?)),
     }
+
     // The probe's deadline ends this loop if the server never does.
     let mut all = Vec::new();
     let mut next = String::new();
@@ -87,12 +89,14 @@ fn judge(check: &KubernetesCheck, nodes: &[Node]) -> Finding {
             selector => format!("no node has the labels `{selector}`"),
         });
     }
+
     // For each zone: the nodes that are ready, and all.
     let mut zones: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
     for (zone, is_ready) in nodes {
         let zone = zones.entry(zone).or_default();
         *zone = (zone.0 + usize::from(*is_ready), zone.1 + 1);
     }
+
     let ready: usize = zones.values().map(|(ready, _)| ready).sum();
     let each: Vec<String> = zones
         .iter()
@@ -142,6 +146,7 @@ mod tests {
             json!({"metadata": {"labels": {ZONE_LABEL: letter.to_ascii_lowercase()}}, "status": {"conditions": [
                 {"type": "DiskPressure", "status": "True"}, {"type": "Ready", "status": ready}]}})
         };
+
         let cluster = Kubernetes {
             kubeconfig: None,
             context: None,

@@ -22,6 +22,7 @@ pub async fn load(
     let LoadSource::Prometheus(source) = &load.source else {
         return None;
     };
+
     let net = net.from(source.schedule.source);
     let mut contact = contact(source.schedule.timeout);
     let result = Box::pin(prometheus::load::query(
@@ -31,6 +32,7 @@ pub async fn load(
         &mut contact,
     ))
     .await;
+
     // The error may quote the server, so make it safe to print.
     Some((
         LoadSample {

@@ -76,9 +76,11 @@ impl Silence {
             }
             _ => self.timeouts = 0,
         }
+
         if let NodeView::Silent(description) = view {
             self.last = Some((now, description.clone()));
         }
+
         self.has_answered = view.passed();
     }
 
@@ -170,6 +172,7 @@ impl Rounds {
                 silence: Mutex::default(),
             })
         };
+
         let members: Vec<_> = servers.enumerate().map(member).collect();
         let state = LinearizableState {
             newest: linearizable,
@@ -209,6 +212,7 @@ impl Rounds {
         let known =
             |member: &Arc<Member>| lock(&member.silence).known(started, cluster.schedule.timeout);
         let mut views: Vec<Option<NodeView>> = self.members.iter().map(known).collect();
+
         // Only where the verdict rests on what the remaining members report, and not on the silence
         // itself.
         let has_witness = self
@@ -218,6 +222,7 @@ impl Rounds {
         if !(has_witness && cluster.kind.profile().family.decides_by_majority()) {
             views.fill(None);
         }
+
         let mut awaited = JoinSet::new();
         let mut unawaited = Vec::new();
         for (member, view) in self.members.iter().zip(&views) {
@@ -226,6 +231,7 @@ impl Rounds {
                 Some(_) => unawaited.extend(self.ask_in_background(member)),
             }
         }
+
         let mut reported_at = None;
         while let Some(asked) = awaited.join_next().await {
             match asked {
@@ -238,6 +244,7 @@ impl Rounds {
                 Err(why) => cluster::log_crash(&why),
             }
         }
+
         let took = Clock.mono().since(started);
         let grace = Clock.deadline(took.clamp(*GRACE.start(), *GRACE.end()));
         let is_pending =
@@ -245,6 +252,7 @@ impl Rounds {
         while (lock(&self.linearizable).under_way || is_pending(&unawaited)) && !grace.over() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
+
         for (position, view) in unawaited
             .iter_mut()
             .filter_map(|answer| answer.try_recv().ok())
@@ -252,6 +260,7 @@ impl Rounds {
             views[position] = Some(view);
             reported_at = None;
         }
+
         let views: Vec<NodeView> = views
             .into_iter()
             .map(|view| view.unwrap_or_else(cluster::crashed))
@@ -261,6 +270,7 @@ impl Rounds {
         if started < newest.start {
             return None;
         }
+
         let now = Clock.mono();
         let overlaps = started < std::mem::replace(&mut *newest, started..now).end;
         let mut linearizable = lock(&self.linearizable);
@@ -282,6 +292,7 @@ impl Rounds {
         let config = Arc::clone(&self.config);
         let id = self.id;
         let (cluster, group) = parts(&config, id);
+
         // A refusal would say that the writer is dead, but it may still serve the clients that are
         // connected.
         let class = if cluster.kind.failover().is_some() {
@@ -304,6 +315,7 @@ impl Rounds {
                     cluster::view(&net, &cluster.kind, &group.members, position, timeout).await
                 }
             };
+
             let started = Clock.mono();
             let mut view = match &member.server {
                 Some(server) => server.probe(Hint::Member(id), net.clone(), probe).await,
@@ -314,6 +326,7 @@ impl Rounds {
             {
                 view = NodeView::Unmeasured(why);
             }
+
             lock(&member.silence).record(&view, started, Clock.mono());
             let (cluster, group) = parts(&config, id);
             if let Some(server) = &member.server
@@ -322,6 +335,7 @@ impl Rounds {
             {
                 server.keep_stream(Hint::Leader(id), stream);
             }
+
             (position, view)
         }
     }
@@ -334,6 +348,7 @@ impl Rounds {
         if std::mem::replace(&mut lock(&member.silence).is_probed, true) {
             return None;
         }
+
         let asking = self.ask(member);
         let member = Arc::clone(member);
         let (answer, answered) = oneshot::channel();
@@ -351,6 +366,7 @@ impl Rounds {
         else {
             return;
         };
+
         let config = Arc::clone(&self.config);
         let id = self.id;
         let net = self.net.clone();
@@ -406,6 +422,7 @@ impl Rounds {
         else {
             return;
         };
+
         state.under_way = true;
         drop(state);
         let state = Arc::clone(&self.linearizable);

@@ -297,6 +297,7 @@ impl Running {
                 () = tokio::time::sleep(wait) => {}
             }
         }
+
         self.probing.shutdown().await;
         self.shown.set(0.0);
         self.carry().await
@@ -332,6 +333,7 @@ impl Running {
             );
             self.inbox.wake(now);
         }
+
         while self.table.is_due(now) {
             let probes_max = self.config.site.probes_max;
             if self.in_flight >= probes_max {
@@ -343,15 +345,19 @@ impl Running {
                          due are delayed"
                     );
                 }
+
                 self.held_up = true;
                 break;
             }
+
             self.held_up = false;
             let Some(slot) = self.table.take_due(now) else {
                 break;
             };
+
             self.start(slot, now);
         }
+
         self.shown.set(self.in_flight as f64);
     }
 
@@ -409,6 +415,7 @@ impl Running {
                 None
             }),
         };
+
         self.slots.insert(task.id(), slot);
     }
 
@@ -420,6 +427,7 @@ impl Running {
         let Some(slot) = self.slots.remove(&id) else {
             return;
         };
+
         let target = &self.targets[slot];
         self.in_flight -= target.weight;
         self.held_up = false;
@@ -455,12 +463,14 @@ impl Running {
             {
                 carried.linearizable.insert(described.clone(), newest);
             }
+
             carried
                 .phases
                 .entry(described)
                 .or_default()
                 .push(self.table.phase(slot));
         }
+
         Carried {
             habits: self.servers.retire(),
             ..carried
@@ -529,6 +539,7 @@ fn pace(config: &Config, what: &TargetKind) -> Pace {
         // decisive one is not delayed. `Round::overlaps` relies on there being no third.
         TargetKind::Group(..) => (Duration::ZERO, 2),
     };
+
     let interval = schedule.interval;
     Pace {
         interval,

@@ -41,6 +41,7 @@ impl Servers {
             hints.push(hint);
             *shortest = timeout.min(*shortest);
         }
+
         let pool = Pool::new(config.site.held_connections_max(), reports.clone());
         let servers = targets.into_iter().map(|(key, (targets, timeout))| {
             let habits = known.remove(&key).unwrap_or_default();

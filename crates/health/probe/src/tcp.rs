@@ -54,10 +54,12 @@ async fn secure(
     };
     let trust = net.trust(&files, contact.deadline()).await?;
     let mut stream = contact.secure(&trust, name, &check.address, stream).await?;
+
     // A check that expects a reply notices a refused certificate while it waits for that.
     if tls.identity.is_some() && check.expect.is_none() {
         await_certificate_refusal(&mut stream, &check.address, contact).await?;
     }
+
     Ok(Box::new(stream))
 }
 
@@ -76,6 +78,7 @@ async fn talk(
             Ok(Ok(())) => {}
         }
     }
+
     let mut heard = Vec::new();
     let mut chunk = [0; 4096];
     loop {
@@ -90,6 +93,7 @@ async fn talk(
             Ok(Err(_)) | Ok(Ok(0)) => break,
             Ok(Ok(read)) => read,
         };
+
         contact.heard_at(Clock.mono());
         contact.note("hear", || format!("`{}`", shown(&chunk[..read])));
         heard.extend_from_slice(&chunk[..read.min(REPLY_BYTES_MAX - heard.len())]);
@@ -98,6 +102,7 @@ async fn talk(
             let phases = contact.phases.describe();
             return Finding::Pass(format!("heard {} in {took} ({phases})", expect.shown()));
         }
+
         if heard.len() == REPLY_BYTES_MAX {
             return unexpected_reply(
                 expect,
@@ -106,12 +111,14 @@ async fn talk(
             );
         }
     }
+
     if heard.is_empty() {
         return Finding::Fail(format!(
             "{} closed the connection without sending anything",
             check.address
         ));
     }
+
     unexpected_reply(expect, &heard, "before the connection was closed")
 }
 

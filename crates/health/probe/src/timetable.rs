@@ -259,13 +259,16 @@ impl Timetable {
                     continue;
                 }
             }
+
             if target.under_way == 0 {
                 // A target that is probed early is also due that much earlier next time, so no gap
                 // exceeds the interval.
                 target.due = target.due.min(now);
             }
+
             target.under_way += 1;
             target.started = Some(now);
+
             // If the answer is late, a packet may have been lost: plan a second probe.
             let at = now
                 + (target.slowest * 2)
@@ -293,10 +296,12 @@ impl Timetable {
             (ProbeCause::Recovery, _) if target.under_way > 0 => return,
             _ => at,
         };
+
         let planned = target.extra.filter(|extra| extra.asked);
         if planned.is_some_and(|extra| extra.at <= at && extra.cause <= cause) {
             return;
         }
+
         let (at, cause) = planned.map_or((at, cause), |extra| {
             (extra.at.min(at), extra.cause.min(cause))
         });
@@ -321,6 +326,7 @@ impl Timetable {
     ) {
         let target = &mut self.targets[slot];
         target.under_way = target.under_way.saturating_sub(1);
+
         // A timeout, and the late answer that ends an outage, say nothing about the target's usual
         // speed.
         let usual =
@@ -342,6 +348,7 @@ impl Timetable {
             let gap = shortest + interval.saturating_sub(shortest).mul_f64(rng.f64());
             target.due = (target.due + gap).max(now);
         }
+
         self.plan(slot);
     }
 
@@ -394,6 +401,7 @@ mod tests {
                 table.done(slot, Some(takes), now + takes, &mut rng);
             }
         }
+
         starts
     }
 
@@ -420,11 +428,13 @@ mod tests {
             30_000,
             "all have been probed once within the bound"
         );
+
         // After the first rounds no tenth of a second has much more than its share of 300 probes.
         let mut tenths = std::collections::BTreeMap::<u128, usize>::new();
         for (at, _) in starts.iter().filter(|(at, _)| *at > Mono(SECOND * 20)) {
             *tenths.entry(at.0.as_millis() / 100).or_default() += 1;
         }
+
         assert!(
             tenths.values().all(|count| (150..450).contains(count)),
             "{tenths:?}"
@@ -443,6 +453,7 @@ mod tests {
                 "gap {n}: {gap:?}"
             );
         }
+
         assert!(starts.len() > 200);
     }
 
@@ -468,6 +479,7 @@ mod tests {
                 shortest >= least - 1e-6 && longest <= 5.0 + 1e-6,
                 "{jitter:?}: {shortest} {longest}"
             );
+
             // The gaps use the whole permitted range.
             assert!(
                 shortest < least + 0.1 && longest > 4.9,
@@ -531,6 +543,7 @@ mod tests {
         while let Some(slot) = table.take_due(now) {
             table.done(slot, None, now, &mut rng());
         }
+
         let phases = [table.phase(0), table.phase(1)];
         let again = Timetable::new(
             phases.map(|phase| (every(SECOND * 10), Some(phase))),
@@ -538,6 +551,7 @@ mod tests {
             &mut rng(),
         );
         assert_eq!([again.phase(0), again.phase(1)], phases);
+
         // A shorter interval takes effect at once.
         let mut shorter = Timetable::new([(every(SECOND), Some(phases[0]))], now, &mut rng());
         assert!(shorter.next_due().unwrap() <= now + SECOND);
@@ -572,10 +586,12 @@ mod tests {
         );
         table.done(0, Some(SECOND / 100), at(11), &mut rng);
         assert_eq!(table.next_due(), Some(at(60)));
+
         // The target answers as usual: there is no second probe.
         assert_eq!(table.take_due(at(60)), Some(0));
         table.done(0, Some(SECOND / 100), at(61), &mut rng);
         assert_eq!(table.next_due(), Some(at(110)));
+
         // The target does not answer.
         assert_eq!(table.take_due(at(110)), Some(0));
         assert_eq!(
@@ -592,6 +608,7 @@ mod tests {
             Some(at(160)),
             "one interval after the first of the two"
         );
+
         // Once the target is known to be silent, there is no second probe.
         assert_eq!((table.take_due(at(160)), table.next_due()), (Some(0), None));
     }
@@ -601,6 +618,7 @@ mod tests {
         let mut table = eager();
         let mut rng = rng();
         table.targets[0].pace.retry = SECOND * 3 / 10;
+
         // Returns when the second probe would have started, and lets the first one be answered.
         let mut probe = |took: Duration| {
             let now = table.next_due().unwrap();
@@ -609,10 +627,12 @@ mod tests {
             table.done(0, Some(took), now + took, &mut rng);
             second
         };
+
         // An outage does not make the target slow.
         for took in [SECOND / 100, SECOND * 2, SECOND, SECOND / 100] {
             probe(took);
         }
+
         assert_eq!(probe(SECOND * 4 / 10), Some(SECOND * 3 / 10));
         assert_eq!(probe(SECOND / 100), Some(SECOND * 8 / 10));
         let mut random = fastrand::Rng::with_seed(1);
@@ -682,6 +702,7 @@ mod tests {
         table.hasten(0, at(20), ProbeCause::Retry);
         assert_eq!(table.next_due(), Some(at(10)), "its turn comes first");
         assert_eq!(table.take_due(at(10)), Some(0));
+
         // A request during a probe starts a second, parallel probe at the requested time.
         table.hasten(0, at(15), ProbeCause::Retry);
         assert_eq!(
@@ -695,6 +716,7 @@ mod tests {
         for tenths in [18, 19] {
             table.done(0, None, at(tenths), &mut rng);
         }
+
         assert_eq!(table.next_due(), Some(at(60)));
         table.hasten(0, at(30), ProbeCause::Retry);
         assert_eq!(table.take_due(at(30)), Some(0));
@@ -716,6 +738,7 @@ mod tests {
         for slot in 0..10_000 {
             table.hasten(slot, start, ProbeCause::Retry);
         }
+
         let until = start + SECOND * 5;
         let starts = run(&mut table, start, until, Duration::ZERO);
         let turns = 10_000 * 5 / 60;

@@ -39,7 +39,9 @@ async fn judge(net: &Net, check: &TlsCheck, contact: &mut Contact) -> Result<Fin
     if check.identity.is_some() {
         await_certificate_refusal(&mut stream, &check.address, contact).await?;
     }
+
     let (_, session) = stream.get_ref();
+
     // We offer only TLS 1.2 and 1.3.
     let is_newest = session.protocol_version() == Some(ProtocolVersion::TLSv1_3);
     if check.min_version == TlsVersion::V1_3 && !is_newest {
@@ -47,6 +49,7 @@ async fn judge(net: &Net, check: &TlsCheck, contact: &mut Contact) -> Result<Fin
             "speaks TLS 1.2 at best, wanted TLS 1.3".to_owned(),
         ));
     }
+
     let chain = session.peer_certificates().unwrap_or_default();
     let end = chain.first().and_then(|leaf| not_after(leaf));
     let Some(end) = end else {
@@ -55,6 +58,7 @@ async fn judge(net: &Net, check: &TlsCheck, contact: &mut Contact) -> Result<Fin
             check.address
         )));
     };
+
     let now = Clock.now().wall;
     let left = Duration::try_from(end.duration_since(now)).unwrap_or_default();
     if left < check.min_validity {
@@ -65,6 +69,7 @@ async fn judge(net: &Net, check: &TlsCheck, contact: &mut Contact) -> Result<Fin
             coarse(left)
         )));
     }
+
     // The intermediate certificates may expire before the leaf does.
     let then = now
         .saturating_add(check.min_validity)
@@ -78,6 +83,7 @@ async fn judge(net: &Net, check: &TlsCheck, contact: &mut Contact) -> Result<Fin
             "a CA certificate in its chain expires within {wanted}"
         )));
     }
+
     let took = show(contact.took());
     let version = if is_newest { "TLS 1.3" } else { "TLS 1.2" };
     Ok(Finding::Pass(format!(

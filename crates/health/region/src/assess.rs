@@ -73,6 +73,7 @@ pub fn assess<'a>(
             checks,
         })
     };
+
     let Some(lowest) = votes().find(|vote| vote.verdict() != Verdict::Pass) else {
         let (health, description) = match votes().find_map(Vote::degradation) {
             Some(why) => {
@@ -94,6 +95,7 @@ pub fn assess<'a>(
             },
         };
     };
+
     // A first result is about to arrive, and decides which health the outage gets.
     let measured = votes().take_while(|vote| !vote.awaits_first_result());
     let mut failed = measured.filter(|vote| vote.verdict() == Verdict::Fail);
@@ -104,6 +106,7 @@ pub fn assess<'a>(
             why: lowest.blame(Verdict::Unknown),
         };
     };
+
     let presumed = !failed
         .fails_by(|it| matches!(it.loss(), Some(Loss::Regional | Loss::WholeGroup)))
         && !votes().any(|vote| {
@@ -118,6 +121,7 @@ pub fn assess<'a>(
             && !failed.fails_by(|it| it.fault() == Fault::Other),
         ..failed.blame(Verdict::Fail)
     };
+
     // A layer that failed before it became unknown must not change the region's health.
     let cause = if lowest.fails_by(|it| it.window().has_failed()) {
         lowest
@@ -231,6 +235,7 @@ impl Vote<'_> {
                 self.spec.total()
             );
         }
+
         why
     }
 }
@@ -304,6 +309,7 @@ mod tests {
                     1,
                 ));
             }
+
             let checks = votes.iter().map(|(check, _)| *check).collect();
             bound.insert(
                 *layer,
@@ -314,6 +320,7 @@ mod tests {
                 },
             );
         }
+
         let Assessment { health, why } = assess(&bound, &checks);
         (health, why.to_string())
     }
@@ -323,6 +330,7 @@ mod tests {
     #[test]
     fn the_lowest_layer_that_fails_is_the_reason() {
         let message = |layers: &[(Layer, &str, u64)]| health(layers);
+
         // If the region is unreachable, silent voters are no lost quorum.
         assert_eq!(
             message(&[(Reach, "f", 1), (Quorum, "f", 1)]),

@@ -71,6 +71,7 @@ pub fn detection(config: &Config, check: CheckId) -> (Duration, Duration) {
         _ => spec.schedule,
     };
     let turn = schedule.interval.mul_f64(1.0 + JITTER);
+
     // From the start of one probe that fails to the start of the next.
     let gap = |takes: Duration| {
         if schedule.is_eager() {
@@ -79,6 +80,7 @@ pub fn detection(config: &Config, check: CheckId) -> (Duration, Duration) {
             turn
         }
     };
+
     let falling = |takes: Duration| turn + gap(takes) * (schedule.fall - 1) + takes;
     match spec.kind {
         CheckKind::Cluster(cluster) => {
@@ -90,6 +92,7 @@ pub fn detection(config: &Config, check: CheckId) -> (Duration, Duration) {
                     turn + takes + truth + falling(takes)
                 }
             };
+
             (
                 unnoticed(config, check) + lost(schedule.timeout),
                 lost(ROUND.min(schedule.timeout)),
@@ -129,6 +132,7 @@ fn unnoticed(config: &Config, check: CheckId) -> Duration {
     let CheckKind::Cluster(cluster) = config.checks[check].kind else {
         return Duration::ZERO;
     };
+
     let cluster = &config.clusters[cluster];
     let profile = cluster.kind.profile();
     match (profile.family, &cluster.kind) {
@@ -261,6 +265,7 @@ pub fn guarantee(
         .map(|(_, detection)| detection.within)
         .max()
         .unwrap_or_default();
+
     // While every check passes, the answer cannot change before the fastest check has failed `fall`
     // times.
     let ttl = regions

@@ -123,6 +123,7 @@ impl CheckState {
                 return self.window.take(&sample.finding, now);
             }
         }
+
         self.has_just_failed = matches!(sample.finding, Finding::Fail(_));
         self.window.take(&sample.finding, now)
     }
@@ -163,6 +164,7 @@ impl CheckState {
                 Finding::Unknown(description)
             }
         };
+
         let finding = match lag {
             Some((bound, lag)) => self.lag_history.weigh(finding, bound, lag, now),
             None => finding,
@@ -175,12 +177,14 @@ impl CheckState {
                 _ => {}
             }
         }
+
         // While the region catches up or cannot be measured, the reason of its last failure still
         // holds.
         if matches!(finding, Finding::Fail(_)) {
             self.loss = loss;
             self.replies_needed = REPLIES_NEEDED;
         }
+
         self.window.take(&finding, now) || self.grade.as_deref().map(Window::verdict) != before
     }
 

@@ -87,6 +87,7 @@ impl RegionState {
             }
             return None;
         }
+
         self.unmeasured = None;
         self.measured = true;
         let Some(known) = &mut self.known else {
@@ -100,12 +101,14 @@ impl RegionState {
             });
             return None;
         };
+
         known.armed |= health == Health::Healthy;
         let from = known.health;
         if from == health {
             known.why = why;
             return None;
         }
+
         let generation = known.generation + 1;
         let episode = match (from.serves(), health.serves()) {
             (_, true) => None,
@@ -196,6 +199,7 @@ mod tests {
                 flips.push(format!("{}:{}>{}", flip.generation, flip.from, flip.to));
             }
         }
+
         (flips, state)
     }
 

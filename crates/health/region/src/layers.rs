@@ -43,6 +43,7 @@ impl Tally {
                 Verdict::Fail => {}
             }
         }
+
         tally
     }
 
@@ -79,6 +80,7 @@ pub fn breaks_in(
             return span;
         }
     }
+
     Duration::MAX
 }
 
@@ -97,9 +99,11 @@ pub fn recovers_in(
             Verdict::Unknown | Verdict::Fail => lacking.push((span(*check), u64::from(*weight))),
         }
     }
+
     if have >= layer.needed {
         return Duration::ZERO;
     }
+
     lacking.sort_unstable();
     for (span, weight) in lacking {
         have += weight;
@@ -107,6 +111,7 @@ pub fn recovers_in(
             return span;
         }
     }
+
     Duration::MAX
 }
 
@@ -146,6 +151,7 @@ mod tests {
                 .sum();
             outcomes.push(sum >= needed);
         }
+
         match (outcomes.contains(&true), outcomes.contains(&false)) {
             (true, false) => Verdict::Pass,
             (false, true) => Verdict::Fail,
@@ -161,6 +167,7 @@ mod tests {
             let count = rng.usize(1..=6);
             let weights: Vec<u32> = (0..count).map(|_| rng.u32(1..=4)).collect();
             let total: u64 = weights.iter().map(|weight| u64::from(*weight)).sum();
+
             // `all`, `any`, and everything between.
             let needed = rng.u64(1..=total);
             let verdicts: Vec<Verdict> =
@@ -174,6 +181,7 @@ mod tests {
             );
             seen[found as usize] += 1;
         }
+
         assert!(seen.iter().all(|times| *times > 1000), "{seen:?}");
     }
 
@@ -215,6 +223,7 @@ mod tests {
                     }
                 })
             };
+
             // An unknown check may pass by now, so only what is left without the failed ones
             // counts.
             let best = |time: Duration| {
@@ -228,6 +237,7 @@ mod tests {
                     "{layer:?} {verdicts:?} {spans:?} {breaks:?}"
                 );
             }
+
             let recovers = recovers_in(&layer, verdict, span);
             let passes = |time: Duration| after(time, Verdict::Pass).verdict() == Verdict::Pass;
             assert!(

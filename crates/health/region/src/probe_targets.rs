@@ -79,12 +79,14 @@ impl ProbeTargets {
                 hosts[region.position()].insert(normalize_host(host));
             }
         }
+
         for group in config.groups.values() {
             for member in &group.members {
                 let host = host_of_member(&member.endpoint).map(normalize_host);
                 hosts[member.region.position()].extend(host);
             }
         }
+
         // Regions that are probed at one address form one failure domain, and so do chains of such
         // regions.
         let mut components: Vec<usize> = (0..hosts.len()).collect();
@@ -100,6 +102,7 @@ impl ProbeTargets {
                 }
             }
         }
+
         let checks = config
             .checks
             .values()
@@ -119,6 +122,7 @@ impl ProbeTargets {
                 .iter()
                 .zip(&components)
                 .any(|(hosts, other)| *other == component && !hosts.is_empty());
+
             // A region without any probes or reports is not a failure domain.
             let number = (probed || reported.contains(&region)).then(|| {
                 *numbers.entry(component).or_insert_with(|| {
@@ -131,8 +135,10 @@ impl ProbeTargets {
             if let Some(number) = number {
                 domains[number].push(region);
             }
+
             of_region.push(number);
         }
+
         let indirect_owner = |domain: usize| {
             if asked.contains(&domain) {
                 TargetOwner::Indirect(domain)
@@ -140,6 +146,7 @@ impl ProbeTargets {
                 TargetOwner::FailureDomain(domain)
             }
         };
+
         let checks = config.checks.map(|id, check| {
             let mut by_others = false;
             let who = match check.region {
@@ -159,11 +166,13 @@ impl ProbeTargets {
                     .filter(|own| own.anchors.contains(&id))
                     .map(|_| TargetOwner::Anchor)?,
             };
+
             let Target {
                 pace,
                 confirm_within,
                 ..
             } = target(who, &check.schedule);
+
             // A `push` target is missed only after its last report has expired.
             let ttl = if let CheckKind::Push(push) = &check.kind {
                 push.ttl
@@ -192,6 +201,7 @@ impl ProbeTargets {
                 let Some(number) = of_region[member.region.position()] else {
                     continue;
                 };
+
                 let by_others = host_of_member(&member.endpoint).is_none();
                 let who = if by_others {
                     indirect_owner(number)
@@ -208,6 +218,7 @@ impl ProbeTargets {
                 );
             }
         }
+
         let anchors = config
             .self_check
             .as_ref()
@@ -262,6 +273,7 @@ impl ProbeTargets {
             confirmation_times.sort_unstable();
             confirmation_times
         };
+
         let confirmation_time = match self.anchors {
             Some((_, at_least)) => confirmation_times(&|who| who == TargetOwner::Anchor)
                 .get(at_least.saturating_sub(1))
@@ -276,6 +288,7 @@ impl ProbeTargets {
                 confirmation_times(&can_confirm).first().copied()
             }
         };
+
         confirmation_time.unwrap_or_default().min(CONFIRM_MAX)
     }
 }
@@ -291,6 +304,7 @@ pub fn late_domains(config: &Config) -> Diagnostics {
     if targets.anchors.is_some() || targets.domains.len() < 2 {
         return diagnostics;
     }
+
     for (domain, regions) in targets
         .domains
         .iter()
@@ -307,6 +321,7 @@ pub fn late_domains(config: &Config) -> Diagnostics {
         if soonest <= CONFIRM_MAX {
             continue;
         }
+
         for region in regions {
             let name = config.regions.name(*region);
             let soonest = show_span(soonest);
@@ -323,6 +338,7 @@ pub fn late_domains(config: &Config) -> Diagnostics {
                 );
         }
     }
+
     diagnostics
 }
 

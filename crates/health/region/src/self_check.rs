@@ -169,6 +169,7 @@ impl SelfCheckState {
             let slowest = slowest.entry(state.target.who).or_default();
             *slowest = state.target.confirm_within.max(*slowest);
         }
+
         let confirm_within = states.values().map(|state| {
             let own = state.target.who;
             let is_other = |who: &TargetOwner| match who {
@@ -216,6 +217,7 @@ impl SelfCheckState {
             let Some(known) = before(*source).and_then(|source| old.states.get(&source)) else {
                 continue;
             };
+
             *state = TargetState {
                 target: state.target,
                 ..*known
@@ -226,11 +228,13 @@ impl SelfCheckState {
             let TargetOwner::FailureDomain(id) = state.target.who else {
                 continue;
             };
+
             let domain = &mut self.domains[id];
             domain.heard = domain.heard.max(known.answered);
             if known.failing.is_none() {
                 domain.passed = domain.passed.max(known.asked);
             }
+
             // If one target has answered every probe since then, so has its failure domain.
             if let (Some(streak), TargetOwner::FailureDomain(before)) =
                 (known.streak, known.target.who)
@@ -240,10 +244,12 @@ impl SelfCheckState {
                 let clear = self.clear.entry(id).or_insert(since);
                 *clear = since.min(*clear);
             }
+
             if known.silences > 0 {
                 domain.silent.insert(*source);
             }
         }
+
         for domain in &mut self.domains {
             let silent = domain
                 .silent
@@ -251,6 +257,7 @@ impl SelfCheckState {
                 .filter_map(|source| self.states.get(source));
             domain.dark = silent.filter_map(|state| state.dark(domain.heard)).min();
         }
+
         // A site with nothing left to compare with is not blind. If no target is probed directly
         // any more, indirect reports are enough to end the blindness.
         let compares = self.targets.anchors.is_some() || self.domains.len() > 1;
@@ -269,6 +276,7 @@ impl SelfCheckState {
         let Some(state) = self.states.get_mut(&source) else {
             return;
         };
+
         let who = state.target.who;
         if echo != ProbeEcho::Silence {
             state.answered = Some(now);
@@ -287,13 +295,16 @@ impl SelfCheckState {
                     }
                 }
             }
+
             return;
         }
+
         // A target that was silent before says nothing new about its failure domain.
         let falls = state.streak.take().is_some();
         if let TargetOwner::FailureDomain(id) = who {
             let domain = &self.domains[id];
             let others_answer = domain.heard > Some(started);
+
             // Of thousands of targets some are silent at any time: that is no gap while others
             // answer.
             let flows = domain.flow.is_some_and(|(since, _)| since <= started);
@@ -304,6 +315,7 @@ impl SelfCheckState {
                 return;
             }
         }
+
         state.silences = state.silences.saturating_add(1);
         state.since.get_or_insert(started);
         if let TargetOwner::FailureDomain(id) = who {
@@ -325,9 +337,11 @@ impl SelfCheckState {
         else {
             return;
         };
+
         if self.targets.anchors.is_none() || target.who == TargetOwner::Anchor {
             return;
         }
+
         // A direct silence makes the failure domain dark. An indirect one does not, so it is
         // counted here as a failure.
         let echo = match (target.who, echo) {
@@ -337,6 +351,7 @@ impl SelfCheckState {
         if let Some(failing) = failing {
             self.failing.remove(&(failing.since, source));
         }
+
         let failing = match (echo, failing) {
             (ProbeEcho::Answer, _) | (ProbeEcho::Silence, None) => None,
             (_, Some(Failing { since, count, own })) if own || !self.anchors_returned(since) => {
@@ -354,6 +369,7 @@ impl SelfCheckState {
                 own: false,
             }),
         };
+
         if let Some(state) = self.states.get_mut(&source) {
             state.failing = failing;
             if let Some(failing) = state.disputed_failure() {

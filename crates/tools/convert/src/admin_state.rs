@@ -59,6 +59,7 @@ impl AdminState {
         if !files.exists(&path) {
             return Ok(Self::default());
         }
+
         let mut entries = Vec::new();
         for vscf::Entry {
             key: pattern,
@@ -84,6 +85,7 @@ impl AdminState {
                 is_partly_ignored: Cell::new(false),
             });
         }
+
         Ok(Self { entries })
     }
 
@@ -108,6 +110,7 @@ impl AdminState {
         {
             return Some(down);
         }
+
         let monitored = || {
             parts
                 .iter()
@@ -117,6 +120,7 @@ impl AdminState {
         if monitored().all(|forced| forced.is_some()) {
             return monitored().next().flatten();
         }
+
         // Forcing the region would also disable the checks that gdnsd still obeys.
         monitored().flatten().for_each(|up| self.ignore(up));
         None
@@ -175,6 +179,7 @@ impl AdminState {
                     differences +=
                         "; an address is drained in all pools, whatever their service type";
                 }
+
                 notes
                     .warn(&entry.place, format!("{subject}; {differences}"))
                     .help(format!(
@@ -182,6 +187,7 @@ impl AdminState {
                         listed.join(", ")
                     ));
             }
+
             if entry.is_partly_ignored.get() {
                 let message = "but only for some checks of a region, for an address of a pool, or \
                      for a datacenter of several regions; Pointsman follows the checks there";
@@ -199,6 +205,7 @@ impl AdminState {
                     );
             }
         }
+
         (
             notes,
             (!script.is_empty()).then(|| format!("{SCRIPT_HEADER}{script}exit $status\n")),

@@ -96,6 +96,7 @@ impl<'c> Resources<'c> {
                 "check whether a resource refers to itself",
             );
         }
+
         let Some(config) = self.plugins.get(plugin) else {
             let message = format!("the plugin `{plugin}` is not configured");
             return invalid(
@@ -104,6 +105,7 @@ impl<'c> Resources<'c> {
                 format!("add it under `plugins`, with its resource `{name}`"),
             );
         };
+
         let config = config.map()?;
         if GROUPS.contains(&plugin) {
             let value = find(config, name, plugin, place)?;
@@ -123,6 +125,7 @@ impl<'c> Resources<'c> {
             )?;
             return Ok(Answer { plan, ecs: true });
         }
+
         if !["metafo", "geoip"].contains(&plugin) {
             return no_counterpart(
                 place,
@@ -130,6 +133,7 @@ impl<'c> Resources<'c> {
                 "`pointsman explain NAME --client ADDRESS` shows which region a client gets",
             );
         }
+
         let Some(resources) = config.get("resources") else {
             return invalid(
                 place,
@@ -137,6 +141,7 @@ impl<'c> Resources<'c> {
                 format!("add them, with `{name}`"),
             );
         };
+
         // `RESOURCE/DATACENTER` selects one datacenter, regardless of the state of the others.
         let (name, only) = name
             .split_once('/')
@@ -150,6 +155,7 @@ impl<'c> Resources<'c> {
                 "add the addresses of its datacenters",
             );
         };
+
         let choice = Choice {
             name: &resources
                 .map()?
@@ -174,6 +180,7 @@ impl<'c> Resources<'c> {
                 ecs: true,
             });
         }
+
         let skips = map.flag("skip_first", false)? || config.flag("skip_first", false)?;
         match plugin {
             "metafo" => {
@@ -184,6 +191,7 @@ impl<'c> Resources<'c> {
                         "list them in their order",
                     );
                 };
+
                 let plan = self.in_order(&choice, &list.strings()?, skips, None, depth, notes)?;
                 Ok(Answer { plan, ecs: true })
             }
@@ -223,7 +231,9 @@ impl<'c> Resources<'c> {
             if let (Plan::Place(place), Some(map)) = (&mut plan, map) {
                 place.location = map.coordinates.get(*name).cloned();
             }
+
             let plugin = if map.is_some() { "geoip" } else { "metafo" };
+
             // An entry for the resource takes precedence over one for its map.
             let forced = |owner: &str| self.admin_state.get(&format!("{plugin}/{owner}/{name}"));
             match forced(choice.name).or_else(|| forced(&map?.name)) {
@@ -235,8 +245,10 @@ impl<'c> Resources<'c> {
                 Some(forced) => plan.force(forced),
                 None => {}
             }
+
             parts.push(plan);
         }
+
         match Plan::first(parts) {
             Some(plan) if map.is_none() || !matches!(plan, Plan::Geo(..)) => Ok(plan),
             _ => no_counterpart(
@@ -262,6 +274,7 @@ impl<'c> Resources<'c> {
                 "add `map => NAME`",
             );
         };
+
         let Some(map) = self
             .maps
             .iter()
@@ -273,6 +286,7 @@ impl<'c> Resources<'c> {
                 "add it under `maps` of `geoip`",
             );
         };
+
         let mut plan = |order: &Order| -> Read<Plan> {
             let (Order::List(names) | Order::Nearest(names)) = order;
             let defined = names.iter().map(String::as_str);
@@ -289,6 +303,7 @@ impl<'c> Resources<'c> {
                      hand",
                 );
             }
+
             let is_nearest = matches!(order, Order::Nearest(_));
             let plan = self.in_order(
                 choice,
@@ -303,6 +318,7 @@ impl<'c> Resources<'c> {
                 plan => Ok(plan),
             }
         };
+
         let default = plan(&map.default)?;
         let rules: Vec<(String, Plan)> = map
             .rules
@@ -330,6 +346,7 @@ impl<'c> Resources<'c> {
                 "write the service by hand, with a `geo` policy",
             );
         }
+
         let places = parts.into_iter().map(|part| match part {
             // The last resort of each datacenter must be a single region too.
             Plan::Place(place) if place.large_or_weighted_pool().is_none() => Some(place),
@@ -387,6 +404,7 @@ impl<'c> Resources<'c> {
                         format!("name a plugin with addresses{near}"),
                     );
                 }
+
                 let entries = map
                     .entries
                     .iter()
@@ -483,6 +501,7 @@ pub fn check_plugins(plugins: &VscfMap) -> Read<Diagnostics> {
                 help,
             );
         }
+
         if let ("extmon", Kind::Map(map)) = (key, &entry.value.kind)
             && let Some(value) = map.get("helper_failure_action")
         {
@@ -491,5 +510,6 @@ pub fn check_plugins(plugins: &VscfMap) -> Read<Diagnostics> {
                 .help("the daemon runs programs itself, without a helper");
         }
     }
+
     Ok(notes)
 }

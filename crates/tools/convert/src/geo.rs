@@ -89,6 +89,7 @@ impl Reader {
         let Some(datacenters) = map.get("datacenters") else {
             return invalid(&value.place, "this map has no `datacenters`", "list them");
         };
+
         let datacenters: Vec<String> = datacenters
             .strings()?
             .into_iter()
@@ -114,6 +115,7 @@ impl Reader {
                 (latitude.to_owned(), longitude.to_owned()),
             );
         }
+
         let located = datacenters
             .iter()
             .filter(|name| coordinates.contains_key(*name))
@@ -133,9 +135,11 @@ impl Reader {
                         "put the database there, or correct its path",
                     );
                 }
+
                 Some(path)
             }
         };
+
         for key in ["map", "auto_dc_coords"] {
             if let (Some(value), None) = (map.get(key), &database) {
                 return invalid(
@@ -145,6 +149,7 @@ impl Reader {
                 );
             }
         }
+
         let mut reader = Self {
             datacenters,
             located,
@@ -166,6 +171,7 @@ impl Reader {
                  datacenters",
             );
         }
+
         let mut default = match &reader.located {
             Some(located) => Order::Nearest(located.clone()),
             None => Order::List(reader.datacenters.clone()),
@@ -179,6 +185,7 @@ impl Reader {
                 }
             }
         }
+
         let networks = reader.networks(files, home, name, map.get("nets"))?;
         let rules = reader.areas.into_iter().map(|(kind, order, areas)| {
             (
@@ -204,6 +211,7 @@ impl Reader {
         if let (["auto"], Some(located)) = (&names[..], &self.located) {
             return Ok(Some(Order::Nearest(located.clone())));
         }
+
         if let Some(unknown) = names
             .iter()
             .find(|name| !self.datacenters.iter().any(|known| known == *name))
@@ -219,6 +227,7 @@ impl Reader {
                 help,
             );
         }
+
         if names.is_empty() {
             self.notes
                 .warn(
@@ -229,6 +238,7 @@ impl Reader {
                 .help("a Pointsman policy has an answer for every client");
             return Ok(None);
         }
+
         Ok(Some(Order::List(
             names.into_iter().map(str::to_owned).collect(),
         )))
@@ -239,6 +249,7 @@ impl Reader {
         let Some(order) = self.order(value)? else {
             return Ok(());
         };
+
         match self
             .areas
             .iter_mut()
@@ -247,6 +258,7 @@ impl Reader {
             Some((.., codes)) => codes.push(code.to_owned()),
             None => self.areas.push((kind, order, vec![code.to_owned()])),
         }
+
         Ok(())
     }
 
@@ -284,6 +296,7 @@ impl Reader {
                     continue;
                 }
             };
+
             if key != "default" && is_code && !FLAT.contains(&country) {
                 let message = format!(
                     "`{code}` matches only if the database has it as a top-level subdivision of \
@@ -293,6 +306,7 @@ impl Reader {
                     .warn(&entry.place, message)
                     .help("`pointsman geo ADDRESS` shows a client's subdivision");
             }
+
             if let Some(value) = value {
                 self.area("countries", &code, value)?;
             }
@@ -322,6 +336,7 @@ impl Reader {
         let Some(nets) = nets else {
             return Ok(String::new());
         };
+
         let from_file;
         let map =
             match &nets.kind {
@@ -335,6 +350,7 @@ impl Reader {
                             "put the file there, or correct its path",
                         );
                     }
+
                     self.notes
                     .warn(
                         &nets.place,
@@ -348,6 +364,7 @@ impl Reader {
                 }
                 _ => nets.map()?,
             };
+
         let mut labels: HashMap<Order, String> = HashMap::new();
         let mut networks: BTreeMap<Prefix, String> = BTreeMap::new();
         for entry in &map.entries {
@@ -359,9 +376,11 @@ impl Reader {
                     "write it like 192.0.2.0/24, with all host bits zero",
                 );
             };
+
             let Some(order) = self.order(&entry.value)? else {
                 continue;
             };
+
             let number = labels.len() + 1;
             let label = labels.entry(order.clone()).or_insert_with(|| {
                 let (Order::List(names) | Order::Nearest(names)) = &order;
@@ -375,12 +394,14 @@ impl Reader {
                         super::yaml::name(name).chars().take(48).collect::<String>()
                     )
                 };
+
                 self.areas
                     .push(("networks", order.clone(), vec![label.clone()]));
                 label
             });
             networks.insert(prefix, label.clone());
         }
+
         Ok(networks
             .iter()
             .map(|(prefix, label)| format!("{prefix} {label}\n"))

@@ -127,6 +127,7 @@ pub fn plan<'c>(
         }
         _ => vec![one(value, settings)?],
     };
+
     if families.iter().any(Family::needs_pool) {
         match as_pool(&families, admin_state) {
             Ok(pool) => {
@@ -158,6 +159,7 @@ pub fn plan<'c>(
             }
         }
     }
+
     if families.len() > 1
         && families
             .iter()
@@ -170,6 +172,7 @@ pub fn plan<'c>(
             "write the service by hand: `weighted` over regions, each with `a` and `aaaa`",
         );
     }
+
     Ok(together(&families, value, admin_state, used, notes))
 }
 
@@ -177,6 +180,7 @@ pub fn plan<'c>(
 fn as_pool(families: &[Family], admin_state: &AdminState) -> Result<Pool, &'static str> {
     const FAMILIES_DIFFER: &str = "a pool has the same settings for IPv4 and IPv6";
     let all = || families.iter().flat_map(|family| &family.members);
+
     // `multi` and `up_thresh` have no effect on a family with one address.
     let mut larger = families.iter().filter(|family| family.members.len() > 1);
     let first = larger.next().unwrap_or(&families[0]);
@@ -193,6 +197,7 @@ fn as_pool(families: &[Family], admin_state: &AdminState) -> Result<Pool, &'stat
     if all().count() > pool::MEMBERS_MAX {
         return Err("a pool has at most 128 addresses");
     }
+
     if larger.any(|family| family.pick != first.pick)
         || families
             .iter()
@@ -200,6 +205,7 @@ fn as_pool(families: &[Family], admin_state: &AdminState) -> Result<Pool, &'stat
     {
         return Err(FAMILIES_DIFFER);
     }
+
     let check = first
         .pool_check
         .clone()
@@ -228,6 +234,7 @@ fn as_pool(families: &[Family], admin_state: &AdminState) -> Result<Pool, &'stat
         if members.iter().any(|other| other.address == address) {
             return Err("a pool has each address only once");
         }
+
         let drained = admin_state
             .combine(&member.forced)
             .filter(|forced| forced.is_down);
@@ -237,6 +244,7 @@ fn as_pool(families: &[Family], admin_state: &AdminState) -> Result<Pool, &'stat
             drained,
         });
     }
+
     let forced = all().filter_map(|member| admin_state.combine(&member.forced));
     forced
         .filter(|forced| !forced.is_down)
@@ -280,6 +288,7 @@ fn family<'c>(
             .map(|(n, value)| ((n + 1).to_string(), value))
             .collect(),
     };
+
     let mut flattened = Vec::new();
     for (label, value) in labelled {
         match (plugin, &value.kind) {
@@ -296,6 +305,7 @@ fn family<'c>(
             _ => flattened.push((label, None, value)),
         }
     }
+
     let mut members = Vec::new();
     for (label, group, value) in flattened {
         let (target, weight) = match (plugin, &value.kind) {
@@ -325,6 +335,7 @@ fn family<'c>(
             }
             _ => (value, 1),
         };
+
         let target = Target::parse(target)?;
         let checks = match settings.service_types {
             Some(names) => types.checks(names, &target)?,
@@ -337,6 +348,7 @@ fn family<'c>(
                 "list the names without groups",
             );
         }
+
         let state = |service_type: &str| admin_state.get(&format!("{target}/{service_type}"));
         let forced = match settings.service_types {
             _ if settings.ignore_health => Vec::new(),
@@ -351,6 +363,7 @@ fn family<'c>(
                 names.list().iter().map(part).collect::<Read<_>>()?
             }
         };
+
         members.push(Member {
             label,
             target,
@@ -360,6 +373,7 @@ fn family<'c>(
             forced,
         });
     }
+
     let total: u64 = members.iter().map(|member| member.weight).sum();
     let Some(first) = members.first() else {
         return invalid(
@@ -368,6 +382,7 @@ fn family<'c>(
             "add some, or remove it",
         );
     };
+
     let is_name = matches!(first.target, Target::Name(_));
     let (pick, share) = match plugin {
         "simplefo" => {
@@ -381,6 +396,7 @@ fn family<'c>(
                     "add what is missing",
                 );
             }
+
             members.sort_by(|one, other| one.label.cmp(&other.label));
             (Pick::First, 0.0)
         }
@@ -390,6 +406,7 @@ fn family<'c>(
         ),
         _ => (Pick::All, settings.share()?),
     };
+
     let needed = ((share * total as f64).ceil() as u64).max(1);
     let has_ipv6 = members
         .iter()
@@ -433,8 +450,10 @@ fn together(
             forced,
         })
     };
+
     let singles = || families.iter().map(|family| &family.members[0]);
     let is_one = families.iter().all(|family| family.members.len() == 1);
+
     // One address of each family: the datacenter is up if both are.
     if is_one
         && (is_datacenter
@@ -456,6 +475,7 @@ fn together(
             admin_state.combine(&forced),
         );
     }
+
     let quorums: Vec<Option<Quorum>> = families
         .iter()
         .map(|family| family.quorum(is_datacenter && families.len() > 1, value, notes))
@@ -481,6 +501,7 @@ fn together(
             };
             let shared = quorums.iter().enumerate().filter_map(|(other, quorum)| {
                 let quorum = quorum.as_ref()?;
+
                 // A member whose weight alone reaches the threshold needs no quorum check.
                 let is_implied =
                     other == n && !family.ignore_health && member.weight >= quorum.needed;
@@ -491,6 +512,7 @@ fn together(
                 };
                 counts.then(|| quorum.clone())
             });
+
             // The addresses of a weighted group are merged only with each other.
             let group = match (&member.group, family.pick) {
                 (Some(own), Pick::Weighted) => format!("{group}.{own}"),
@@ -548,6 +570,7 @@ fn weighted(members: &[Member], plans: impl Iterator<Item = Plan>) -> Plan {
             _ => parts.push((member.weight, vec![plan])),
         }
     }
+
     let parts = parts.into_iter().map(|(weight, mut plans)| {
         (
             weight,
@@ -581,6 +604,7 @@ fn pick_weighted(
                 .count()
                 > 1
     };
+
     let is_one_group = members[0].group.is_some()
         && members
             .iter()
@@ -599,6 +623,7 @@ fn pick_weighted(
         }
         return Pick::All;
     }
+
     if multi {
         if !is_one_group {
             warn(
@@ -608,12 +633,15 @@ fn pick_weighted(
                  `weighted` policy inside `several`",
             );
         }
+
         members.iter_mut().for_each(|member| member.group = None);
         return Pick::Weighted;
     }
+
     if is_one_group && is_even {
         return Pick::All;
     }
+
     if members
         .iter()
         .any(|member| member.group.is_some() && even_group(members, member).is_none())
@@ -625,6 +653,7 @@ fn pick_weighted(
              again",
         );
     }
+
     let is_monitored = |member: &Member| {
         !member.checks.is_empty() || member.forced.iter().any(|(forced, _)| forced.is_some())
     };
@@ -638,6 +667,7 @@ fn pick_weighted(
              groups and convert again",
         );
     }
+
     Pick::Weighted
 }
 
@@ -663,6 +693,7 @@ impl Family {
         if needed == 0 {
             return None;
         }
+
         let implied = self.members.iter().all(|member| member.weight >= needed);
         if self.members.iter().any(|member| member.checks.len() > 1) && (matters || !implied) {
             let message = "`up_thresh` counts addresses by the first of their service types alone";
@@ -670,6 +701,7 @@ impl Family {
                 .warn(&value.place, message)
                 .help("list first the service type that best shows that an address is down");
         }
+
         // A vote over checks cannot tell which of them belong to one address.
         let checks = self
             .members

@@ -57,6 +57,7 @@ pub struct Converted {
 /// The first error in the configuration.
 pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Diagnostics> {
     let path = home.join("config");
+
     // The file is optional in gdnsd too.
     let config = if files.exists(&path) {
         vscf::read(files, &path)?
@@ -93,6 +94,7 @@ pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Di
     for path in files.list(&zones_home).unwrap_or_default() {
         apexes.push((zones.zone(&path, &mut services)?, path));
     }
+
     if apexes.is_empty() {
         let place = SourceSpan::whole(&SourceText::new(zones_home.display().to_string(), ""));
         return invalid(
@@ -101,6 +103,7 @@ pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Di
             "name the directory that has `config` and `zones/`",
         );
     }
+
     let texts = zones.texts;
     let counts = [
         services.all.len(),
@@ -117,6 +120,7 @@ pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Di
     {
         notes.extend(more.clone());
     }
+
     notes.extend(services.left_out.clone());
     let regions = write::regions(&services.all);
     let forced = regions

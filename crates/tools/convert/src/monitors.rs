@@ -69,6 +69,7 @@ impl ServiceTypes {
             all.types
                 .insert(name.to_owned(), ServiceType { monitor, schedule });
         }
+
         for entry in types
             .map(Value::map)
             .transpose()?
@@ -82,9 +83,11 @@ impl ServiceTypes {
                     "give it another name",
                 );
             }
+
             let read = all.one(&entry.value)?;
             all.types.insert(entry.key.clone(), read);
         }
+
         Ok(all)
     }
 
@@ -97,6 +100,7 @@ impl ServiceTypes {
                 "name one, such as `http_status`",
             );
         };
+
         let known = |own: &[&str]| map.only(&[&COMMON, own].concat(), "this service type");
         let monitor = match plugin.text()? {
             "http_status" => {
@@ -151,6 +155,7 @@ impl ServiceTypes {
                 );
             }
         };
+
         Ok(ServiceType {
             schedule: self.schedule(map, value, &monitor)?,
             monitor,
@@ -169,11 +174,13 @@ impl ServiceTypes {
                 "add the program that it runs",
             );
         };
+
         if let Some(limit) = map.get("max_proc") {
             self.notes
                 .warn(&limit.place, "`max_proc` has no counterpart")
                 .help("Pointsman runs at most 32 programs at once and queues the others");
         }
+
         Ok(Monitor::Program(
             command.strings()?.into_iter().map(str::to_owned).collect(),
         ))
@@ -191,6 +198,7 @@ impl ServiceTypes {
                 "add the file that has the states",
             );
         };
+
         self.notes
             .warn(
                 &file.place,
@@ -233,6 +241,7 @@ impl ServiceTypes {
                 "lower `fall` if a target that fails intermittently must be taken out of service",
             );
         }
+
         Ok(format!(
             "interval: {interval}s, timeout: {timeout}s, rise: {rise}, fall: {fall}"
         ))
@@ -252,6 +261,7 @@ impl ServiceTypes {
                 });
                 return invalid(&name.place, message, help);
             };
+
             let by_address = matches!(
                 service_type.monitor,
                 Monitor::Http { .. } | Monitor::Tcp { .. }
@@ -267,9 +277,11 @@ impl ServiceTypes {
                     "use `extmon` for names, as gdnsd requires too",
                 );
             }
+
             let check = service_type.check(&target.to_string());
             checks.extend(check.filter(|check| !checks.contains(check)));
         }
+
         Ok(checks)
     }
 
@@ -281,6 +293,7 @@ impl ServiceTypes {
             .iter()
             .filter_map(|name| self.types.get(name.text().ok()?));
         let (monitor, check) = named.find_map(|it| Some((&it.monitor, it.check(ADDRESS)?)))?;
+
         // A pool puts an IPv6 address in brackets in these positions, and `extmon` does not.
         let gets_brackets = has_ipv6
             && matches!(monitor, Monitor::Program(_))

@@ -220,6 +220,7 @@ fn listen(value: &Value, port: u16, notes: &mut Diagnostics) -> Read<Vec<String>
                 "write 192.0.2.1, or \"[2001:db8::1]:53\" with a port",
             ),
         };
+
     let mut all = Vec::new();
     match &value.kind {
         Kind::Text(text) if text == "any" => return Ok(any(port)),
@@ -232,6 +233,7 @@ fn listen(value: &Value, port: u16, notes: &mut Diagnostics) -> Read<Vec<String>
                         .warn(&timeout.place, "`tcp_timeout` applies to all addresses")
                         .help("write `dns: tcp_idle`");
                 }
+
                 if !settings.flag("tcp_proxy", false)? {
                     all.push(address(&entry.key, &entry.value)?);
                 }
@@ -243,6 +245,7 @@ fn listen(value: &Value, port: u16, notes: &mut Diagnostics) -> Read<Vec<String>
             }
         }
     }
+
     if all.is_empty() {
         invalid(
             &value.place,
@@ -263,6 +266,7 @@ fn dns(map: &VscfMap, notes: &mut Diagnostics) -> Read<Vec<String>> {
             2 * map.number("tcp_timeout", 5..=1800, 37)?
         ));
     }
+
     if let Some(text) = map.get("chaos_response") {
         let text = scalar(text.text()?);
         dns.push(format!("chaos: {{id: {text}, version: {text}}}"));
@@ -270,6 +274,7 @@ fn dns(map: &VscfMap, notes: &mut Diagnostics) -> Read<Vec<String>> {
     if let Some(text) = map.get("nsid_ascii") {
         dns.push(format!("nsid: {}", scalar(text.text()?)));
     }
+
     if let Some(hex) = map.get("nsid") {
         let digits = hex.text()?.as_bytes().chunks(2);
         let octets = digits
@@ -289,9 +294,11 @@ fn dns(map: &VscfMap, notes: &mut Diagnostics) -> Read<Vec<String>> {
             ),
         }
     }
+
     if map.flag("disable_cookies", false)? {
         dns.push("cookies: {handling: off}".to_owned());
     }
+
     if let Some(value) = map.get("max_nocookie_response") {
         let octets = map.number("max_nocookie_response", 0..=1024, 0)?;
         if octets > 0 {
@@ -300,6 +307,7 @@ fn dns(map: &VscfMap, notes: &mut Diagnostics) -> Read<Vec<String>> {
                 octets.clamp(*UNVERIFIED.start(), *UNVERIFIED.end())
             ));
         }
+
         if (1..*UNVERIFIED.start()).contains(&octets) {
             notes
                 .warn(
@@ -309,5 +317,6 @@ fn dns(map: &VscfMap, notes: &mut Diagnostics) -> Read<Vec<String>> {
                 .help("512 is the minimum in Pointsman");
         }
     }
+
     Ok(dns)
 }

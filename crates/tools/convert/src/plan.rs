@@ -104,6 +104,7 @@ impl Place {
         let Some(pool) = self.large_or_weighted_pool() else {
             return Plan::Place(self.unchecked());
         };
+
         let part = |number: usize, answers: Vec<Target>| {
             Plan::Place(Self {
                 name: format!("{}.{number}.unchecked", self.name),
@@ -111,6 +112,7 @@ impl Place {
                 ..self.unchecked()
             })
         };
+
         if !pool.is_weighted {
             let chunks = (1..).zip(self.answers.chunks(RECORDS_MAX));
             return Plan::All(
@@ -119,6 +121,7 @@ impl Place {
                     .collect(),
             );
         }
+
         let parts = (1..)
             .zip(pool.weighted_answers())
             .map(|(number, (weight, addresses))| {
@@ -154,6 +157,7 @@ pub fn as_one(plans: Vec<Plan>) -> Plan {
                     answers.push(target.clone());
                 }
             }
+
             Plan::Place(Place {
                 name: format!("{}{suffix}", first.group),
                 answers,
@@ -178,6 +182,7 @@ impl Plan {
         let Self::Geo(rules, default) = parts[at].clone() else {
             return None;
         };
+
         let in_place = |plan: Self| {
             let mut parts = parts.clone();
             parts[at] = plan;
@@ -333,6 +338,7 @@ impl Plan {
                     names.dedup();
                     names
                 };
+
                 let all = set(default);
                 default.serves_first()
                     && rules

@@ -52,12 +52,14 @@ impl Pool {
         let total =
             |family: &Vec<PoolMember>| family.iter().map(|member| member.weight).sum::<u64>();
         let mut families = self.families();
+
         // With equal totals, both families are used up in the same step.
         let common: u64 = families.iter().map(total).product();
         for family in &mut families {
             let factor = common / total(family);
             family.iter_mut().for_each(|member| member.weight *= factor);
         }
+
         let mut answers = Vec::new();
         while let Some(weight) = families
             .iter()
@@ -73,6 +75,7 @@ impl Pool {
                 family.retain(|member| member.weight > 0);
             }
         }
+
         answers
     }
 }

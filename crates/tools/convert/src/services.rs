@@ -66,10 +66,12 @@ impl<'c> Services<'c> {
                     Err(why) if why.fatal() => return Err(why),
                     Err(why) => Err(why.to_string()),
                 };
+
                 self.known.insert(key.clone(), known.clone());
                 known
             }
         };
+
         Ok(match known {
             Ok(number) => {
                 self.all[number].names.push(owner.clone());
@@ -111,12 +113,14 @@ impl<'c> Services<'c> {
                 )
                 .help("a service gives CNAMEs in all regions or in none");
         }
+
         let limited = (ttl.0.clamp(1, TTL_MAX), ttl.1.clamp(1, TTL_MAX));
         if limited != ttl {
             notes
                 .warn(place, "the TTL of a service is between 1 s and 7 days")
                 .help("no action is needed");
         }
+
         Ok(Service {
             resource: format!("{plugin}!{resource}"),
             names: Vec::new(),

@@ -120,6 +120,7 @@ fn an_address_below_the_threshold_depends_on_the_others() {
             .unwrap()
             .to_owned()
     };
+
     assert!(region("x.a").contains("at_least: 20"), "{text}");
     assert!(!region("x.b").contains("at_least"), "{text}");
 }

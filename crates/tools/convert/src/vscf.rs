@@ -150,6 +150,7 @@ impl<'f> Parser<'f> {
                 "check whether a file includes itself",
             );
         }
+
         let kind = match octet {
             Some(b'[') => {
                 self.at += 1;
@@ -170,6 +171,7 @@ impl<'f> Parser<'f> {
             }
             _ => Kind::Text(self.text()?),
         };
+
         self.depth -= 1;
         let end = if matches!(kind, Kind::Text(_)) {
             self.at
@@ -191,6 +193,7 @@ impl<'f> Parser<'f> {
             values.push(self.value()?);
             self.takes(b',');
         }
+
         Ok(values)
     }
 
@@ -216,6 +219,7 @@ impl<'f> Parser<'f> {
                         let message = format!("`{key}` has no value");
                         return invalid(&place, message, "write `key => value`");
                     }
+
                     self.at += usize::from(self.source.octets().get(self.at) == Some(&b'>'));
                     let value = self.value()?;
                     map.add(Entry { key, place, value })?;
@@ -241,6 +245,7 @@ impl<'f> Parser<'f> {
                     "check whether a file includes itself",
                 );
             }
+
             let file = Self::open(self.files, &path, Some(&place), self.depth + 1)?.file()?;
             let Kind::Map(more) = file.kind else {
                 return invalid(
@@ -249,10 +254,12 @@ impl<'f> Parser<'f> {
                     "include it as a value",
                 );
             };
+
             more.entries
                 .into_iter()
                 .try_for_each(|entry| map.add(entry))?;
         }
+
         Ok(())
     }
 
@@ -264,6 +271,7 @@ impl<'f> Parser<'f> {
             let message = "only `*` and `?` are supported, and only in the file name";
             return invalid(place, message, "write an `$include` for each directory");
         }
+
         let all = self.files.list(directory).unwrap_or_default();
         let fits = |path: &PathBuf| {
             let file = path.file_name().unwrap_or_default().to_string_lossy();
@@ -278,6 +286,7 @@ impl<'f> Parser<'f> {
                 "put the files there, or remove the `$include`",
             );
         }
+
         Ok(found)
     }
 
@@ -292,6 +301,7 @@ impl<'f> Parser<'f> {
                 "put the text in double quotes",
             );
         }
+
         self.at += KEYWORD.len();
         self.peek();
         let path = self.text()?;
@@ -303,6 +313,7 @@ impl<'f> Parser<'f> {
                 "write `$include{path}`",
             );
         }
+
         Ok((
             self.path.parent().unwrap_or(Path::new("")).join(path),
             place,
@@ -338,6 +349,7 @@ impl<'f> Parser<'f> {
                 _ => break,
             }
         }
+
         if self.at == start {
             let found = text.get(start).map_or("the end".to_owned(), |octet| {
                 format!("`{}`", octet.escape_ascii())
@@ -348,6 +360,7 @@ impl<'f> Parser<'f> {
                 "put special characters in double quotes",
             );
         }
+
         Ok(String::from_utf8_lossy(&octets).into_owned())
     }
 
@@ -363,6 +376,7 @@ impl<'f> Parser<'f> {
             }
             _ => (rest.first().copied(), 1),
         };
+
         match octet {
             Some(octet) => {
                 self.at += 1 + length;
@@ -416,6 +430,7 @@ fn is_in_class(class: &[u8], octet: u8) -> bool {
         if range.contains(&octet) {
             return !is_negated;
         }
+
         rest = more;
     }
 }
@@ -489,6 +504,7 @@ impl VscfMap {
         let Some(Entry { key, place, .. }) = unknown else {
             return Ok(());
         };
+
         let near = pointsman_base::nearest(key, known.iter().copied());
         let help = near.map_or("remove it, or correct its name".to_owned(), |near| {
             format!("did you mean `{near}`?")
@@ -576,6 +592,7 @@ mod tests {
                 "{options:{listen:[<192.0.2.1> <192.0.2.2>]}}"
             );
         }
+
         let text =
             r#"a => "white space" b => white\ space c => \092\=\= d => ex\097mple e => "x\"y""#;
         let all = r#"{a:<white space> b:<white space> c:<\==> d:<example> e:<x"y>}"#;

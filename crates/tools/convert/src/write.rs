@@ -45,6 +45,7 @@ impl Config<'_> {
             files.insert(PathBuf::from(&path), map.networks.clone().into_bytes());
             lists.push(scalar(&path));
         }
+
         files.insert(
             PathBuf::from("pointsman.yaml"),
             self.yaml(&lists).into_bytes(),
@@ -69,6 +70,7 @@ impl Config<'_> {
         if !dns.is_empty() {
             let _ = writeln!(out, "dns: {{{}}}", dns.join(", "));
         }
+
         out.push_str("zones:\n");
         for (apex, path) in self.zones {
             let file = format!(
@@ -82,6 +84,7 @@ impl Config<'_> {
                 scalar(&file)
             );
         }
+
         self.geo(lists, &mut out);
         out.push_str(&comments(self.admin_state, ""));
         let regions = regions(self.services);
@@ -104,14 +107,17 @@ impl Config<'_> {
             if !pools.is_empty() {
                 let _ = write!(out, "\npools:\n{pools}");
             }
+
             out.push_str("\nservices:\n");
         }
+
         let mut taken = BTreeSet::new();
         for service in self.services {
             let (_, resource) = service.resource.split_once('!').unwrap_or_default();
             let name = free(&name(resource), &mut taken);
             self.service(&name, service, &regions, &mut out);
         }
+
         out
     }
 
@@ -128,6 +134,7 @@ impl Config<'_> {
         if databases.is_empty() && lists.is_empty() {
             return;
         }
+
         self.maps
             .iter()
             .for_each(|map| out.push_str(&comments(&map.notes, "")));
@@ -167,6 +174,7 @@ impl Config<'_> {
                 let _ = writeln!(out, "      {}: {{{answers}}}", scalar(region));
             }
         }
+
         let all_down = match service.all_down {
             AllDown::ServeFirst => "serve_first",
             AllDown::ServeAll => "serve_all",
@@ -175,6 +183,7 @@ impl Config<'_> {
             out,
             "    ttl: {{min: {min}s, max: {max}s}}\n    all_down: {all_down}"
         );
+
         // gdnsd sends clients back as soon as an address is up.
         out.push_str("    failback: {auto: {after: 0s}}\n");
         if !(service.ecs && self.options.ecs) {
@@ -223,6 +232,7 @@ fn region(name: &str, place: &Place, out: &mut String) {
         let _ = writeln!(out, "  {}: {{}}", scalar(name));
         return;
     }
+
     let _ = writeln!(out, "  {}:", scalar(name));
     if let Some((latitude, longitude)) = &place.location {
         let _ = writeln!(
@@ -230,9 +240,11 @@ fn region(name: &str, place: &Place, out: &mut String) {
             "    location: {{latitude: {latitude}, longitude: {longitude}}}"
         );
     }
+
     if place.checks.own.is_empty() && place.checks.shared.is_empty() {
         return;
     }
+
     out.push_str("    layers:\n");
     if !place.checks.own.is_empty() {
         out.push_str("      service:\n");
@@ -244,6 +256,7 @@ fn region(name: &str, place: &Place, out: &mut String) {
                 .map(|check| format!("        - {check}\n")),
         );
     }
+
     // There are two at most: one for each address family.
     for (layer, Quorum { checks, needed }) in ["quorum", "reach"].iter().zip(&place.checks.shared) {
         let _ = writeln!(
@@ -274,10 +287,12 @@ fn pool(name: &str, pool: &Pool) -> String {
             writeln!(out, "      - {address}")
         };
     }
+
     let _ = writeln!(out, "    check: {check}\n    at_least: {at_least}");
     if !is_weighted && pool.largest_family() > RECORDS_MAX {
         let _ = writeln!(out, "    answer_at_most: {}", pool.largest_family());
     }
+
     out
 }
 
@@ -286,6 +301,7 @@ fn policy(plan: &Plan, regions: &Regions<'_>) -> String {
     let Plan::Geo(rules, default) = plan else {
         return format!(" {}", in_yaml(plan, regions));
     };
+
     let rules = rules
         .iter()
         .map(|(who, plan)| format!("          - {{{who}, to: {}}}\n", in_yaml(plan, regions)));
@@ -371,6 +387,7 @@ fn answers(targets: &[Target], by_alias: bool) -> String {
             }
         }
     }
+
     let sets: Vec<_> = sets
         .iter()
         .map(|(rtype, all)| format!("{rtype}: {}", list(all)))

@@ -81,6 +81,7 @@ impl Zones<'_> {
                 );
             }
         };
+
         let (mut text, _) = self.file(
             source,
             path,
@@ -90,6 +91,7 @@ impl Zones<'_> {
             0,
             services,
         )?;
+
         // Without `$TTL` each record has gdnsd's default, and not the TTL of the record before.
         text.splice(0..0, format!("$TTL {}\n", self.ttls.default).into_bytes());
         self.texts.insert(PathBuf::from(file), text);
@@ -150,6 +152,7 @@ impl Zones<'_> {
                 _ => scope.record(&entry, self.ttls, services)?,
             }
         }
+
         scope
             .edits
             .sort_by_key(|(range, _)| (range.start, range.end));
@@ -160,6 +163,7 @@ impl Zones<'_> {
             text.extend_from_slice(new.as_bytes());
             at = range.end;
         }
+
         text.extend_from_slice(&source.octets()[at..]);
         Ok((text, scope.states_ttl))
     }
@@ -179,6 +183,7 @@ impl Zones<'_> {
                 "check whether a file includes itself",
             );
         }
+
         let path = scope
             .path
             .parent()
@@ -204,12 +209,14 @@ impl Zones<'_> {
         if entry.tokens.len() > 2 {
             scope.restate(entry, 2);
         }
+
         if states_ttl {
             scope.edit(
                 entry.range.end..entry.range.end,
                 format!("\n$TTL {}", scope.ttl),
             );
         }
+
         Ok(())
     }
 
@@ -233,6 +240,7 @@ impl Zones<'_> {
                 own.file_name().unwrap_or_default().to_string_lossy()
             ));
         }
+
         self.texts.insert(free.clone(), text);
         free
     }
@@ -266,6 +274,7 @@ impl Scope {
                 format!("{token}.{origin}")
             }
         };
+
         let special = |token: &str, end: &str, origin: &Name| match token.strip_suffix(end)? {
             "" => Some(origin.to_string()),
             before => Some(below(before.strip_suffix('.')?, origin)),
@@ -309,10 +318,12 @@ impl Scope {
                 "write seconds",
             );
         };
+
         let within = written.clamp(min, max);
         if within != written {
             self.edit(entry.tokens[token].clone(), within.to_string());
         }
+
         Ok(within)
     }
 
@@ -330,6 +341,7 @@ impl Scope {
             self.owner_is_gone = false;
             at = 1;
         }
+
         let Some(owner) = self.owner.clone() else {
             return invalid(
                 &self.place(entry, 0),
@@ -337,6 +349,7 @@ impl Scope {
                 "begin the line with a name",
             );
         };
+
         let mut ttl = None;
         let rtype = loop {
             let token = self.token(entry, at);
@@ -347,9 +360,11 @@ impl Scope {
             }
             at += 1;
         };
+
         if ["DYNA", "DYNC"].contains(&rtype.as_str()) {
             return self.dynamic(entry, at, ttl, &owner, ttls, services);
         }
+
         if !owner.is_at_or_under(&self.apex) {
             self.comment_out(
                 entry,
@@ -357,9 +372,11 @@ impl Scope {
             );
             return Ok(());
         }
+
         if let Some(ttl) = ttl {
             self.clamp(entry, ttl, ttls.min, ttls.max)?;
         }
+
         if rtype == "SOA" && entry.tokens.len() > at + 7 {
             self.clamp(entry, at + 7, ttls.min, ttls.max_ncache)?;
             // gdnsd serves the lowest 32 bits.
@@ -367,6 +384,7 @@ impl Scope {
                 self.edit(entry.tokens[at + 3].clone(), (serial as u32).to_string());
             }
         }
+
         for token in at + 1..entry.tokens.len() {
             if rtype == "TXT" {
                 self.split_text(entry.tokens[token].clone());
@@ -374,9 +392,11 @@ impl Scope {
                 self.restate(entry, token);
             }
         }
+
         if std::mem::take(&mut self.owner_is_gone) {
             self.edit(entry.range.start..entry.range.start, owner.to_string());
         }
+
         Ok(())
     }
 
@@ -393,6 +413,7 @@ impl Scope {
             if count > 0 && count % TEXT_MAX == 0 {
                 self.edit(at..at, if is_quoted { "\" \"" } else { " " }.to_owned());
             }
+
             at += match source.octets()[at..end] {
                 [b'\\', b'0'..=b'9', ..] => 4,
                 [b'\\', ..] => 2,
@@ -404,12 +425,14 @@ impl Scope {
     /// Turns a record into a comment, below the lines of `note`.
     fn comment_out(&mut self, entry: &Entry, note: &str) {
         let lines = self.source.text()[entry.range.clone()].replace('\n', "\n; ");
+
         // Discard the other edits of this record.
         while self
             .edits
             .pop_if(|(range, _)| range.start >= entry.range.start)
             .is_some()
         {}
+
         self.edit(entry.range.clone(), format!("{note}; {lines}"));
         self.owner_is_gone = true;
     }
@@ -440,6 +463,7 @@ impl Scope {
                 Some(seconds(min.as_bytes()).unwrap_or(u32::MAX)),
             ),
         };
+
         let (Some(max), false) = (max, min.is_some_and(|min| Some(min) > max)) else {
             return invalid(
                 &self.place(entry, ttl.unwrap_or(at)),
@@ -447,6 +471,7 @@ impl Scope {
                 "write it like 60/5",
             );
         };
+
         let clamp = |ttl: u32| ttl.clamp(ttls.min, ttls.max);
         let min = clamp(min.unwrap_or(max / 2));
         let max = clamp(max);
@@ -454,6 +479,7 @@ impl Scope {
             self.fixed(entry, at, ttl.map(|ttl| (ttl, max)), owner, &targets);
             return Ok(());
         }
+
         let added = services.add(owner, (plugin, resource), (max, min), &place)?;
         self.comment_out(
             entry,
@@ -486,6 +512,7 @@ impl Scope {
         if let Some((token, max)) = ttl {
             self.edit(entry.tokens[token].clone(), max.to_string());
         }
+
         let further = targets[1..].iter().map(|target| {
             let ttl = ttl.map_or(String::new(), |(_, max)| format!("{max} "));
             format!("\n{owner} {ttl}{}", record(target))
@@ -529,6 +556,7 @@ fn entries(text: &[u8]) -> Vec<Entry> {
                 }
             }
         }
+
         if !tokens.is_empty() {
             entries.push(Entry {
                 range: start..at,
@@ -536,8 +564,10 @@ fn entries(text: &[u8]) -> Vec<Entry> {
                 tokens,
             });
         }
+
         at += 1;
     }
+
     entries
 }
 
@@ -555,5 +585,6 @@ fn token_end(text: &[u8], mut at: usize) -> usize {
         }
         at += 1;
     }
+
     at.min(text.len())
 }

@@ -79,6 +79,7 @@ impl ClientLog {
             seen.refused += 1;
             return;
         }
+
         seen.taken.push(number);
         match seen.turns.last_mut() {
             Some((last, count)) if *last == region => *count += 1,
@@ -97,6 +98,7 @@ pub async fn run(
     let Ok(socket) = UdpSocket::bind("127.0.0.1:0").await else {
         return;
     };
+
     let mut last: BTreeMap<&str, String> = BTreeMap::new();
     let mut id = 0u16;
     let mut number = 0i64;
@@ -108,6 +110,7 @@ pub async fn run(
             let Some((address, ttl)) = answer else {
                 continue;
             };
+
             let sent_to = if address.starts_with("192.0.2.") {
                 Region::EuWest
             } else {
@@ -129,6 +132,7 @@ pub async fn run(
                         .or_insert_with(|| Clock.mono());
                 }
             }
+
             if service == "petstore" {
                 for region in [sent_to, sent_to.other()] {
                     if region != sent_to && client_log.lock().obeys_dns {

@@ -58,9 +58,11 @@ impl Directory {
                 Err(why) => return Err(io::Error::other(format!("{}: {why}", path.display()))),
             }
         };
+
         for name in ["logs", "running"] {
             std::fs::create_dir(path.join(name))?;
         }
+
         Ok(Self {
             path,
             keep,
@@ -82,6 +84,7 @@ impl Directory {
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null());
+
         // In a process group of its own, so that Ctrl-C reaches only the demo.
         self.cleanup_shell = Some(shell.process_group(0).spawn()?);
         Ok(())

@@ -59,6 +59,7 @@ pub fn write(directory: &Path, places: &Places) -> std::io::Result<PathBuf> {
     if matches!(places.database, Database::Postgres { .. }) {
         std::fs::write(directory.join("workflows/petstore-rejoin.yaml"), REJOIN)?;
     }
+
     let config = directory.join("pointsman.yaml");
     std::fs::write(&config, configuration(places))?;
     Ok(config)
@@ -91,6 +92,7 @@ fn configuration(places: &Places) -> String {
 "
         ),
     };
+
     let rejoin = match &places.database {
         Database::Pair(_) => String::new(),
         Database::Postgres {
@@ -108,6 +110,7 @@ agents:
 "
         ),
     };
+
     // Real programs share the machine with others, so they are given more time.
     let check = match &places.database {
         Database::Pair(_) => "{interval: 500ms, timeout: 300ms, fall: 2, rise: 2}",

@@ -78,6 +78,7 @@ pub async fn listen(timeline: Timeline, mut events: UnboundedReceiver<TraceEvent
         if std::mem::replace(&mut act, now) != now {
             last.clear();
         }
+
         let mut new = |what: &str, says: &str| {
             last.insert(what.to_owned(), says.to_owned())
                 .is_none_or(|was| was != says)
@@ -110,10 +111,12 @@ pub async fn listen(timeline: Timeline, mut events: UnboundedReceiver<TraceEvent
                     timeline.line(Who::Workflow, "workflow", &format!("{execution} runs"));
                     running.clone_from(&execution);
                 }
+
                 let description = match outcome {
                     None => format!("{stage} ({agent}) begins"),
                     Some(outcome) => format!("{stage} ({agent}) {outcome}"),
                 };
+
                 // An obligation is retried until its server is back.
                 if new(&format!("{execution} {description}"), "") {
                     timeline.line(Who::Workflow, "stage", &description);

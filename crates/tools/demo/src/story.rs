@@ -40,11 +40,13 @@ pub async fn run(tools: Option<&Tools>, keep: bool, mut stop: Stop) -> Result<()
             .watch()
             .map_err(|why| format!("cannot start a shell: {why}"))?;
     }
+
     let directory = Arc::new(directory);
     let mut world = stop.unless(World::start(tools, &directory)).await?;
     if tools.is_some() {
         timeline.line(Who::World, "─────", "etcd and PostgreSQL are running");
     }
+
     let config = files::write(directory.path(), &world.places()).map_err(|why| why.to_string())?;
     let (setup, _) = sys::load(&config).map_err(|diagnostics| diagnostics.render(false))?;
     let sockets = Sockets::bind(&setup.config.listen.dns, 1).map_err(|why| why.to_string())?;
@@ -94,10 +96,12 @@ pub async fn run(tools: Option<&Tools>, keep: bool, mut stop: Stop) -> Result<()
 
     client.abort();
     let _ = client.await;
+
     // The daemon would wait for a rejoin, which waits for a start that nobody performs any more.
     if let Some(servers) = world.database.real() {
         servers.end_agents().await;
     }
+
     handle.stop().await;
     let _ = timeout(STEP_WAIT, daemon).await;
     listener.abort();
@@ -139,6 +143,7 @@ fn introduce(timeline: Timeline, tools: Option<&Tools>, keep: bool, directory: &
             );
         }
     }
+
     let path = directory.path().display();
     let fate = if keep {
         "kept"
@@ -190,6 +195,7 @@ async fn play(
     if servers.is_some() {
         show_protection(timeline, handle, true).await?;
     }
+
     sleep(Duration::from_secs(2)).await;
 
     act("two of three store members in eu-west are killed; its web server still answers");
@@ -201,6 +207,7 @@ async fn play(
         client_log.obey_dns(true);
         servers.crash(Region::EuWest).await?;
     }
+
     until_printed("eu-west loses its quorum", || {
         shared.has_become("eu-west", Health::NoQuorum)
     })
@@ -239,6 +246,7 @@ async fn play(
         client_log.obey_dns(false);
         show_protection(timeline, handle, true).await?;
     }
+
     until_printed("storefront is back in eu-west", || {
         shared.answers("storefront", "eu-west")
     })
@@ -280,6 +288,7 @@ async fn play(
     } else {
         sleep(Duration::from_secs(2)).await;
     }
+
     Ok(Outage { began, detected })
 }
 
@@ -308,6 +317,7 @@ async fn show_protection(
                 &format!("{} is {state}: {}", view.cluster, view.why),
             );
         }
+
         Ok(view.is_some())
     })
     .await
@@ -393,6 +403,7 @@ fn print_cost(timeline: Timeline, seen: &Seen, outage: Outage, held: Option<u64>
             );
         }
     }
+
     timeline.say("Lost in the failover and the failback:");
     row(
         "unanswered DNS queries",
@@ -445,6 +456,7 @@ async fn summarise(
             "From the crash until eu-west had rejoined, it wrote only to the node in the answer.",
         );
     }
+
     timeline.say(&format!("  accepted  {}", turns.join(", then ")));
     timeline.say(&format!("  refused   {}", seen.refused));
     timeline.say(if !one_writer {
@@ -460,6 +472,7 @@ async fn summarise(
              {copied}."
         ));
     }
+
     timeline.say(&format!("The database was promoted {}.", times(promotions)));
     timeline.say(&format!(
         "Capacity was added {} in us-east.",

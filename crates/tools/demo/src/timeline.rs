@@ -66,7 +66,9 @@ impl Timeline {
             Who::Workflow => "35",
             Who::Client => "36",
         };
+
         let head = format!("{:6.1}s  {what:<9} ", self.elapsed().as_secs_f64());
+
         // Written in one piece, so that lines of other tasks cannot come in between.
         let text =
             head + &wrap(text, COLUMNS - INDENT).join(&format!("\n{}", " ".repeat(INDENT + 2)));
@@ -164,6 +166,7 @@ fn wrap(text: &str, columns: usize) -> Vec<String> {
             _ => lines.push(word.to_owned()),
         }
     }
+
     lines
 }
 

@@ -142,6 +142,7 @@ impl World {
                 database: Arc::new(Database::StandIn(pair)),
             });
         };
+
         let (etcd_west, etcd_east, servers) = tokio::try_join!(
             real::Etcd::start(tools, directory, west),
             real::Etcd::start(tools, directory, east),

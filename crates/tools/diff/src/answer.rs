@@ -68,12 +68,14 @@ impl ClientAnswer {
                 Offer::of(service, id)
             }
         };
+
         let pick = &*pick.answerable(service.regions.iter().copied(), &offer);
         match pick {
             Pick::Nodata => return Self::Nodata,
             Pick::Servfail => return Self::Servfail,
             _ => {}
         }
+
         let variants = variants(config, service, addresses, pick);
         let binding = if variants.len() > 1 {
             binding(config, service, addresses, pick)
@@ -95,6 +97,7 @@ impl ClientAnswer {
             Found::Vacant => return Self::Servfail,
             Found::Elsewhere => return Self::Refused,
         };
+
         let mut octets = Vec::new();
         node.push_records(&mut octets);
         let mut records: Vec<_> = TransferRecords(&octets)
@@ -131,6 +134,7 @@ impl ClientAnswer {
         else {
             return self == other;
         };
+
         let same = |(a, b): (&AnswerVariant, &AnswerVariant)| {
             a.records == b.records && (a.share - b.share).abs() < SHARE_EPSILON
         };
@@ -209,6 +213,7 @@ fn variants(
             }),
         }
     }
+
     variants.sort_by(|a, b| a.records.cmp(&b.records));
     variants
 }
@@ -264,6 +269,7 @@ impl fmt::Display for ClientAnswer {
             Self::Referral => return f.write_str("the name is delegated or redirected"),
             Self::Refused => return f.write_str("the zone is not served (REFUSED)"),
         };
+
         for (
             nth,
             AnswerVariant {
@@ -277,6 +283,7 @@ impl fmt::Display for ClientAnswer {
             if variants.len() > 1 {
                 write!(f, "{}% ", (share * 1000.0).round() / 10.0)?;
             }
+
             let source = if regions.is_empty() {
                 "zone file".to_owned()
             } else {
@@ -284,6 +291,7 @@ impl fmt::Display for ClientAnswer {
             };
             write!(f, "{source} ({})", pointsman_base::listed(records))?;
         }
+
         f.write_str(if binding.is_some() { ", sticky" } else { "" })
     }
 }

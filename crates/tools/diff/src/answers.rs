@@ -112,9 +112,11 @@ pub(crate) fn changes(
         {
             continue;
         }
+
         let Some((owner, id)) = services[1].or(services[0]) else {
             continue;
         };
+
         let classes = groups
             .by_class(services.map(|it| it.map(|(setup, id)| &*setup.audiences[id.position()])));
         let answers = |at: &[Situation<'_>; 2]| {
@@ -130,6 +132,7 @@ pub(crate) fn changes(
                 };
                 lost.is_some() && as_now(0) && as_now(1)
             };
+
             let found = differences(&classes, then, is_repeated);
             changes.extend(
                 found
@@ -144,6 +147,7 @@ pub(crate) fn changes(
                     }),
             );
         };
+
         report(None, &now);
         let used = services.iter().flatten().flat_map(|(setup, id)| {
             setup.config.services[*id]
@@ -155,6 +159,7 @@ pub(crate) fn changes(
             report(Some(region), &answers(&losses[region]));
         }
     }
+
     changes.sort_by(|a, b| a.if_lost.cmp(&b.if_lost));
     changes
 }
@@ -178,6 +183,7 @@ pub(crate) fn differences(
                 .push(clients);
         }
     }
+
     let pairs = found.into_iter().map(|(positions, clients)| {
         let pair = [0, 1].map(|side| answers[side].distinct[positions[side]].clone());
         (
@@ -202,6 +208,7 @@ fn names_by_source(setups: [&Setup; 2]) -> BTreeMap<[Source<'_>; 2], BTreeSet<&N
         });
         names.entry(sources).or_default().insert(name);
     }
+
     names
 }
 

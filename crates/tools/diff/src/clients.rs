@@ -83,6 +83,7 @@ impl<'a> Groups<'a> {
                     .unwrap_or_else(|| UNLISTED.into()),
             );
         }
+
         groups
     }
 

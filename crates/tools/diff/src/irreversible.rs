@@ -50,6 +50,7 @@ pub fn irreversible(old: &Setup, new: &Setup, changed_zones: &[String]) -> Vec<S
         else {
             continue;
         };
+
         // A followed file stays as it is. Any other zone returns to its saved version, whatever was
         // served since.
         let returns = match (zone.follow, after.follow) {
@@ -65,6 +66,7 @@ pub fn irreversible(old: &Setup, new: &Setup, changed_zones: &[String]) -> Vec<S
             ));
         }
     }
+
     reasons.sort();
     reasons.dedup();
     reasons
@@ -82,12 +84,14 @@ fn credentials(setup: &Setup) -> BTreeMap<String, String> {
             format!("the use of the {secret}"),
         );
     }
+
     for key in &config.keys {
         add(
             format!("key {} {:?} {}", key.name, key.algorithm, key.secret),
             format!("the TSIG key {}", key.name),
         );
     }
+
     for zone in &config.zones {
         let name = &zone.name;
         for rule in &zone.transfer.allow {
@@ -96,6 +100,7 @@ fn credentials(setup: &Setup) -> BTreeMap<String, String> {
                 format!("a permission to transfer {name}"),
             );
         }
+
         for rule in &zone.updates {
             add(
                 format!("update {name} {rule:?}"),
@@ -103,6 +108,7 @@ fn credentials(setup: &Setup) -> BTreeMap<String, String> {
             );
         }
     }
+
     for (workflow, use_) in setup.workflows.iter().zip(&config.workflows) {
         if let Some(token) = &use_.token {
             add(
@@ -111,24 +117,28 @@ fn credentials(setup: &Setup) -> BTreeMap<String, String> {
             );
         }
     }
+
     if let Some(tls) = &config.tls {
         add(
             format!("tls {:?}", tls.key),
             "the previous TLS key".to_owned(),
         );
     }
+
     if let Some(tls) = &config.api.tls {
         add(
             format!("api tls {:?}", tls.key),
             "the previous TLS key of the API".to_owned(),
         );
     }
+
     if let Some((ca, _)) = &config.api.client_ca {
         add(
             format!("client ca {ca:?}"),
             "the previous client CA of the API".to_owned(),
         );
     }
+
     for source in setup.sources.texts.values() {
         let secrets = literal_secrets(source)
             .into_iter()
@@ -142,6 +152,7 @@ fn credentials(setup: &Setup) -> BTreeMap<String, String> {
             add(format!("written {}", &source.text()[secret]), what);
         }
     }
+
     all
 }
 
@@ -151,6 +162,7 @@ pub fn revoked_access(old: &Api, new: &Api) -> Vec<String> {
     if new.http_requires_login && !old.http_requires_login {
         revoked.push("reading from `listen.http` without a login".to_owned());
     }
+
     for (name, before) in &old.credentials {
         let after = new.credentials.get(name).filter(|after| {
             (&after.proof, &after.holder, after.is_program)
@@ -160,18 +172,21 @@ pub fn revoked_access(old: &Api, new: &Api) -> Vec<String> {
             revoked.push(format!("the API credential {name}"));
             continue;
         };
+
         if after
             .expires
             .is_some_and(|after| before.expires.is_none_or(|before| before > after))
         {
             revoked.push(format!("the later expiry of the API credential {name}"));
         }
+
         revoked.extend(lost_permissions(
             name,
             (old, &before.roles),
             (new, &after.roles),
         ));
     }
+
     if let Some(before) = &old.oidc {
         let after = new
             .oidc
@@ -185,6 +200,7 @@ pub fn revoked_access(old: &Api, new: &Api) -> Vec<String> {
             }
         }
     }
+
     revoked
 }
 
@@ -208,11 +224,13 @@ fn lost_permissions(
                 .filter(covers)
                 .any(|other| other.has(action))
         };
+
         let actions = role.allow.iter().filter(|action| !is_kept(**action));
         lost.extend(
             actions.map(|action| format!("the permission `{}` of {holder}", action.as_str())),
         );
     }
+
     lost
 }
 

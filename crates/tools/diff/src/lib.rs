@@ -51,6 +51,7 @@ pub fn compare_configs(old: &Setup, new: &Setup, conditions: &TrafficConditions)
     if std::sync::Arc::ptr_eq(&old.config, &new.config) {
         return Diff::default();
     }
+
     let groups = clients::Groups::new(&old.world, &new.world);
     let answers = answers::changes(old, new, conditions, &groups);
     let settings = settings::changes(old, new, &answers, &groups);

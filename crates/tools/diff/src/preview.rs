@@ -56,6 +56,7 @@ impl From<Forecast> for Preview {
         if choices.is_empty() {
             return preview;
         }
+
         let groups = Groups::new(&setup.world, &setup.world);
         for (id, choices) in choices {
             let service = &setup.config.services[id];
@@ -65,6 +66,7 @@ impl From<Forecast> for Preview {
             if found.is_empty() {
                 continue;
             }
+
             preview.services_changed += 1;
             preview.names_changed += service.names.len();
             let room = CHANGES_MAX - preview.answers.len();
@@ -87,6 +89,7 @@ impl From<Forecast> for Preview {
                 },
             ));
         }
+
         preview
     }
 }
@@ -97,6 +100,7 @@ impl fmt::Display for Preview {
         if self.refusal.is_some() && self.guards.is_empty() {
             return Ok(());
         }
+
         let mut missing: Vec<_> = self
             .guards
             .iter()
@@ -115,9 +119,11 @@ impl fmt::Display for Preview {
             1 => writeln!(f, "{order} would change the answers for 1 name:")?,
             names => writeln!(f, "{order} would change the answers for {names} names:")?,
         }
+
         for change in &self.answers {
             writeln!(f, "  {}", answer(change).replace('\n', "\n    "))?;
         }
+
         if self.truncated {
             writeln!(
                 f,
@@ -125,9 +131,11 @@ impl fmt::Display for Preview {
                 self.services_changed
             )?;
         }
+
         for guard in self.guards.iter().filter(|guard| guard.overridden) {
             writeln!(f, "Overridden by {}: {}", guard.flag, guard.why)?;
         }
+
         self.notes
             .iter()
             .try_for_each(|note| writeln!(f, "Note: {note}"))

@@ -67,12 +67,14 @@ pub(crate) fn changes(old: &Setup, new: &Setup) -> Vec<RecordChange> {
             changes.push(whole(zone));
             continue;
         }
+
         let others = |image: &Image, zone| [image.soa(zone), image.alias_records(zone)].concat();
         let (mut gone, mut come) = difference(&others(&old.image, was), &others(&new.image, is));
         if let ZoneDifference::Records { deleted, added } = change {
             gone.extend(deleted);
             come.extend(added);
         }
+
         changes.push(RecordChange {
             removed: lines(&gone),
             added: lines(&come),
@@ -88,6 +90,7 @@ pub(crate) fn changes(old: &Setup, new: &Setup) -> Vec<RecordChange> {
                     .cloned()
                     .collect()
             };
+
             let removed = only_in(&before, &after);
             let added = only_in(&after, &before);
             changes.push(RecordChange {
@@ -98,6 +101,7 @@ pub(crate) fn changes(old: &Setup, new: &Setup) -> Vec<RecordChange> {
             });
         }
     }
+
     let gone = old
         .config
         .zones

@@ -10,6 +10,7 @@ use super::settings::is_same;
 /// Why a change needs a restart; `None` if a reload can apply it.
 pub fn needs_restart(old: &Setup, new: &Setup) -> Option<String> {
     let files = [old, new].map(|setup| setup.sources.path.as_path());
+
     // Two checkouts of one configuration have different absolute paths.
     let is_moved = |old: &dyn Debug, new: &dyn Debug| {
         files[0] != files[1] && is_same([&format!("{old:?}"), &format!("{new:?}")], files)

@@ -25,6 +25,7 @@ impl Diff {
                 .flat_map(|it| &it.names)
                 .collect()
         };
+
         let now = names(false);
         let later = names(true);
         let mut parts = Vec::new();
@@ -35,6 +36,7 @@ impl Diff {
                 count => Some(format!("{what}: {} and {} more", names[0], count - 1)),
             });
         };
+
         list("answers changed", now.iter().copied().collect());
         list(
             "answers changed if a region is lost",
@@ -60,10 +62,12 @@ impl Diff {
         {
             settings.entry((*section, *edit)).or_default().push(name);
         }
+
         for ((section, edit), mut names) in settings {
             names.dedup();
             list(&format!("{}s {edit}", section.as_str()), names);
         }
+
         if parts.is_empty() {
             "no answer, record or setting changes".to_owned()
         } else {
@@ -81,6 +85,7 @@ impl Diff {
             };
             sections.push(section(&title, changes.iter().map(answer), entries_max));
         }
+
         if !self.staying.is_empty() {
             sections.push(section(
                 "Not moved",
@@ -88,6 +93,7 @@ impl Diff {
                 entries_max,
             ));
         }
+
         if !self.dials.is_empty() {
             sections.push(section(
                 "Dials",
@@ -95,6 +101,7 @@ impl Diff {
                 entries_max,
             ));
         }
+
         sections.extend(
             self.records
                 .iter()
@@ -107,11 +114,13 @@ impl Diff {
                 self.records.len() - entries_max
             ));
         }
+
         for changes in self.settings.chunk_by(|a, b| a.section == b.section) {
             let (first, rest) = changes[0].section.as_str().split_at(1);
             let title = format!("{}{rest}s", first.to_uppercase());
             sections.push(section(&title, changes.iter().map(setting), entries_max));
         }
+
         sections.join("\n")
     }
 }

@@ -88,6 +88,7 @@ impl<'a> Paths<'a> {
                     Some(Err(why)) => why,
                     _ => "it has no address",
                 };
+
                 let message = format!(
                     "clients in {} get {name}, which cannot be resolved: {why}",
                     config.regions.name(region)
@@ -99,6 +100,7 @@ impl<'a> Paths<'a> {
                     "correct the name in `answers`, or create its records",
                 ));
             }
+
             ServicePaths {
                 id,
                 addresses,
@@ -171,6 +173,7 @@ impl<'a> Paths<'a> {
                 }
             }
         }
+
         let closed = closed.into_iter().map(
             |((region, address, why, may_be_intended), services)| {
                 let message = format!(

@@ -32,6 +32,7 @@ pub fn of_sites(status: &Status) -> Vec<Diagnosis> {
                     "connect both sites to etcd",
                 ));
             };
+
             (offset.unsigned_abs() > BETWEEN_SITES).then(|| skew(&site.name, offset, &status.site))
         });
     each.collect()
@@ -95,6 +96,7 @@ mod tests {
                 .map(|it| it.kind)
                 .collect::<Vec<_>>()
         };
+
         assert_eq!(kinds(&["00:05:00", "00:00:03"]), []);
         assert_eq!(kinds(&["00:05:00", "00:04:00"]), [Kind::ClockSkew]);
         assert_eq!(kinds(&["noon"]), [Kind::NotChecked]);

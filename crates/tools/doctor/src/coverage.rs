@@ -34,6 +34,7 @@ pub(crate) fn unset_keys(setup: &Setup) -> Vec<Diagnosis> {
             )
         })
     };
+
     let unguarded_name = if config.missing_name == MissingName::Unknown {
         host_name(config)
     } else {

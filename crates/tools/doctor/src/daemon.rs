@@ -72,9 +72,11 @@ fn fix(problem: &Problem) -> String {
             problem.commands.concat()
         );
     }
+
     if !problem.commands.is_empty() {
         return problem.commands.join("\nor: ");
     }
+
     match (problem.kind, problem.about.name()) {
         (ProblemKind::RegionHealth | ProblemKind::Cluster, Some(name)) => format!(
             "repair the server or its check; `pointsman probe {name}` shows which step fails"
@@ -115,6 +117,7 @@ pub fn readiness(status: &Status) -> Vec<Diagnosis> {
             ));
             continue;
         };
+
         found.extend(ready.postponed.iter().map(|why| {
             Diagnosis::unchecked(
                 format!("{name} cannot be tested now: {why}"),
@@ -135,5 +138,6 @@ pub fn readiness(status: &Status) -> Vec<Diagnosis> {
             )
         }));
     }
+
     found
 }

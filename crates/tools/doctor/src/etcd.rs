@@ -35,6 +35,7 @@ pub fn compaction(store: &EtcdStore, status: &Status) -> Vec<Diagnosis> {
             "try again in 5 s; the daemon must reach etcd, and be allowed to read its status",
         )];
     };
+
     let (severity, fix) = match store.retain_history {
         _ if usage.compacted => return Vec::new(),
         Some(_) => (
@@ -47,6 +48,7 @@ pub fn compaction(store: &EtcdStore, status: &Status) -> Vec<Diagnosis> {
             "start etcd with `--auto-compaction-retention=1h`; this finding ends after that hour",
         ),
     };
+
     vec![Diagnosis::new(
         severity,
         Kind::NotCompacted,

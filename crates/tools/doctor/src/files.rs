@@ -37,6 +37,7 @@ pub fn finding(path: &Path, defect: &Defect, user: &str, group: &str) -> Diagnos
             fix,
         )
     };
+
     match defect {
         Defect::Missing(why) => Diagnosis::new(
             Error,
@@ -82,6 +83,7 @@ pub fn possible_pem_files(setup: &Setup) -> Vec<PathBuf> {
             collect(&tree, directory, &mut found);
         }
     }
+
     found
 }
 

@@ -32,12 +32,14 @@ impl Examination {
         if !self.wants(area) {
             return;
         }
+
         let known = self.examined.entry(area).or_default();
         for finding in examine() {
             if !known.contains(&finding) {
                 known.push(finding);
             }
         }
+
         known.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     }
 

@@ -68,6 +68,7 @@ fn of_workflows(rehearsals: &Rehearsals) -> impl Iterator<Item = Diagnosis> {
             .filter(is_news)
             .for_each(|it| alike.entry(it).or_default().push(workflow));
     }
+
     alike.into_iter().map(|(rehearsal, workflows)| {
         let repair = "remove that cause, then run `pointsman workflow ready`";
         let (severity, kind, fix) = match rehearsal.result {
@@ -88,6 +89,7 @@ fn of_workflows(rehearsals: &Rehearsals) -> impl Iterator<Item = Diagnosis> {
             }
             Survival::Fails => (Error, Kind::NotSurvived, repair),
         };
+
         Diagnosis::new(
             severity,
             kind,
@@ -136,6 +138,7 @@ fn of_region(
             format!("run a site outside {region}"),
         )];
     }
+
     let is_rehearsed = |it: &&Workflow| {
         rehearsals
             .get(&it.name)
@@ -150,6 +153,7 @@ fn of_region(
     if rehearsed.len() == config.services.len() {
         return Vec::new();
     }
+
     let timeline = format!(
         "`pointsman what-if --lose {region}{}` shows the timeline",
         if live.is_some() { " --live" } else { "" }
@@ -169,6 +173,7 @@ fn of_region(
             )];
         }
     };
+
     let mut stranded: BTreeMap<Cause, Vec<&String>> = BTreeMap::new();
     for name in prediction
         .services
@@ -187,6 +192,7 @@ fn of_region(
                 .push(name);
         }
     }
+
     let findings = stranded.into_iter().map(|(cause, services)| {
         let impact = format!("if {region} is lost, clients of {} fail", listed(&services));
         let lost = |severity, why: &str, fix: &str| {
@@ -197,6 +203,7 @@ fn of_region(
                 format!("{fix}; {timeline}"),
             )
         };
+
         match cause {
             Cause::OnlyRegion => lost(
                 Warning,

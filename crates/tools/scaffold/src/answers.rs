@@ -121,6 +121,7 @@ impl Names {
                 _ => return Err(whole_domain()),
             },
         };
+
         Ok(Self {
             zone,
             service: name.clone(),
@@ -182,6 +183,7 @@ impl InitAnswers {
         if self.has_several_sites() && etcd.is_empty() {
             return Err(AnswerConflict::EtcdMissing);
         }
+
         match regions
             .iter()
             .find(|region| servers.iter().all(|it| it.region != region.name))
@@ -237,6 +239,7 @@ impl PartialAnswers<'_> {
         {
             return Err(AnswerConflict::MixedFamilies);
         }
+
         self.validate_sites()?;
         for (option, servers) in [("--database", self.servers), ("--sentinel", self.sentinels)] {
             distinct(option, servers.iter().map(|it| &it.address))?;
@@ -244,6 +247,7 @@ impl PartialAnswers<'_> {
                 .iter()
                 .try_for_each(|server| self.known(option, &server.region))?;
         }
+
         Ok(())
     }
 
@@ -257,6 +261,7 @@ impl PartialAnswers<'_> {
         {
             return Err(AnswerConflict::NameOfSite(service));
         }
+
         for region in self.regions {
             if let Host::Name(host) = &region.host
                 && (host.is_in(&zone) || host == name)
@@ -264,6 +269,7 @@ impl PartialAnswers<'_> {
                 return Err(AnswerConflict::HostInZone(host.clone()));
             }
         }
+
         Ok(())
     }
 
@@ -275,6 +281,7 @@ impl PartialAnswers<'_> {
             (2, _) | (3, None) => 3,
             _ => return Err(AnswerConflict::SiteCount),
         };
+
         distinct(
             "--name-server",
             self.name_servers
@@ -294,6 +301,7 @@ impl PartialAnswers<'_> {
                 return Err(AnswerConflict::MajorityIn(region.clone()));
             }
         }
+
         Ok(())
     }
 

@@ -86,6 +86,7 @@ impl Blueprint {
             }
             ApplicationKind::Kubernetes { .. } | ApplicationKind::Website => &[],
         };
+
         answers.validate(servers, &[])?;
         let Names { zone, service } = answers.names()?;
         Ok(Self {
@@ -129,6 +130,7 @@ impl Blueprint {
         if !self.has_agents() {
             return Vec::new();
         }
+
         // One agent rejoins a whole standby cluster.
         let is_regional = database.patroni.is_some() && !database.spans_regions();
         let mut agents: Vec<Agent<'_>> = Vec::new();
@@ -143,6 +145,7 @@ impl Blueprint {
                     .iter()
                     .rfind(|it| it.address.host == host)
                     .map_or(AGENT_PORT, |it| it.address.port + 1);
+
                 // No region has `_` in its name, so a pattern for `eu` cannot match an agent of
                 // `eu-west`.
                 let name = format!("db-{}_{}", server.region, earlier + 1);
@@ -153,6 +156,7 @@ impl Blueprint {
                 });
             }
         }
+
         agents
     }
 

@@ -44,6 +44,7 @@ pub(crate) fn write(plan: &Blueprint) -> String {
             plan.zone
         ),
     };
+
     let sections = [
         HEAD,
         &sites(plan),
@@ -74,6 +75,7 @@ fn sites(plan: &Blueprint) -> String {
     if let [only] = &plan.answers.name_servers[..] {
         return format!("site: {{name: {}}}\n", scalar(&only.site)) + &store(&plan.answers.etcd);
     }
+
     let mut out =
         "# All sites use this file. A site has no vote on the loss of the region that it runs in.\n\
          sites:\n"
@@ -91,6 +93,7 @@ fn sites(plan: &Blueprint) -> String {
             region.chain(listen).collect::<Vec<_>>().join(", ")
         );
     }
+
     if let Some(witness) = &plan.answers.witness {
         out += &format!(
             "  {}: {{mode: observe, listen: {{dns: []}}}}   # the witness: it checks the regions \
@@ -98,6 +101,7 @@ fn sites(plan: &Blueprint) -> String {
             scalar(&witness.site)
         );
     }
+
     out + &store(&plan.answers.etcd)
 }
 
@@ -105,6 +109,7 @@ fn store(etcd: &Etcd) -> String {
     if etcd.endpoints.is_empty() {
         return String::new();
     }
+
     let mut out = format!(
         "store:\n  \
          etcd:                         # one member at each site, with \
@@ -126,6 +131,7 @@ fn store(etcd: &Etcd) -> String {
     if !files.is_empty() {
         out += &format!("    tls: {{{}}}\n", files.join(", "));
     }
+
     out
 }
 
@@ -160,6 +166,7 @@ fn dns(plan: &Blueprint) -> String {
             }
         }
     };
+
     let mut out = format!(
         "listen:\n  dns: {addresses}\n  http: {:<23} # status page and metrics, without a login\n",
         plan.answers.http.map_or_else(|| scalar(http), scalar)
@@ -176,6 +183,7 @@ fn dns(plan: &Blueprint) -> String {
         );
         out += &format!("api: {{tls: {{certificate: {API_CERTIFICATE}, key: {API_KEY}}}}}\n");
     }
+
     let mut options = Vec::from_iter(
         plan.answers
             .resolver
@@ -186,6 +194,7 @@ fn dns(plan: &Blueprint) -> String {
         options.push("shutdown_delay: 10s".to_owned());
         out += "follow: true                    # applies a changed ConfigMap\n";
     }
+
     let dns = format!("dns: {{{}}}", options.join(", "));
     out += &format!("{dns:<31} # a check fails if only its region's name has no address\n");
     out + &format!(
@@ -216,6 +225,7 @@ fn regions(plan: &Blueprint) -> String {
                 region.name
             );
         }
+
         let connect = scalar(HostPort {
             host: region.host.to_string(),
             port,
@@ -227,6 +237,7 @@ fn regions(plan: &Blueprint) -> String {
             out += &format!("      quorum: [{CLUSTER}]\n");
         }
     }
+
     out
 }
 
@@ -252,6 +263,7 @@ fn cluster(plan: &Blueprint, database: &DatabaseServers) -> String {
             address.to_string()
         }
     };
+
     let mut out = format!("clusters:\n  {CLUSTER}:\n    {key}:\n      across:\n");
     for region in &plan.answers.regions {
         let servers = database
@@ -264,9 +276,11 @@ fn cluster(plan: &Blueprint, database: &DatabaseServers) -> String {
             list(servers.map(|it| member(&it.address)))
         );
     }
+
     if !is_postgres {
         out += "      user: pointsman\n";
     }
+
     out += &format!("      password: {{file: {PASSWORD}}}\n");
     if let Some(ca) = database.ca.as_ref().map(|ca| scalar(ca.display())) {
         out += &if is_postgres {
@@ -275,11 +289,13 @@ fn cluster(plan: &Blueprint, database: &DatabaseServers) -> String {
             format!("      tls: {{ca: {ca}}}\n")
         };
     }
+
     if plan.has_agents() && !is_postgres {
         out += &format!(
             "      replication: {{user: {REJOIN_USER}, password: {{file: {REJOIN_PASSWORD}}}}}\n"
         );
     }
+
     out.extend(database.patroni.iter().map(|it| it.yaml()));
     out.extend(
         database
@@ -298,9 +314,11 @@ fn cluster(plan: &Blueprint, database: &DatabaseServers) -> String {
              cannot commit\n"
         );
     }
+
     if database.spans_regions() {
         return out;
     }
+
     out + "      unreachable_writer: ask   # if the old writer cannot be fenced, a promotion waits \
          for approval\n"
 }
@@ -316,6 +334,7 @@ fn service(plan: &Blueprint) -> String {
     if plan.database().is_some() {
         out += "    switched_by: workflow       # clients move only after the writer has moved\n";
     }
+
     out += "    answers:\n";
     for region in &plan.answers.regions {
         let records = match &region.host {
@@ -325,6 +344,7 @@ fn service(plan: &Blueprint) -> String {
         };
         out += &format!("      {}: {{{records}}}\n", scalar(&region.name));
     }
+
     out
 }
 
@@ -336,6 +356,7 @@ fn workflows(plan: &Blueprint) -> String {
              without it\n"
         );
     }
+
     let [first, second] = plan.regions_in_yaml();
     let lost = "turns: [no_quorum, unreachable], for: 10s";
     format!(
@@ -362,8 +383,10 @@ fn way_back(plan: &Blueprint) -> String {
              \"{time}\"}}\n"
         );
     }
+
     if plan.rejoins() {
         out += &format!("  - file: {REJOIN}\n    when:\n");
+
         // A guard keeps a replaced writer stopped.
         let stopped = if plan.has_guards() {
             ", even_if_stopped: true"
@@ -375,6 +398,7 @@ fn way_back(plan: &Blueprint) -> String {
                 &format!("      - {{region: {region}, returns: {CLUSTER}, for: 10s{stopped}}}\n");
         }
     }
+
     out
 }
 
@@ -382,6 +406,7 @@ fn agents(plan: &Blueprint) -> String {
     if !plan.has_agents() {
         return String::new();
     }
+
     let mut out =
         "agents:                         # they run the rejoin on the database hosts\n".to_owned();
     for Agent { name, address, .. } in plan.agents() {
@@ -390,6 +415,7 @@ fn agents(plan: &Blueprint) -> String {
              {AGENT_TOKEN}}}}}\n"
         );
     }
+
     out
 }
 
@@ -397,6 +423,7 @@ fn channels(plan: &Blueprint) -> String {
     let Some([kind, key]) = plan.answers.channel.as_ref().map(|it| it.keys) else {
         return NO_CHANNEL.to_owned();
     };
+
     let directory = if plan.is_in_pods() {
         format!("/etc/pointsman-secrets/{KUBECONFIGS}/")
     } else {

@@ -161,6 +161,7 @@ impl DatabaseServers {
         {
             return Err(Unsupported::Managed(server.address.clone(), manager));
         }
+
         let writers: Vec<_> = found.iter().filter(|(_, it)| it.is_writer).collect();
         let (writer, facts) = match writers[..] {
             [] => return Err(Unsupported::NoWriter),
@@ -174,6 +175,7 @@ impl DatabaseServers {
                 ));
             }
         };
+
         if let Some((other, _)) = found
             .iter()
             .find(|(_, it)| it.system != facts.system || it.lineage != facts.lineage)
@@ -183,6 +185,7 @@ impl DatabaseServers {
                 writer.address.clone(),
             ));
         }
+
         Ok(Self {
             system: facts.system,
             servers: found.iter().map(|(server, _)| server.clone()).collect(),
@@ -223,6 +226,7 @@ impl DatabaseServers {
             }
             sentinels.push(sentinel);
         }
+
         let settings =
             settings.ok_or_else(|| Unsupported::NoSentinelIn(self.writer.region.clone()))?;
         Ok(Self {

@@ -48,11 +48,13 @@ pub(crate) fn settings(etcd: &Etcd, sites: usize) -> Option<String> {
              ETCD_INITIAL_ADVERTISE_PEER_URLS={scheme}://{host}:{peer}\n"
         );
     }
+
     let security = match (scheme, &etcd.identity) {
         ("https", Some(_)) => [TLS, CLIENT_CERTIFICATES],
         ("https", None) => [TLS, OPEN],
         _ => ["", OPEN],
     };
+
     // Debian's package has already started a cluster of one member in the default directory.
     Some(format!(
         "ETCD_INITIAL_CLUSTER={}\nETCD_DATA_DIR=/var/lib/etcd/pointsman\n\

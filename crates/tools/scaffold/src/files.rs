@@ -125,6 +125,7 @@ impl Blueprint {
                 workflow::rejoin(self),
             ));
         }
+
         if let Some(channel) = &self.answers.channel {
             files.push(File::secret(
                 CHANNEL_SECRET,
@@ -133,9 +134,11 @@ impl Blueprint {
                 &[Reader::Daemon],
             ));
         }
+
         if let Some(database) = self.database() {
             files.extend(self.logins(database, source)?);
         }
+
         if self.has_agents() {
             let hosts = self
                 .agents()
@@ -154,6 +157,7 @@ impl Blueprint {
                 File::secret(AGENT_KEY, "its key", &key, &[Reader::DatabaseHost]),
             ]);
         }
+
         if self.has_guards() {
             let [certificate, key] = source.certificate(self.answers.site_hosts().collect())?;
             files.extend([
@@ -165,6 +169,7 @@ impl Blueprint {
                 File::secret(API_KEY, "its key", &key, &[Reader::Daemon]),
             ]);
         }
+
         Ok(files)
     }
 
@@ -197,6 +202,7 @@ impl Blueprint {
             ));
             statements += &grants::rejoin(database.system, Some(&rejoin));
         }
+
         files.push(File::secret(
             grants::file_name(database.system),
             CREATES,
@@ -211,6 +217,7 @@ impl Blueprint {
                 BOTH,
             ));
         }
+
         if let Some(sentinels) = &database.sentinels {
             let theirs = password(source)?;
             files.push(File::secret(
@@ -227,6 +234,7 @@ impl Blueprint {
                     .map(|it| File::secret(&it.file, CREATES, &it.commands, &[])),
             );
         }
+
         Ok(files)
     }
 }

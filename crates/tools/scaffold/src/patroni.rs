@@ -33,6 +33,7 @@ impl PatroniAccess {
                 scalar(user)
             ));
         }
+
         keys.extend(
             self.ca
                 .iter()
@@ -82,6 +83,7 @@ impl PatroniLayout {
                     spans_regions: true,
                 });
             }
+
             let options = String::from_iter(
                 first
                     .iter()
@@ -92,6 +94,7 @@ impl PatroniLayout {
                  with its region:{options}"
             ));
         }
+
         let mut servers = Vec::new();
         for (region, mut members) in lists {
             members.sort_by_key(|it| it.never_leads);
@@ -103,6 +106,7 @@ impl PatroniLayout {
                 );
             }
         }
+
         Ok(Self {
             servers,
             spans_regions: false,
@@ -123,6 +127,7 @@ mod tests {
             },
             never_leads: host == "n",
         };
+
         let members = |hosts: &str| hosts.split(' ').map(member).collect();
         let given = Vec::from_iter(
             given

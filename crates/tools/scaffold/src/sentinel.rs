@@ -81,6 +81,7 @@ impl SentinelGroups {
                 out += &format!("            quorum: {quorum}\n");
             }
         }
+
         out
     }
 
@@ -102,6 +103,7 @@ impl SentinelGroups {
             {
                 commands += "SENTINEL CONFIG SET resolve-hostnames yes\n";
             }
+
             if region == writer {
                 // The replicas in other regions never respond, and must not hold up the local ones.
                 let name = scalar(&self.settings.name);
@@ -111,6 +113,7 @@ impl SentinelGroups {
                      parallel-syncs {syncs}\n"
                 );
             }
+
             scripts.push(Script {
                 file: format!("servers-{region}.redis"),
                 commands: format!(
@@ -126,6 +129,7 @@ impl SentinelGroups {
                 is_for_sentinels: true,
             });
         }
+
         scripts
     }
 }

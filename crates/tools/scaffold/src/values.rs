@@ -82,6 +82,7 @@ impl FromStr for Domain {
             .map(|name| name.to_string())
             .unwrap_or_default();
         let name = name.trim_end_matches('.');
+
         // A number at the end is a mistyped IP address.
         let is_valid = name.split('.').all(|label| label.parse::<Label>().is_ok())
             && name

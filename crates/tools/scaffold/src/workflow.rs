@@ -53,6 +53,7 @@ pub(crate) fn scenarios(plan: &Blueprint) -> String {
         ),
         None => format!("      - {{service: {service}, answers: [{second}], within: 20s}}\n"),
     };
+
     let mut out = format!(
         "# What must happen after a loss. To simulate it: pointsman test -c {CONFIGURATION} \
          {SCENARIOS}\nversion: 1\nscenarios:\n"
@@ -63,5 +64,6 @@ pub(crate) fn scenarios(plan: &Blueprint) -> String {
             region.name
         );
     }
+
     out
 }

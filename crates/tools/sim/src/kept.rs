@@ -36,6 +36,7 @@ impl SimulatedStore {
             if let Some(mark) = &entry.mark {
                 self.state.insert(mark.key(), mark.generation.into());
             }
+
             if !entry.threads.is_empty() {
                 self.entries.push((
                     Token {
@@ -46,12 +47,14 @@ impl SimulatedStore {
                 ));
             }
         }
+
         for (key, value) in write.state {
             match value {
                 Some(value) => drop(self.state.insert(key, value)),
                 None => drop(self.state.remove(&key)),
             }
         }
+
         first
     }
 
@@ -94,6 +97,7 @@ impl SimulatedStore {
                     Thread::Opens | Thread::Closes(_) => None,
                 })
                 .collect();
+
             // Of a closed thread, only the last record is read back.
             let open = !closed.contains(&token.index);
             let opens = entry.threads.contains(&Thread::Opens);
@@ -113,6 +117,7 @@ impl SimulatedStore {
             })
         });
         let replayed: Vec<Replayed> = replayed.collect();
+
         // Tokens continue above those that an operator has adopted from the databases.
         let epoch = self.epoch + Ahead::read(&self.state).by;
         let engine = Engine::restore(epoch, marks, replayed.clone(), now.mono);

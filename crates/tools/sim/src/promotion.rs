@@ -35,6 +35,7 @@ pub(super) fn outcome(call: &Call, op: &DatabaseOp, views: &[NodeView], now: Tim
         shut: None,
         effect: Effect::None,
     };
+
     // Under Patroni one server represents its region.
     let is_passive = |position: usize| {
         let is_absent = |other: usize| !matches!(views[other], NodeView::Answered(_));
@@ -56,6 +57,7 @@ pub(super) fn outcome(call: &Call, op: &DatabaseOp, views: &[NodeView], now: Tim
     if let Some(reason) = reason_to_yield(&snapshot, &request) {
         return Outcome::yielded(reason);
     }
+
     match assess(&snapshot, &request) {
         AttemptVerdict::Go(plan) | AttemptVerdict::Already(plan) => {
             let owed = plan
@@ -94,6 +96,7 @@ fn server(view: &NodeView, misses_writer: bool) -> Server {
             guarded: false,
         });
     };
+
     let role = match (facts.standby, facts.fenced) {
         (true, _) => WriteRole::Standby,
         (false, true) => WriteRole::Fenced,

@@ -237,6 +237,7 @@ impl Simulation {
         let mut deciding = BTreeSet::new();
         while let Some(entry) = self.queue.first_entry().filter(|entry| entry.key().0 == at) {
             let (site, due) = entry.remove();
+
             // As in the daemon, a result that changes nothing waits for the next tick.
             let waits = matches!(
                 due,
@@ -252,9 +253,11 @@ impl Simulation {
                 deciding.insert(site);
             }
         }
+
         for site in deciding {
             self.decide(site, world);
         }
+
         Some(std::mem::take(&mut self.happenings))
     }
 
@@ -296,6 +299,7 @@ impl Simulation {
                         (takes, Probed::Group(round))
                     }
                 };
+
                 if takes.is_zero() {
                     self.probed(site, now.mono, probed);
                 } else {
@@ -374,6 +378,7 @@ impl Simulation {
                 )
             }
         };
+
         self.probe(
             site,
             target,
@@ -391,6 +396,7 @@ impl Simulation {
         if !self.runs_schedules {
             return;
         }
+
         let daemon = &mut self.sites[site].daemon;
         for (_, order) in daemon.planner().due_by_schedule(now.wall - TICK, now.wall) {
             self.happenings.push((
@@ -415,6 +421,7 @@ impl Simulation {
             let Some((etcd, (connection, seen))) = self.etcd.as_ref().zip(watch) else {
                 continue;
             };
+
             let from = if there.sent.0 == connection {
                 seen.max(there.sent.1)
             } else {
@@ -440,18 +447,22 @@ impl Simulation {
         let Some(session) = &mut there.session else {
             return false;
         };
+
         let out = std::mem::take(&mut session.out);
         let has_heard = !out.events.is_empty();
         for event in out.events {
             there.daemon.shared(event, now);
             self.happenings.push((site, Happening::Shared));
         }
+
         for (id, ask) in out.asks {
             self.plan(site, now.mono + MESSAGE_TAKES, Due::Ask(id, Box::new(ask)));
         }
+
         for at in out.polls {
             self.plan(site, at.max(now.mono + INSTANT), Due::Poll);
         }
+
         has_heard
     }
 
@@ -470,6 +481,7 @@ impl Simulation {
                 );
             }
         }
+
         for EarlyProbe { target, at, .. } in effects.early_probes {
             let at = at.max(now.mono + INSTANT);
             if self.sites[site]
@@ -480,6 +492,7 @@ impl Simulation {
                 self.probe(site, target, at);
             }
         }
+
         let aftermath = self.sites[site].daemon.aftermath(now);
         let events = aftermath
             .events
@@ -502,18 +515,22 @@ impl Simulation {
                     Due::NoticeEnded(Box::new(notice), Box::new(outcome)),
                 );
             }
+
             self.happenings
                 .push((site, Happening::Notice { channel, message }));
         }
+
         if let Some(write) = aftermath.write {
             self.plan(site, now.mono + SYNC_TAKES, Due::Stored(write));
         }
+
         if let Some((work, session)) = aftermath.shared.zip(self.sites[site].session.as_mut()) {
             session.work(work, now.mono);
             if self.serve_session(site) {
                 self.plan(site, now.mono + INSTANT, Due::Wake);
             }
         }
+
         if let Some(wake) = aftermath.wake {
             let at = wake.max(now.mono + INSTANT);
             let mut then = self.queue.range((at, 0)..=(at, u64::MAX));

@@ -139,9 +139,11 @@ impl World {
             };
             return Some((CALL_TAKES, outcome));
         }
+
         if let Op::Approval(op) = &call.op {
             return Some((CALL_TAKES, op.outcome(call.approved)));
         }
+
         // An obligation is handled by the agent of the stage that left it.
         let end = self.end(call.stage.split("/owed").next().unwrap_or_default());
         let outcome = match end.as_str() {
@@ -177,6 +179,7 @@ impl World {
                 applied("done")
             }
         };
+
         Some((CALL_TAKES, outcome))
     }
 
@@ -277,11 +280,13 @@ fn replica_view(
     if !"Lfpn".contains(letter) {
         return NodeView::Silent("no answer".to_owned());
     }
+
     let datacenters = datacenters(config, options, group);
     let mut sizes: BTreeMap<String, u32> = BTreeMap::new();
     for of in &group.members {
         *sizes.entry(datacenters[&of.region].clone()).or_default() += 1;
     }
+
     let each = sizes
         .into_iter()
         .map(|(datacenter, size)| (datacenter, size.min(3)))
@@ -299,6 +304,7 @@ fn replica_view(
         )
     });
     let own = group.members[member].region;
+
     // The newest heartbeat that has arrived; of a node that is not heard, the first one.
     let beat = |other: usize| {
         let heard = match (letter, letter_of(other)) {
@@ -319,6 +325,7 @@ fn replica_view(
             },
         )
     };
+
     NodeView::Answered(Facts::Replica(Box::new(ReplicaFacts {
         cluster: "world".to_owned(),
         host: Some(member as HostId),
@@ -357,11 +364,13 @@ fn datacenters(
                 .flat_map(|each| each.keys().map(String::as_str)),
         );
     }
+
     let regions: BTreeSet<RegionId> = group.members.iter().map(|member| member.region).collect();
     let own = |region: &RegionId| config.regions.name(*region).to_string();
     for region in &regions {
         names.remove(own(region).as_str());
     }
+
     let mut left = names.into_iter();
     let known = |region: &RegionId| {
         let own = own(region);
@@ -372,8 +381,10 @@ fn datacenters(
                     .as_ref()
                     .is_some_and(|each| each.contains_key(&own))
         };
+
         options.keyspaces.values().any(named)
     };
+
     let name = |region: RegionId| {
         if known(&region) {
             (region, own(&region))
@@ -384,6 +395,7 @@ fn datacenters(
             )
         }
     };
+
     regions.into_iter().map(name).collect()
 }
 

@@ -30,6 +30,7 @@ impl Reported {
         else {
             return;
         };
+
         let stage = call
             .stage
             .split_once("/owed")
@@ -42,9 +43,11 @@ impl Reported {
         else {
             return;
         };
+
         let Some(hosts) = self.unfenced.get(&stage) else {
             return;
         };
+
         let promotion = outputs.get(PROMOTION).and_then(|token| Token::parse(token));
         let nodes = op
             .nodes

@@ -100,10 +100,12 @@ impl Run<'_> {
                 .map_err(|why| format!("{}: {why}", act.place))?;
             self.simulation.wake(SITE);
         }
+
         self.run_before(Mono(until.0 + Duration::from_nanos(1)));
         for key in self.scripted.world.applied_twice() {
             let _ = writeln!(self.trace, "VIOLATION: {key} was applied more than once");
         }
+
         Ok(())
     }
 
@@ -185,6 +187,7 @@ impl Run<'_> {
         if act.protection {
             self.show_protection();
         }
+
         for (check, finds) in &act.checks {
             config
                 .checks
@@ -193,6 +196,7 @@ impl Run<'_> {
             self.scripted.world.check(check, finds);
             self.line("world", &format!("{check} finds {finds}"));
         }
+
         for (group, letters) in &act.voters {
             config
                 .groups
@@ -201,9 +205,11 @@ impl Run<'_> {
             self.scripted.world.group(group, letters);
             self.line("world", &format!("{group} is {letters}"));
         }
+
         for (stage, ends) in &act.agents {
             self.scripted.world.agent(stage, ends);
         }
+
         self.scripted.reported.set(act);
         if let Some(why) = &act.store_fails {
             self.simulation.sites[SITE].store_fails = (!why.is_empty()).then(|| why.clone());
@@ -216,6 +222,7 @@ impl Run<'_> {
                 },
             );
         }
+
         let offered = act
             .reload
             .as_ref()
@@ -231,11 +238,13 @@ impl Run<'_> {
                 None => self.reload(setup, path),
             }
         }
+
         if let Some(order) = &act.order {
             self.line("order", order);
             let order = self.order(order, act.by.as_deref().unwrap_or("alice"))?;
             self.give(order);
         }
+
         if act.fix {
             let alerts = self
                 .daemon()
@@ -253,9 +262,11 @@ impl Run<'_> {
                 what,
             });
         }
+
         if act.show {
             self.show();
         }
+
         Ok(())
     }
 
@@ -329,6 +340,7 @@ impl Run<'_> {
             if let Ok(number) = execution.parse() {
                 return Ok(Subject::Obligation(ObligationId(number)));
             }
+
             let view = self.daemon().execution(execution, self.simulation.now);
             let execution = view
                 .ok_or_else(|| format!("there is no execution of `{execution}`"))?
@@ -341,6 +353,7 @@ impl Run<'_> {
                 None => Subject::Execution(execution),
             })
         };
+
         let what = match words.as_slice() {
             [verb @ ("drain" | "force" | "hold"), region, span] => OrderKind::Override {
                 region: (*region).to_owned(),
@@ -415,6 +428,7 @@ impl Run<'_> {
             }
             _ => return Err(format!("`{text}` is not an order")),
         };
+
         let what = flags.into_iter().try_fold(what, |what, flag| {
             let guard = OrderGuard::ALL
                 .into_iter()

@@ -50,6 +50,7 @@ pub fn parse_networks(source: &Arc<SourceText>) -> Result<(GeoLayer, Diagnostics
                     continue;
                 }
             };
+
         let fits = |c: char| c.is_ascii_alphanumeric() || "-_./:".contains(c);
         if label.len() > LABEL_MAX || !label.chars().all(fits) {
             diagnostics
@@ -57,6 +58,7 @@ pub fn parse_networks(source: &Arc<SourceText>) -> Result<(GeoLayer, Diagnostics
                 .help(format!("up to {LABEL_MAX} ASCII letters, digits and -_./:"));
             continue;
         }
+
         let prefix: Prefix = match network.parse() {
             Ok(prefix) => prefix,
             Err(why) => {
@@ -64,6 +66,7 @@ pub fn parse_networks(source: &Arc<SourceText>) -> Result<(GeoLayer, Diagnostics
                 continue;
             }
         };
+
         match labels.get(&prefix) {
             None => drop(labels.insert(prefix, (label, place(network)))),
             Some((other, first)) if *other == label => {
@@ -85,9 +88,11 @@ pub fn parse_networks(source: &Arc<SourceText>) -> Result<(GeoLayer, Diagnostics
             }
         }
     }
+
     if labels.is_empty() && !diagnostics.fatal() {
         diagnostics.warn(&SourceSpan::whole(source), "the list has no networks");
     }
+
     let layer = layer(source.name(), &labels);
     diagnostics.unless_fatal(Some(layer))
 }
@@ -128,6 +133,7 @@ fn layer(file: &str, labels: &BTreeMap<Prefix, (&str, SourceSpan)>) -> GeoLayer 
             _ => unreachable!("both ends of a network are of one family"),
         }
     }
+
     GeoLayer {
         database: Database {
             file: file.to_owned(),

@@ -72,8 +72,10 @@ impl Classes {
             if next >= CLASSES_MAX && keys.len() > CLASSES_MAX {
                 return Err(ClassesError::TooMany);
             }
+
             of_facts.push(number);
         }
+
         let v4 = world.v4.map(|facts| of_facts[facts as usize]);
         let v6 = world.v6.map(|facts| of_facts[facts as usize]);
         let v6 = with_embeddings(&v6, &v4);

@@ -50,6 +50,7 @@ impl<'a> Data<'a> {
         if map.kind != Kind::Map {
             return Err(ReadError::WrongType("a map"));
         }
+
         let mut at = map.at;
         let mut left = VALUES_MAX;
         for _ in 0..map.size {
@@ -60,6 +61,7 @@ impl<'a> Data<'a> {
             }
             at = self.after(at, &mut left)?;
         }
+
         Ok(None)
     }
 
@@ -142,6 +144,7 @@ impl<'a> Data<'a> {
                 _ => at += self.octets(&head)?.len(),
             }
         }
+
         Ok(at)
     }
 
@@ -151,6 +154,7 @@ impl<'a> Data<'a> {
         if head.kind != Kind::Pointer {
             return Ok(head);
         }
+
         let head = self.head(head.size)?;
         match head.kind {
             Kind::Pointer => Err(ReadError::Damaged("a pointer leads to a pointer")),
@@ -170,6 +174,7 @@ impl<'a> Data<'a> {
                 .iter()
                 .fold(0, |number, octet| number << 8 | usize::from(*octet)))
         };
+
         let control = number(1)?;
         let kind = match control >> 5 {
             0 => 7 + number(1)?,
@@ -186,6 +191,7 @@ impl<'a> Data<'a> {
             4 | 8 | 10 | 15 => Kind::Other,
             _ => return Err(ReadError::Damaged("a value has an unknown type")),
         };
+
         let size = match (kind, control & 31) {
             // The low five bits hold the pointer's own size and its upper bits.
             (Kind::Pointer, low) => {
@@ -203,6 +209,7 @@ impl<'a> Data<'a> {
             (_, 31) => 65_821 + number(3)?,
             (_, size) => size,
         };
+
         Ok(Head { kind, size, at })
     }
 }

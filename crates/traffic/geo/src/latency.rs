@@ -29,6 +29,7 @@ impl GeoWorld {
                 stamp: latency.stamp.unwrap_or_default(),
             });
         }
+
         self.latency = Some(latency);
         self
     }
@@ -59,6 +60,7 @@ impl GeoWorld {
                 facts.len() as u32 - 1
             })
         };
+
         let (v4, v6) = network_orders(map);
         let v4 = self.v4.overlay(&v4, &mut combine);
         let v6 = self.v6.overlay(&v6, &mut combine);
@@ -121,6 +123,7 @@ fn network_orders(map: &Map) -> (Runs<u32>, Runs<u128>) {
             _ => unreachable!("both ends of a network are of one family"),
         }
     }
+
     let upper = |network, resolver| {
         if resolver == UNMEASURED {
             network
@@ -128,6 +131,7 @@ fn network_orders(map: &Map) -> (Runs<u32>, Runs<u128>) {
             resolver
         }
     };
+
     let v4 = v4.map(|it| Runs::nest(it.into_iter()));
     let v6 = v6.map(|it| Runs::nest(it.into_iter()));
     (v4[0].overlay(&v4[1], upper), v6[0].overlay(&v6[1], upper))

@@ -61,6 +61,7 @@ pub fn read_mmdb(file: &str, bytes: &[u8]) -> Result<GeoLayer, MmdbError> {
     let about = Metadata::read(bytes)?;
     let mut walk = Walk::new(&about, bytes)?;
     let six = about.ip_version == 6;
+
     // In a tree for both families IPv4 is at ::/96, and other places lead there as well.
     let inside = if six { walk.descend(96)? } else { 0 };
     let mut v4 = Runs::all(0);
@@ -71,10 +72,12 @@ pub fn read_mmdb(file: &str, bytes: &[u8]) -> Result<GeoLayer, MmdbError> {
     if six {
         walk.networks(0, 128, Some(inside), |bits, facts| v6.push(bits, facts))?;
     }
+
     let kind = about.database_type.to_owned();
     if walk.known.facts.len() == 1 {
         return Err(MmdbError::Useless(kind));
     }
+
     let named = |facts: u32| facts != 0;
     let networks = v4.iter().filter(|(_, facts)| named(*facts)).count()
         + v6.iter().filter(|(_, facts)| named(*facts)).count();
@@ -125,6 +128,7 @@ impl<'a> Metadata<'a> {
         if format != 2 {
             return Err(MmdbError::Format(format));
         }
+
         let nodes = number("node_count")?;
         let record_size = number("record_size")?;
         let ip_version = number("ip_version")?;
@@ -138,6 +142,7 @@ impl<'a> Metadata<'a> {
                 bytes.len()
             )));
         }
+
         Ok(Self {
             begins,
             build_epoch: number("build_epoch")?,
@@ -179,6 +184,7 @@ impl<'a> Walk<'a> {
         if separator.iter().any(|byte| *byte != 0) {
             return Err(damaged("its tree does not end where it should"));
         }
+
         let mut known = Interned::default();
         known.number(NetworkFacts::default());
         let left = u64::from(about.node_count) * 2 + 256;
@@ -215,6 +221,7 @@ impl<'a> Walk<'a> {
         mut found: impl FnMut(u128, u32),
     ) -> Result<(), MmdbError> {
         let mut networks = 0;
+
         // Branches that are still to be followed; the next one is the last.
         let mut stack = vec![(pointer, 0u128, 0u8)];
         while let Some((pointer, address, depth)) = stack.pop() {
@@ -240,6 +247,7 @@ impl<'a> Walk<'a> {
                 }
             }
         }
+
         Ok(())
     }
 

@@ -97,6 +97,7 @@ impl<A: Bits> Runs<A> {
         for (start, old) in self.iter() {
             mapped.push(start, value(old));
         }
+
         mapped.fit();
         mapped
     }
@@ -122,6 +123,7 @@ impl<A: Bits> Runs<A> {
             theirs += usize::from(top.starts.get(theirs + 1) == Some(&next));
             start = next;
         }
+
         both.fit();
         both
     }
@@ -144,9 +146,11 @@ impl<A: Bits> Runs<A> {
             runs.push(first, value);
             open.push((last, value));
         }
+
         while !open.is_empty() {
             close(&mut runs, &mut open);
         }
+
         runs.fit();
         runs
     }

@@ -40,6 +40,7 @@ fn known(world: &GeoWorld, text: &str) -> String {
 #[test]
 fn databases_overlay_each_other() {
     let world = world([layer("GeoLite2-City-Test"), layer("GeoLite2-ASN-Test")]);
+
     // As `mmdblookup` reads both files.
     assert_eq!(
         known(&world, "81.2.69.142"),
@@ -97,8 +98,10 @@ fn every_network_matches_the_reference_reader() {
                     .and_then(|number| number.as_f64());
                 assert_eq!(facts.location.map(|at| at.latitude), latitude, "{at}");
             }
+
             networks += 1;
         }
+
         assert!(networks > 100, "{name}: only {networks} networks");
     }
 }
@@ -133,6 +136,7 @@ fn an_embedded_ipv4_address_locates_the_client() {
         let inside = (!text.starts_with("::ffff")).then_some(v4);
         assert_eq!(known.embedded.map(IpAddr::V4), inside, "{text}");
     }
+
     // A database's alias of Teredo leads to the server's address, which is not used.
     assert_eq!(
         world.lookup(address("2001:0:5102:458e::")).facts,
@@ -147,6 +151,7 @@ fn invalid_databases_are_rejected() {
     assert!(refused(b"").starts_with("not a MaxMind database"));
     assert!(refused(b"hello\n").starts_with("not a MaxMind database"));
     assert!(refused(&whole[..whole.len() / 2]).starts_with("not a MaxMind database, or truncated"));
+
     // The front is missing, but the metadata are complete.
     assert!(refused(&whole[whole.len() - 2000..]).contains("too few for its tree"));
     let mut zeroed = whole.clone();
@@ -156,12 +161,14 @@ fn invalid_databases_are_rejected() {
         "{}",
         refused(&zeroed)
     );
+
     // Both branches of each node lead to the next one: few nodes, and an endless number of paths.
     let mut folded = whole;
     for node in 0..96u8 {
         // Records of 28 bits: 24 bits, the upper four bits of both, 24 bits.
         folded[usize::from(node) * 7..][..7].copy_from_slice(&[0, 0, node + 1, 0, 0, 0, node + 1]);
     }
+
     assert!(
         refused(&folded).contains("contains a loop"),
         "{}",
@@ -245,6 +252,7 @@ fn networks_of_the_same_class_become_one() {
             "west"
         }
     };
+
     let text: String = (0..1u32 << 16)
         .map(|n| format!("10.{}.{}.0/24 {}-{n}\n", n >> 8, n & 255, label(n)))
         .collect();
@@ -262,6 +270,7 @@ fn networks_of_the_same_class_become_one() {
             class.scope,
         )
     };
+
     assert_eq!(classify("10.200.3.7"), ("west".to_owned(), 9));
     assert_eq!(classify("10.127.254.7"), ("west".to_owned(), 24));
     assert_eq!(classify("10.127.255.7"), ("east".to_owned(), 24));
@@ -293,10 +302,12 @@ fn a_subnet_has_the_class_of_its_first_address() {
             class.scope,
         )
     };
+
     assert_eq!(classify("10.0.0.0/16"), ("a".into(), 24));
     assert_eq!(classify("10.0.1.0/32"), ("b".into(), 24));
     assert_eq!(classify("10.0.2.0/32"), (String::new(), 23));
     assert_eq!(classify("192.0.2.128/32"), ("d".into(), 25));
+
     // Inside 6to4 and NAT64 the IPv4 address decides, whatever a list says of the IPv6 network.
     assert_eq!(classify("2002:c000:280::/128"), ("d".into(), 16 + 25));
     assert_eq!(classify("2002:c000:200::/128"), (String::new(), 16 + 25));
@@ -325,6 +336,7 @@ fn too_many_classes_are_an_error_with_a_hint() {
             .filter(|label| ***label != *"n7")
             .cloned()
     };
+
     assert_eq!(
         Classes::build(&world, all_but_one).unwrap().1.len(),
         CLASSES_MAX
@@ -403,8 +415,10 @@ fn edges(networks: &[(Prefix, u8)]) -> BTreeSet<IpAddr> {
             _ => unreachable!(),
         }
     }
+
     for range in &embed::EMBEDDINGS {
         wide.extend([range.first, range.last(), range.first - 1, range.last() + 1]);
+
         // Any bits may stand between the prefix and the IPv4 address, and after it.
         let before: Vec<u128> = wide
             .iter()
@@ -427,6 +441,7 @@ fn edges(networks: &[(Prefix, u8)]) -> BTreeSet<IpAddr> {
             ]);
         }
     }
+
     edges.extend(
         low.into_iter()
             .map(|bits| IpAddr::from(Ipv4Addr::from_bits(bits))),
@@ -468,6 +483,7 @@ proptest! {
                 unique.push((prefix, label));
             }
         }
+
         let text: String = unique
             .iter()
             .map(|(prefix, label)| format!("{prefix} {label}\n"))
@@ -490,10 +506,12 @@ proptest! {
             let expected = naive(&unique, address);
             let class = classes.lookup(&Prefix::host(address));
             prop_assert_eq!(keys[usize::from(class.number)], expected, "{}", address);
+
             // A mapped address is looked up as IPv4, and gets the scope of the IPv4 address.
             if address.to_canonical() != address {
                 continue;
             }
+
             let alike = |len: u8| {
                 let (first, last) = span(address, len);
                 edges
@@ -516,6 +534,7 @@ proptest! {
             let known = world.lookup(address);
             prop_assert_eq!(label(known.facts), expected);
         }
+
         let leaves: Vec<_> = leaves.into_iter().collect();
         for pair in leaves.windows(2) {
             prop_assert!(
@@ -544,11 +563,13 @@ proptest! {
         for (at, byte) in flips {
             bytes[from + at.index(len)] = byte;
         }
+
         if let Some(cut) = cut {
             let at = cut.index(bytes.len());
             let len = bytes.len();
             bytes.drain(at..(at + 100).min(len));
         }
+
         let _ = read_mmdb("damaged", &bytes);
     }
 }

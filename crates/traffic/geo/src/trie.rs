@@ -57,6 +57,7 @@ impl Trie {
                 };
             }
         }
+
         trie.root = root.into();
         trie.starts.shrink_to_fit();
         trie.values.shrink_to_fit();
@@ -70,6 +71,7 @@ impl Trie {
         if entry & NODE == 0 {
             return (entry & VALUE_MAX, (entry >> SCOPE_SHIFT) as u8);
         }
+
         let mut node = (entry ^ NODE) as usize;
         let mut shift = 96;
         let mut depth = 16;
@@ -77,6 +79,7 @@ impl Trie {
             let slot = (address >> shift) as u16;
             let first = node + 1;
             let starts = &self.starts[first..=first + usize::from(self.starts[node])];
+
             // The first run of a node begins at slot 0, so that one has always begun.
             let at = starts.partition_point(|start| *start <= slot) - 1;
             let value = self.values[first + at];
@@ -85,6 +88,7 @@ impl Trie {
                 let scope = widest(left(u32::from(slot)), left(u32::from(starts[at])), next);
                 return (value, depth + scope);
             }
+
             node = (value ^ NODE) as usize;
             shift -= 16;
             depth += 16;
@@ -121,6 +125,7 @@ impl Trie {
                 );
                 continue;
             }
+
             // More than one run in this slot.
             let begin = block + (u128::from(slot) << shift);
             let end = begin + ((1u128 << shift) - 1);
@@ -128,12 +133,14 @@ impl Trie {
             while last + 1 < range.end && runs.left(last + 1).is_some_and(|start| start <= end) {
                 last += 1;
             }
+
             let node = self.node(runs, at..last + 1, begin, shift - 16)?;
             slots.push((slot, node));
             slot += 1;
             let over = last + 1 < range.end && runs.left(last + 1) == end.checked_add(1);
             at = last + usize::from(over);
         }
+
         Ok(slots)
     }
 
@@ -149,6 +156,7 @@ impl Trie {
             .ok()
             .filter(|at| at & NODE == 0)
             .ok_or(TooBig)?;
+
         // A node has 1 to 65 536 runs: their number less one fits.
         self.starts.push((slots.len() - 1) as u16);
         self.values.push(0);
@@ -156,6 +164,7 @@ impl Trie {
             self.starts.push(slot as u16);
             self.values.push(value);
         }
+
         Ok(node | NODE)
     }
 }

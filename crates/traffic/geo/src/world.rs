@@ -136,18 +136,21 @@ impl GeoWorld {
             if recent.0 == (below, above) {
                 return recent.1;
             }
+
             let number = *pairs.entry((below, above)).or_insert_with(|| {
                 known.number(self.facts[below as usize].and(&layer.facts[above as usize]))
             });
             recent = ((below, above), number);
             number
         };
+
         let v4 = self.v4.overlay(&layer.v4, &mut combine);
         let v6 = self.v6.overlay(&layer.v6, &mut combine);
         let networks = v4.len().max(v6.len());
         if networks > NETWORKS_MAX {
             return Err(WorldError::TooManyNetworks(networks));
         }
+
         self.v4 = v4;
         self.v6 = v6;
         self.facts = known.facts;
@@ -185,6 +188,7 @@ impl GeoWorld {
             *pairs.entry((mine, theirs)).or_insert(next)
         };
         let v4 = self.v4.overlay(&other.v4, &mut number);
+
         // Addresses that contain an IPv4 address have the facts of that address.
         let native = |pair, embedding| if embedding == 0 { pair } else { SKIPPED };
         let v6 = self
@@ -199,12 +203,14 @@ impl GeoWorld {
                 within(&v4, start).1,
             ));
         }
+
         for (start, _) in v6.iter().filter(|(_, pair)| seen.insert(*pair)) {
             examples.push(Prefix::around(
                 Ipv6Addr::from_bits(start).into(),
                 within(&v6, start).1,
             ));
         }
+
         examples
     }
 
@@ -217,6 +223,7 @@ impl GeoWorld {
             },
             v4 => (None, v4),
         };
+
         let (facts, len) = match address {
             IpAddr::V4(v4) => within(&self.v4, v4.to_bits()),
             IpAddr::V6(v6) => within(&self.v6, v6.to_bits()),

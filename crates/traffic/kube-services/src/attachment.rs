@@ -55,12 +55,14 @@ pub(crate) fn attach(
         }
         Ok(Some(found)) => Ok(found),
     };
+
     let (gateway, listener_set, acceptance) = match parent.kind {
         ObjectKind::ListenerSet => {
             let set = find(parent)?;
             let gateway = set.parents.iter().find(|it| it.kind == ObjectKind::Gateway);
             let gateway =
                 gateway.ok_or_else(|| Unattached::Lost(about(parent, "names no Gateway")))?;
+
             // The status of a set does not say which Gateway it is about, so an outdated one proves
             // nothing.
             let of_set = if set.is_current {
@@ -76,6 +78,7 @@ pub(crate) fn attach(
         }
         _ => (parent, None, parent.acceptance),
     };
+
     let reported = &find(gateway)?.addresses;
     let addresses = match known.iter().find(|it| it.gateway == gateway.key) {
         None if acceptance == Acceptance::Unknown => {
@@ -90,6 +93,7 @@ pub(crate) fn attach(
         Some(known) if reported.is_empty() => &known.addresses,
         _ => reported,
     };
+
     Ok(Attachment {
         gateway: gateway.key.clone(),
         listener_set,

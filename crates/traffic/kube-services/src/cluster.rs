@@ -70,6 +70,7 @@ impl ClusterObjects {
         let Ok(item) = serde_json::from_str::<Item<'_>>(json) else {
             return Update::Nothing;
         };
+
         let key = ObjectKey::new(&item.metadata.namespace, &item.metadata.name);
         let value = |raw: Option<&RawValue>| -> Value {
             raw.and_then(|raw| serde_json::from_str(raw.get()).ok())
@@ -115,6 +116,7 @@ impl ClusterObjects {
                 self.resources.insert((kind, key), Arc::clone(&new)) != Some(new)
             }
         };
+
         if has_changed {
             Update::Content
         } else {
@@ -132,12 +134,14 @@ impl ClusterObjects {
         if let Some(service) = service {
             *self.ready.entry(service).or_default() += 1;
         }
+
         if let Some(old) = old {
             match self.ready.get_mut(&old) {
                 Some(count) if *count > 1 => *count -= 1,
                 _ => drop(self.ready.remove(&old)),
             }
         }
+
         has_changed
     }
 

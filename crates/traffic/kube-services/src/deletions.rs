@@ -42,9 +42,11 @@ impl Deletions<'_> {
                 .removed
                 .retain(|scope, _| region_of(scope) != self.region);
         }
+
         for times in ledger.removed.values_mut() {
             times.retain(|time| self.age(*time) < WINDOW);
         }
+
         let missing: Vec<Missing> = self.missing(ledger).map(|(_, missing)| missing).collect();
         let waiting = || missing.iter().filter(|missing| !missing.is_held);
         let ages = || waiting().map(|missing| self.age(missing.since));
@@ -53,6 +55,7 @@ impl Deletions<'_> {
         else {
             return false;
         };
+
         let recent = ledger.removed.get(self.region).map_or(0, Vec::len);
         let before = recent
             + ledger
@@ -70,12 +73,14 @@ impl Deletions<'_> {
         if newest < QUIET && oldest < WAIT_MAX {
             return true;
         }
+
         let shrunk = self.shrunk_namespaces(ledger);
         if self.limits.enforce && self.limits.strict {
             self.hold(ledger, |key| shrunk.contains(key.namespace()));
         } else {
             warned.extend(shrunk);
         }
+
         let removed = self.missing(ledger).filter(|(_, missing)| !missing.is_held);
         let scopes: Vec<_> = removed
             .flat_map(|(key, _)| [self.region.to_owned(), self.scope(key.namespace())])
@@ -98,6 +103,7 @@ impl Deletions<'_> {
             *missing += usize::from(copy.missing.is_some());
             *all += 1;
         }
+
         counts.retain(|namespace, &mut (missing, all)| {
             let recent = ledger
                 .removed

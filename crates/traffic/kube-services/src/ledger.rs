@@ -85,6 +85,7 @@ impl LastKnown {
     ) {
         let is_detached = matches!(readiness, Readiness::Detached(_));
         self.attachments = attachments.or(self.attachments.take());
+
         // Controllers clear the status while they restart.
         if addresses.is_empty() {
             self.has_former_addresses |= is_detached || readiness == Readiness::NoTarget;
@@ -92,6 +93,7 @@ impl LastKnown {
             self.addresses = addresses;
             self.has_former_addresses = false;
         }
+
         self.is_ready = match readiness {
             Readiness::Unreadable(_) => return,
             // A server that has lost the object has lost its target too, while the pods may still
@@ -116,6 +118,7 @@ impl LastKnown {
             self.has_former_addresses = true;
             self.attachments = target.kind.watched().is_route().then(Vec::new);
         }
+
         let is_extended = target.gateway.is_some()
             || matches!(target.kind, TargetKind::TcpRoute | TargetKind::TlsRoute);
         let target = Some(target.clone());
@@ -152,6 +155,7 @@ impl AcceptedObjects {
                 .map(|(region, copy)| (region, &copy.addresses))
                 .filter(|it| !it.1.is_empty())
         }
+
         let is_alike = |(one, other): (&Entry, &Entry)| {
             one.spec == other.spec && addresses(one).eq(addresses(other))
         };

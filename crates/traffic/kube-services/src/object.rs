@@ -235,12 +235,14 @@ fn written(name: &str, text: &str) -> Result<(Spec, Target), String> {
             "the object's name has more than {NAME_BYTES_MAX} characters"
         ));
     }
+
     if text.len() > SPEC_BYTES_MAX {
         return Err(format!(
             "the spec is larger than {} KiB",
             SPEC_BYTES_MAX / 1024
         ));
     }
+
     let written: Written =
         serde_json::from_str(text).map_err(|why| format!("the spec cannot be read: {why}"))?;
     if !(1..=LIST_MAX).contains(&written.names.len()) || written.required_services.len() > LIST_MAX
@@ -249,6 +251,7 @@ fn written(name: &str, text: &str) -> Result<(Spec, Target), String> {
             "list 1 to {LIST_MAX} `names`, and at most {LIST_MAX} `requiredServices`"
         ));
     }
+
     let mut names = written
         .names
         .iter()

@@ -75,6 +75,7 @@ pub fn reconcile(ledger: &AcceptedObjects, inputs: Inputs<'_>) -> Reconciled {
             ..Reconciled::default()
         };
     };
+
     let regions: Vec<&str> = rules
         .section
         .regions
@@ -88,6 +89,7 @@ pub fn reconcile(ledger: &AcceptedObjects, inputs: Inputs<'_>) -> Reconciled {
     ledger
         .removed
         .retain(|scope, times| !times.is_empty() && regions.contains(&region_of(scope)));
+
     // Until an object has an address its names do not exist, so a dynamic update can take them.
     ledger.entries.retain(|key, entry| {
         entry.copies.values().any(|copy| !copy.addresses.is_empty())
@@ -100,6 +102,7 @@ pub fn reconcile(ledger: &AcceptedObjects, inputs: Inputs<'_>) -> Reconciled {
         Some(region) => Some(format!("listed the cluster of {region}")),
         None => (!inputs.has_updates).then(|| "read the dynamic updates".to_owned()),
     };
+
     let mut outcome = Reconciled {
         section: Some(rules.section.clone()),
         ..Reconciled::default()
@@ -115,6 +118,7 @@ pub fn reconcile(ledger: &AcceptedObjects, inputs: Inputs<'_>) -> Reconciled {
                 .or_insert_with(|| clusters[region].why_unreadable(kind).to_owned());
         }
     }
+
     for region in regions {
         let cluster = clusters.get(region).map(|cluster| &**cluster);
         let deletions = Deletions {
@@ -131,6 +135,7 @@ pub fn reconcile(ledger: &AcceptedObjects, inputs: Inputs<'_>) -> Reconciled {
                 .map(|held| (region.to_owned(), held)),
         );
     }
+
     ledger.entries.retain(|_, entry| !entry.copies.is_empty());
 
     let mut objects: BTreeMap<&ObjectKey, Copies<'_>> = BTreeMap::new();
@@ -139,9 +144,11 @@ pub fn reconcile(ledger: &AcceptedObjects, inputs: Inputs<'_>) -> Reconciled {
             objects.entry(key).or_default().push((region, object));
         }
     }
+
     objects
         .values_mut()
         .for_each(|copies| copies.sort_by_key(|(_, object)| object.created));
+
     // This order does not depend on what this site has seen before, so new sites give a name to the
     // same object.
     let mut order: Vec<_> = objects.iter().collect();
@@ -168,6 +175,7 @@ pub fn reconcile(ledger: &AcceptedObjects, inputs: Inputs<'_>) -> Reconciled {
             .rejected
             .extend((!rejected.is_empty()).then(|| ((*key).clone(), rejected)));
     }
+
     Reconciled {
         ledger: Arc::new(admission.ledger),
         ..outcome
@@ -199,6 +207,7 @@ fn observe<'a>(
                 {
                     copy.set_target(target);
                 }
+
                 copy
             }
             (None, Some(copy)) => {
@@ -212,9 +221,11 @@ fn observe<'a>(
             }
             (None, None) => continue,
         };
+
         let Some(target) = copy.target() else {
             continue;
         };
+
         let observer = Observer {
             cluster,
             section,
@@ -222,14 +233,17 @@ fn observe<'a>(
             names: &entry.spec.names,
         };
         let sighting = observer.sight(target, copy.earlier());
+
         // An object that names a kind which was never installed concerns only its owner.
         if let Readiness::Unreadable(kind) = sighting.readiness
             && !(kind.is_optional() && copy.addresses.is_empty())
         {
             unreadable.push((region.as_str(), kind));
         }
+
         copy.update(sighting);
     }
+
     unreadable
 }
 
@@ -265,6 +279,7 @@ impl<'a> Admission<'a> {
             );
             *counts.entry(key.namespace().to_owned()).or_default() += 1;
         }
+
         Self {
             rules,
             ledger,
@@ -302,6 +317,7 @@ impl<'a> Admission<'a> {
                     Some(entry) => ensure_agreement(&entry.copies, object.digest)?,
                     None => {}
                 }
+
                 self.check_wildcards(key, spec, copies)?;
                 self.check_earlier_refusal(object)?;
                 self.adopt(key, spec);
@@ -313,6 +329,7 @@ impl<'a> Admission<'a> {
                     .map(|rejection| ((*region).to_owned(), rejection)),
             );
         }
+
         rejected
     }
 
@@ -327,6 +344,7 @@ impl<'a> Admission<'a> {
                     .with(&format!("{name} belongs to the GlobalService {owner}")));
             }
         }
+
         let most = self.rules.section.per_namespace_max;
         if !self.ledger.entries.contains_key(key)
             && self.counts.get(key.namespace()).is_some_and(|n| *n >= most)
@@ -336,6 +354,7 @@ impl<'a> Admission<'a> {
             );
             return Err(StatusReason::TooManyObjects.with(&message));
         }
+
         Ok(())
     }
 
@@ -354,6 +373,7 @@ impl<'a> Admission<'a> {
                         .iter()
                         .any(|(_, it)| it.was_given(name) == Some(true)))
         };
+
         let mut new = spec.names.iter().filter(|name| !is_given(name));
         new.try_for_each(|name| {
             self.rules
@@ -392,6 +412,7 @@ impl<'a> Admission<'a> {
         for name in entries.get(key).iter().flat_map(|entry| &entry.spec.names) {
             self.owners.remove(name);
         }
+
         for name in &spec.names {
             let Some(loser) = self.owners.insert(name.clone(), key.clone()) else {
                 continue;
@@ -399,6 +420,7 @@ impl<'a> Admission<'a> {
             let Some(entry) = entries.get_mut(&loser) else {
                 continue;
             };
+
             Arc::make_mut(&mut entry.spec)
                 .names
                 .retain(|other| other != name);
@@ -406,6 +428,7 @@ impl<'a> Admission<'a> {
                 entries.remove(&loser);
             }
         }
+
         let entry = entries.entry(key.clone()).or_insert_with(|| {
             *self.counts.entry(key.namespace().to_owned()).or_default() += 1;
             Entry {
@@ -426,6 +449,7 @@ fn ensure_agreement(copies: &BTreeMap<String, LastKnown>, digest: u64) -> Result
     if others.is_empty() {
         return Ok(());
     }
+
     Err(StatusReason::ClustersDisagree.with(&format!(
         "the object in {} has another spec",
         listed(&others)

@@ -119,6 +119,7 @@ impl Resource {
                 .then_some(HostMatch::Exact)
                 .or(covers.then_some(HostMatch::Wildcard))
         };
+
         let best = self.backends.iter().filter_map(precision).max();
         self.backends
             .iter()
@@ -139,9 +140,11 @@ impl Parent {
             let namespace = reference["namespace"].as_str().unwrap_or(child.namespace());
             Some((kind, ObjectKey::new(namespace, reference["name"].as_str()?)))
         };
+
         let identity = identify(reference)?;
         let entries = items(&status["parents"])
             .filter(|it| identify(&it["parentRef"]).as_ref() == Some(&identity));
+
         // There is an entry for each listener that the route names, or once named. Only the newest
         // entries count.
         let verdicts = entries.map(|entry| {
@@ -204,10 +207,12 @@ fn ingress_backends(spec: &Value) -> Vec<Backend> {
             },
         }
     };
+
     let paths = items(&spec["rules"]).flat_map(|rule| {
         items(&rule["http"]["paths"]).map(move |path| backend(&rule["host"], &path["backend"]))
     });
     let paths: Vec<_> = paths.collect();
+
     // Next to rules, a default backend is usually an error page, which is always ready.
     if paths.is_empty() {
         vec![backend(&Value::Null, &spec["defaultBackend"])]

@@ -106,11 +106,13 @@ impl<'a> Rules<'a> {
             );
             return Err(StatusReason::NameTaken.with(&message));
         }
+
         if !self.templates.contains_key(&spec.routing) {
             let routing = serde_json::from_str(&spec.routing).map_err(|why| why.to_string());
             let service = routing.and_then(|routing| declared_service(self.config, &routing));
             self.templates.insert(spec.routing.clone(), service);
         }
+
         self.templates[&spec.routing]
             .as_ref()
             .map_err(|why| StatusReason::Invalid.with(why))
@@ -128,10 +130,12 @@ impl<'a> Rules<'a> {
                 format!("namespace {namespace} may not claim {name}: see `global_services.claims`");
             return Err(StatusReason::NameNotAllowed.with(&message));
         }
+
         let taken = |by: &str| Err(StatusReason::NameTaken.with(&format!("{name} {by}")));
         if self.taken.contains(name) {
             return taken("belongs to a service or alias in Pointsman's files");
         }
+
         match self.image.locate(name.as_wire(), false) {
             Found::Node(node) if node.name() == name.as_wire() => {
                 if let Some(rtype) = address_type(&node) {
@@ -143,6 +147,7 @@ impl<'a> Rules<'a> {
             }
             Found::Node(_) | Found::Missing(_) | Found::Vacant => {}
         }
+
         let zones = self
             .config
             .zones
@@ -180,6 +185,7 @@ impl<'a> Rules<'a> {
             let Some(wildcard) = parent.child(b"*").ok().filter(|wildcard| wildcard != name) else {
                 continue;
             };
+
             let claims = self.section.claims_for(key.namespace(), name);
             let mut claims = claims.filter(|claim| claim.is_at_or_under(&parent));
             let has_record = matches!(
@@ -201,14 +207,17 @@ impl<'a> Rules<'a> {
                 ),
                 None => continue,
             };
+
             if is_allowed {
                 break;
             }
+
             return Err(StatusReason::NameTaken.with(&format!(
                 "{name} is answered by {wildcard} of {owner}: list the name in \
                  `global_services.claims`"
             )));
         }
+
         Ok(())
     }
 
@@ -232,12 +241,14 @@ impl<'a> Rules<'a> {
             let Some(copy) = entry.copies.get(name) else {
                 continue;
             };
+
             for address in public_addresses(self.section, name, &copy.addresses) {
                 match address {
                     IpAddr::V4(address) => records.add(RecordType::A, &address.octets()),
                     IpAddr::V6(address) => records.add(RecordType::AAAA, &address.octets()),
                 };
             }
+
             if records.is_empty() {
                 // A target in our own zones would let an object block changes to their files.
                 let mut hosts = copy
@@ -251,6 +262,7 @@ impl<'a> Rules<'a> {
                     .extend(host.map(|host| (*region, (host, place.clone()))));
             }
         }
+
         let has_address =
             !service.aliases.is_empty() || service.answers.values().any(|it| !it.is_empty());
         let salt = stable_hash(key.service().as_bytes());

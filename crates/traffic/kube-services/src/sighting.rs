@@ -85,6 +85,7 @@ impl Observer<'_> {
             }
             Err(unreadable) => return Sighting::new(unreadable.into(), []),
         };
+
         let entrance = match &target.gateway {
             Some(name) => self
                 .shared_gateway(name)
@@ -92,6 +93,7 @@ impl Observer<'_> {
             None if kind.is_route() => self.parents(resource, known),
             None => Sighting::new(Readiness::Ready, &resource.addresses),
         };
+
         Sighting {
             readiness: entrance.readiness.max(self.backends(target, resource)),
             ..entrance
@@ -137,6 +139,7 @@ impl Observer<'_> {
                 }
             }
         }
+
         // Earlier releases saved addresses without their Gateways.
         let is_inherited = known.attachments.is_none() && !known.addresses.is_empty();
         let readiness = match troubles.pop_first() {
@@ -161,6 +164,7 @@ impl Observer<'_> {
                 "the route has no Gateway or ListenerSet in `parentRefs`".to_owned(),
             ),
         };
+
         let sighting = Sighting::new(readiness, attachments.iter().flat_map(|it| &it.addresses));
         Sighting {
             attachments: Some(attachments),
@@ -174,6 +178,7 @@ impl Observer<'_> {
         if resource.forwards_nothing {
             return Readiness::Unready("all backends of the route have weight 0".to_owned());
         }
+
         let measure = |name: &String| {
             Some(self.service(&ObjectKey::new(self.namespace, name)))
                 .filter(|it| *it != Readiness::Unmeasured)
@@ -187,6 +192,7 @@ impl Observer<'_> {
         } else {
             target.required.iter().filter_map(measure).max()
         };
+
         found.unwrap_or(Readiness::Unmeasured)
     }
 

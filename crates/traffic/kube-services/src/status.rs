@@ -107,6 +107,7 @@ fn status(
                 .to_owned(),
         }
     };
+
     let rejection = outcome
         .rejected
         .get(key)
@@ -175,6 +176,7 @@ fn status(
         (Some(true), reason, message) => condition("Ready", "True", reason, &message),
         (None, reason, message) => condition("Ready", "Unknown", reason, &message),
     };
+
     let addresses = regions.iter().filter_map(|region| {
         let reported = &copy(region)?.addresses;
         let public = public_addresses(outcome.section.as_ref()?, region, reported);
@@ -265,6 +267,7 @@ fn event(key: &ObjectKey, object: &Object, new: &Status, now: &str) -> Option<Va
         } else {
             return None;
         };
+
     let namespace = key.namespace();
     let name = key.name();
     Some(json!({

@@ -59,6 +59,7 @@ pub fn build(
             votes.entry(group).or_default().extend(capped);
         }
     }
+
     // Countries come first, because narrower groups are compared with them.
     for (group, mut votes) in votes {
         let wider = match group {
@@ -70,6 +71,7 @@ pub fn build(
         };
         builder.add(group, wider, weighted_medians(&mut votes));
     }
+
     for (prefix, network) in networks {
         builder.add(
             ClientGroup::Network(*prefix),
@@ -77,6 +79,7 @@ pub fn build(
             network.medians(),
         );
     }
+
     builder
         .draft
         .finish(now, samples.regions.clone())
@@ -97,6 +100,7 @@ impl Builder<'_> {
     /// `wider`.
     fn add(&mut self, group: ClientGroup, wider: Place, medians: impl Iterator<Item = Median>) {
         let own = self.previous.and_then(|map| map.get(group));
+
         // A region stays with half the samples, so that a group near the limit does not come and
         // go.
         let needed = |region| match self.rank(own, region) {
@@ -106,6 +110,7 @@ impl Builder<'_> {
         let mut medians: Vec<_> = medians
             .filter(|median| median.samples >= needed(median.region))
             .collect();
+
         // Times are comparable only within a group. A group that has not measured the region that
         // its clients would otherwise get cannot show that another region is faster.
         let otherwise = wider.groups().find_map(|group| self.firsts.get(&group));
@@ -114,6 +119,7 @@ impl Builder<'_> {
         {
             return;
         }
+
         let samples = medians
             .iter()
             .map(|median| median.samples)
@@ -134,6 +140,7 @@ impl Builder<'_> {
         if matches!(group, ClientGroup::Country(_) | ClientGroup::As(..)) {
             self.firsts.insert(group, times[0].0);
         }
+
         self.draft.push(group, samples, &times);
     }
 

@@ -41,6 +41,7 @@ impl Columns {
         if line.is_empty() || line.starts_with(b"#") {
             return Ok(None);
         }
+
         let cells = cells(std::str::from_utf8(line).map_err(|_| SampleError::Fields)?);
         self.sample(&cells).map(Some).or_else(|why| {
             self.named = Some(header(&cells).ok_or(why)?);
@@ -58,6 +59,7 @@ impl Columns {
         let [Some(at), Some(client), Some(region), Some(time), resolver] = fields else {
             return Err(SampleError::Fields);
         };
+
         RoundTrip::of(
             [at, client, region, time],
             resolver.filter(|word| !["", "-"].contains(word)),
@@ -67,10 +69,12 @@ impl Columns {
 
 fn cells(line: &str) -> Vec<&str> {
     let first = line.chars().find(|letter| [',', ';'].contains(letter));
+
     // A time such as `14:05:00,5Z` has a comma too.
     let Some(separator) = first.filter(|first| line.matches(*first).count() >= 3) else {
         return line.split_ascii_whitespace().collect();
     };
+
     let mut is_quoted = false;
     let separates = |letter| {
         is_quoted ^= letter == '"';

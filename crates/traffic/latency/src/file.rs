@@ -74,6 +74,7 @@ impl Map {
         if version != VERSION {
             return Err(MapError::Version(quoted(version)));
         }
+
         let stated = lines
             .next_back()
             .and_then(|line| line.strip_prefix("end ")?.parse().ok());
@@ -95,12 +96,14 @@ impl Map {
                 .map_err(|why| MapError::Line(number, why))?;
             draft.push(group, samples, &times);
         }
+
         if draft.len() != stated {
             return Err(MapError::Count {
                 stated,
                 found: draft.len(),
             });
         }
+
         draft.finish(built, regions).map_err(MapError::Twice)
     }
 }
@@ -146,8 +149,10 @@ fn read_line(
         if times.iter().any(|(other, _)| *other == region) {
             return Err(format!("region {} is named twice", quoted(name)));
         }
+
         times.push((region, time));
     }
+
     if times.is_empty() {
         Err(invalid())
     } else {
@@ -170,6 +175,7 @@ impl fmt::Display for Map {
                 .try_for_each(|(region, time)| write!(f, " {region}={time}"))?;
             writeln!(f)?;
         }
+
         writeln!(f, "end {}", self.entries().len())
     }
 }

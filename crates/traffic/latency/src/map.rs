@@ -124,6 +124,7 @@ impl Map {
                 Some(other) => moved += usize::from(other.first() != entry.first()),
             }
         }
+
         (removed, moved)
     }
 
@@ -203,10 +204,12 @@ impl Draft {
         {
             return Err(pair[0].group);
         }
+
         let mut orders = vec![Box::default(); self.orders.len()];
         for (order, position) in self.orders {
             orders[position as usize] = order;
         }
+
         self.rows.shrink_to_fit();
         self.times.shrink_to_fit();
         Ok(Map {

@@ -84,6 +84,7 @@ fn address(text: &str) -> Result<IpAddr, SampleError> {
             .parse()
             .ok()
     };
+
     let prefix = text
         .parse::<Prefix>()
         .ok()

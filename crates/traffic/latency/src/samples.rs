@@ -71,6 +71,7 @@ impl Samples {
         if hash(prefix.first()).leading_zeros() < self.halvings {
             return Ok(());
         }
+
         let network = self.networks.entry(prefix).or_default();
         self.bytes -= network.bytes();
         network.add(region, sample);
@@ -81,6 +82,7 @@ impl Samples {
                 .retain(|prefix, _| hash(prefix.first()).leading_zeros() >= self.halvings);
             self.bytes = self.networks.values().map(Network::bytes).sum();
         }
+
         Ok(())
     }
 
@@ -117,6 +119,7 @@ impl Network {
         let Some(resolver) = sample.resolver.map(network_of) else {
             return;
         };
+
         let key = (hash(resolver.first()), resolver);
         match self
             .resolvers
@@ -135,6 +138,7 @@ impl Network {
         if self.cells.is_empty() {
             return 0;
         }
+
         let samples: usize = self
             .cells
             .iter()

@@ -152,6 +152,7 @@ impl Pick {
         if parts.len() == 1 {
             return parts.pop().map(|(pick, _)| pick);
         }
+
         let mut shares: Vec<(RegionId, u32)> = Vec::with_capacity(parts.len());
         for (pick, share) in &parts {
             let Some(region) = pick.only() else {
@@ -162,6 +163,7 @@ impl Pick {
                 None => shares.push((region, *share)),
             }
         }
+
         (!shares.is_empty()).then_some(Self::One(shares))
     }
 
@@ -249,6 +251,7 @@ impl Pick {
                 }
             }
         }
+
         shares
     }
 }

@@ -110,6 +110,7 @@ pub fn choose(service: &Service, trees: &[Tree], scene: &Scene<'_>) -> Choice {
                 .map(|at| at as u16),
             _ => known.get(&outcome).copied(),
         };
+
         let position = there.unwrap_or_else(|| {
             if trees.len() > FEW {
                 known.insert(outcome.clone(), outcomes.len() as u16);
@@ -121,9 +122,11 @@ pub fn choose(service: &Service, trees: &[Tree], scene: &Scene<'_>) -> Choice {
             classes.push(position);
         }
     }
+
     if outcomes.len() == 1 {
         classes.clear();
     }
+
     let mut choice = Choice {
         outcomes,
         classes,
@@ -204,6 +207,7 @@ fn by_dial(service: &Service, tree: &Tree, scene: &Scene<'_>) -> (Pick, Rule) {
 fn at_home(service: &Service, tree: &Tree, scene: &Scene<'_>) -> Option<Pick> {
     let home = scene.stays_in?;
     let share = |region: RegionId| home.share(scene.regions.name(region));
+
     // The home does not say which clients were where, so the new policy divides them among the old
     // regions.
     let located = home
@@ -233,6 +237,7 @@ fn dialled(
             shares.push((*region, share));
         }
     }
+
     divided(shares, tree)
 }
 
@@ -241,6 +246,7 @@ fn divided(shares: Vec<(RegionId, u32)>, tree: &Tree) -> Option<Pick> {
     if shares.is_empty() {
         return None;
     }
+
     if let Tree::Sticky {
         among,
         prefix,
@@ -264,6 +270,7 @@ fn divided(shares: Vec<(RegionId, u32)>, tree: &Tree) -> Option<Pick> {
             });
         }
     }
+
     Some(Pick::One(shares))
 }
 
@@ -292,6 +299,7 @@ fn by_health(service: &Service, tree: &Tree, class: usize, scene: &Scene<'_>) ->
     });
     let may =
         |region: RegionId| (among.passes() && grade(region) == among) || is_readmitted(region);
+
     // A degraded region keeps the clients it has, but gets no new ones while a healthy region
     // exists. The same holds for one that waits for failback, or else a flapping region would move
     // all clients on every flap. An unready region may stay so for ever, and has no failback that
@@ -301,6 +309,7 @@ fn by_health(service: &Service, tree: &Tree, class: usize, scene: &Scene<'_>) ->
             && scene.eligibility[region].known != Some(Health::Degraded);
         follows_order || is_readmitted(region) || has_clients(region)
     };
+
     // For a service that follows health, a dial only changes shares: it never empties the answer,
     // and never leads clients to a region that their policy does not have.
     if let Some(pick) = scene
@@ -315,6 +324,7 @@ fn by_health(service: &Service, tree: &Tree, class: usize, scene: &Scene<'_>) ->
             },
         );
     }
+
     match tree.prefer(&may, &stays) {
         Some(pick) => (
             scene.steer.divide(tree, pick, &may, &stays),
@@ -380,13 +390,16 @@ impl Tree {
                             ) else {
                                 continue;
                             };
+
                             if pick.any(stays) {
                                 return Some(pick);
                             }
+
                             passed.push(pick);
                         }
                     }
                 }
+
                 passed.into_iter().next()
             }
             Self::Weighted(parts) => {
@@ -422,6 +435,7 @@ impl Tree {
                         regions.push(region);
                     }
                 }
+
                 (!regions.is_empty()).then_some(Pick::All(regions))
             }
         }
@@ -458,6 +472,7 @@ pub fn last_resort(
         regions.retain(|region| grade(region) != Grade::Dead);
         regions.sort_by_key(grade);
     }
+
     regions
 }
 
@@ -482,6 +497,7 @@ fn all_down(service: &Service, scene: &Scene<'_>, regions: Vec<RegionId>) -> Pic
             .collect();
         (!left.is_empty()).then_some(left)
     };
+
     let offered = with_records(&regions)
         .or_else(|| with_records(&service.regions))
         .unwrap_or(regions);
@@ -509,6 +525,7 @@ fn ttl(service: &Service, scene: &Scene<'_>, choice: &Choice) -> u32 {
             .clamp(service.ttl.before_move, service.ttl.min)
             .as_secs() as u32;
     }
+
     let ramp = if scene.steer.returns.any_ramps() {
         service.steering.ramp
     } else {
@@ -518,6 +535,7 @@ fn ttl(service: &Service, scene: &Scene<'_>, choice: &Choice) -> u32 {
     if service.steering.spill {
         soonest = soonest.min(SPILL_ROUND);
     }
+
     // A re-admitted region is withdrawn at its first failure without a reply.
     if scene.steer.readmitted.is_empty() {
         for region in &service.regions {
@@ -542,11 +560,13 @@ fn ttl(service: &Service, scene: &Scene<'_>, choice: &Choice) -> u32 {
                 // affect the answer.
                 _ => Duration::MAX,
             };
+
             soonest = soonest.min(change);
         }
     } else {
         soonest = Duration::ZERO;
     }
+
     soonest.clamp(service.ttl.min, service.ttl.max).as_secs() as u32
 }
 
@@ -644,6 +664,7 @@ mod tests {
                 },
             );
         }
+
         let scene = Scene {
             regions: &regions,
             eligibility: &eligibility,
@@ -687,11 +708,14 @@ mod tests {
         assert_eq!(failover("hhh", &[]), [A]);
         assert_eq!(failover("nhh", &[A]), [B]);
         assert_eq!(failover("nnh", &[A]), [C]);
+
         // An unmeasured region stays a member, and so does one that was never measured.
         assert_eq!(failover("uhh", &[A]), [A]);
         assert_eq!(failover("???", &[]), [A]);
+
         // While a healthy region waits for failback, another one serves.
         assert_eq!(failover("whh", &[B]), [B]);
+
         // Among regions that all wait, or are all degraded, the one that serves keeps serving.
         assert_eq!(failover("wwn", &[B]), [B]);
         assert_eq!(failover("DDn", &[B]), [B]);
@@ -711,13 +735,16 @@ mod tests {
         assert_eq!(failover("nwn", &[A]), [B]);
         assert_eq!(failover("nDn", &[A]), [B]);
         assert_eq!(failover("nnn", &[A]), [A, B, C]);
+
         // Quarantined regions are left out as long as any other is left.
         assert_eq!(failover("qnn", &[]), [B, C]);
         assert_eq!(failover("qqq", &[]), [A, B, C]);
+
         // So are drained ones (`x`), but they come before the quarantined.
         assert_eq!(failover("xnn", &[]), [B, C]);
         assert_eq!(failover("xqn", &[]), [C]);
         assert_eq!(failover("qxq", &[]), [B]);
+
         // Every combination of states answers something.
         let letters = "hdnuwDq?";
         for (a, b, c) in letters.chars().flat_map(|a| {
@@ -777,9 +804,11 @@ mod tests {
             .pick
             .regions()
         };
+
         assert_eq!(pick(&list, "hhh", None), [B]);
         assert_eq!(pick(&list, "hnh", None), [C]);
         assert_eq!(pick(&list, "hnn", None), [A]);
+
         // A region of weight 0 comes before one that waits for failback.
         assert_eq!(pick(&list, "hnw", None), [A]);
         let dial = Dial {
@@ -789,12 +818,14 @@ mod tests {
         assert_eq!(pick(&list, "hhh", Some(&dial)), [B]);
         assert_eq!(pick(&list, "hnh", Some(&dial)), [C]);
         assert_eq!(pick(&list, "hnw", Some(&dial)), [A]);
+
         // An operator may dial to a region of weight 0.
         let dial = Dial {
             shares: [("a".to_owned(), 100)].into(),
             ..Dial::default()
         };
         assert_eq!(pick(&list, "hhh", Some(&dial)), [A]);
+
         // In a weighted policy, the other part gets all clients.
         assert_eq!(
             pick(
@@ -804,6 +835,7 @@ mod tests {
             ),
             [C]
         );
+
         // A weight of 0 nested in another comes last.
         let twice = weighted(&[(0, list.clone()), (1, b.clone())]);
         assert_eq!(pick(&twice, "hnh", None), [C]);
@@ -833,6 +865,7 @@ mod tests {
             try_it(&service, "hnh", Some(&dial), &[]).0.pick.regions(),
             [B]
         );
+
         // A dial that names no known region has no effect.
         let stranger = Dial {
             shares: [("z".to_owned(), 100)].into(),

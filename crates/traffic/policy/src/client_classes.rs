@@ -47,6 +47,7 @@ impl Audience {
         if bound.iter().all(|prefix| *prefix == StickyPrefix::NONE) {
             bound = Vec::new();
         }
+
         Self {
             classes,
             trees,
@@ -93,6 +94,7 @@ impl Audience {
             if !service.policy.asks_where() {
                 return Ok(Self::unlocated(service));
             }
+
             let same = |(other, _): &&(&Service, Arc<Self>)| {
                 (&other.policy, other.steering.spill) == (&service.policy, service.steering.spill)
                     && (other.salt == service.salt || !uses_service_salt(&service.policy))
@@ -100,6 +102,7 @@ impl Audience {
             if let Some((_, audience)) = known.iter().find(same) {
                 return Ok(Arc::clone(audience));
             }
+
             let audience = Arc::new(Self::new(service, world).map_err(|why| (id, why))?);
             known.push((service, Arc::clone(&audience)));
             Ok(audience)
@@ -119,6 +122,7 @@ impl Audience {
             },
             Some(classes) => classes.lookup(client),
         };
+
         let bound = self
             .bound
             .get(usize::from(class.number))

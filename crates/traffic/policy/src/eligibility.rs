@@ -84,6 +84,7 @@ impl Grade {
         if region.forced {
             return Self::InService;
         }
+
         if region.known.is_some_and(Health::is_bad) {
             return region
                 .pool_grade
@@ -93,6 +94,7 @@ impl Grade {
                     Self::Dead
                 });
         }
+
         match (region.readiness, is_member) {
             (EndpointReadiness::Ready, true) => Self::InService,
             (EndpointReadiness::Ready, false) if region.known == Some(Health::Healthy) => {

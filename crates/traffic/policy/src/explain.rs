@@ -48,6 +48,7 @@ pub fn describe_rule(service: &Service, scene: &Scene<'_>, rule: Rule) -> String
         }
         None => format!("policy {}", service.policy.as_str()),
     };
+
     let rule_text = match rule {
         Rule::Dial { dialled: true } => by(true),
         Rule::Stays => {
@@ -144,6 +145,7 @@ pub fn describe_rule(service: &Service, scene: &Scene<'_>, rule: Rule) -> String
             )
         }
     };
+
     match rule {
         Rule::Policy { dialled: false, .. } => rule_text + &describe_steering(service, scene),
         _ => rule_text,
@@ -164,6 +166,7 @@ fn describe_steering(service: &Service, scene: &Scene<'_>) -> String {
             text.push_str(&format!("; {what} {}", listed(&names)));
         }
     };
+
     add("serve_at_least re-admits", &|region| {
         steer.readmitted.contains(&region)
     });
@@ -223,6 +226,7 @@ pub fn reasons(
                 format!("{health}; {detail}")
             }
         };
+
         Reason {
             region: scene.regions.name(region).to_string(),
             chosen,
@@ -280,6 +284,7 @@ fn describe<'n>(
                 description.push(format!("{} → {}", rule.who, rule.to.text(name)));
                 describe(&rule.to, facts, name, description);
             }
+
             let why = if holding.is_empty() {
                 "no rule matches: default"
             } else {
@@ -329,15 +334,18 @@ fn describe_dial(scene: &Scene<'_>, chosen: bool, region: RegionId) -> String {
     } else {
         "dialled to 0: a workflow or an operator moves this service, health does not".to_owned()
     };
+
     if let Some(health) = eligibility
         .known
         .filter(|health| *health != Health::Healthy)
     {
         description.push_str(&format!("; it is {health}"));
     }
+
     if eligibility.quarantined {
         description.push_str("; quarantined: it has an open obligation");
     }
+
     description
 }
 

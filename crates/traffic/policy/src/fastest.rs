@@ -59,6 +59,7 @@ fn describe(policy: &Fastest, world: &GeoWorld, client: IpAddr, facts: &NetworkF
             (None, None) => name.clone(),
         });
     }
+
     let fallback = match facts.location {
         Some(_) => "by distance",
         None => "as listed, because the client's location is unknown",
@@ -87,6 +88,7 @@ fn describe(policy: &Fastest, world: &GeoWorld, client: IpAddr, facts: &NetworkF
         }
         (None, Some(_)) => format!("the latency map has no group for this client; {fallback}"),
     };
+
     format!("fastest: {} ({reason})", regions.join(", "))
 }
 
@@ -122,5 +124,6 @@ pub fn idle_fastest(config: &Config, world: &GeoWorld) -> Diagnostics {
                 .help("list a database with locations under `geo:`, such as GeoLite2-City");
         }
     }
+
     diagnostics
 }

@@ -55,6 +55,7 @@ impl Floor<'_> {
         if self.members.values().all(Membership::is_in) {
             return admission;
         }
+
         let weight = weights(service, self.regions);
         let needed = service.regions.iter().map(&weight).sum::<u64>() * u64::from(percent);
         let is_whole = |id: &&RegionId| {
@@ -74,6 +75,7 @@ impl Floor<'_> {
         {
             reserves.retain(|(reserve, _)| *reserve == Reserve::Recovered);
         }
+
         reserves.sort_by_key(|(it, id)| {
             (
                 *it,
@@ -91,6 +93,7 @@ impl Floor<'_> {
                 Reserve::Recovered | Reserve::Failing => admission.readmitted.push(region),
             }
         }
+
         admission.readmitted.sort_unstable();
         admission
     }

@@ -50,6 +50,7 @@ impl Failures {
                 self.since.push((region, self.has_observed.then_some(now)));
             }
         }
+
         self.has_observed = true;
     }
 

@@ -87,6 +87,7 @@ impl Membership {
                     }
                     return;
                 }
+
                 let fit_for = now.since(*fit_since.get_or_insert(now));
                 let has_waited = matches!(failback, Failback::Auto { after } if fit_for >= after);
                 let is_due = !*was_member || (!eligibility.held && (*released || has_waited));
@@ -156,6 +157,7 @@ impl Membership {
         let Some(since) = fit_since else {
             return Some("out until it is fit again".to_owned());
         };
+
         let for_ = rounded_span(Duration::from_secs(now.since(*since).as_secs()));
         Some(match failback {
             _ if held => format!("held: fit for {for_}, and an operator holds it"),
@@ -198,6 +200,7 @@ mod tests {
                 'O'
             });
         }
+
         letters
     }
 
@@ -255,6 +258,7 @@ mod tests {
         for n in 0..3 {
             membership.step(&degraded, AFTER, true, Mono(SECOND * n));
         }
+
         assert!(membership.is_in(), "nobody better is there");
     }
 

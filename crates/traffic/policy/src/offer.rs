@@ -86,6 +86,7 @@ impl Pick {
                 None
             }
         };
+
         match self {
             Self::Nodata | Self::Servfail => Some(self.clone()),
             Self::One(shares) => {
@@ -167,6 +168,7 @@ impl Pick {
                 .collect(),
             Self::Ranked(parts) => Self::widths(parts).collect(),
         };
+
         let total: f64 = parts.iter().map(|(_, weight)| f64::from(*weight)).sum();
         for (part, weight) in parts {
             part.add_variants(of * f64::from(weight) / total, variants);

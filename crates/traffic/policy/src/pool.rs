@@ -118,6 +118,7 @@ impl PoolHealth {
                 self.unknown.insert(address);
                 self.untested.extend(before.untested.get(&address));
             }
+
             if fails {
                 self.failed.insert(address);
                 self.fault = self.fault.max(if is_unknown {
@@ -126,9 +127,11 @@ impl PoolHealth {
                     check.fault()
                 });
             }
+
             changed.extend((fails != has_failed).then_some(member));
             self.could_change_in = self.could_change_in.min(check.window().could_change_in());
         }
+
         let is_tested = self.untested != before.untested
             || (self.unknown.is_empty() && !before.unknown.is_empty());
         (is_tested || !changed.is_empty()).then_some(changed)
@@ -181,6 +184,7 @@ impl PoolVerdict {
             let undrained = family.without(pool, &is_drained);
             let healthy = passing(undrained);
             let tested = healthy.without(pool, |it| health.untested.contains(it));
+
             // An untested address may never be measurable, and must not keep clients in a pool
             // whose other addresses are gone. So it counts neither for nor against the minimum.
             let counted = family
@@ -200,6 +204,7 @@ impl PoolVerdict {
                 last_resort.0
             };
             verdict.is_short |= !is_enough(healthy);
+
             // IPv4 comes first, because nearly all clients can fall back to it.
             let grade = match nth {
                 0 if is_enough(healthy) => Grade::Ipv4Only,
@@ -217,6 +222,7 @@ impl PoolVerdict {
                 health.failed.contains(it) && !health.unknown.contains(it)
             }));
         }
+
         verdict.is_unsure &= !is_surely_short;
         verdict
     }
@@ -248,6 +254,7 @@ impl PoolVerdict {
             region.known.get_or_insert(Health::Healthy);
             region.unmeasured = false;
         }
+
         region.unmeasured |= self.is_unsure;
         region.drained |= self.is_drained;
         if self.is_short {

@@ -135,6 +135,7 @@ impl Returns {
                 }
                 last.steps = last.steps.max(steps as u8);
             }
+
             let is_remembered = |most: Duration| !is_member(*region) || passed < over + most;
             let stays = last.ramps || steering.wait_max.is_some_and(is_remembered);
             if !stays || (last.at, last.ramps) != (before.at, before.ramps) {
@@ -142,6 +143,7 @@ impl Returns {
             } else if last.steps != before.steps {
                 progress = progress.max(Progress::Step);
             }
+
             stays
         });
         progress

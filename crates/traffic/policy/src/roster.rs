@@ -129,6 +129,7 @@ impl Roster {
             }
             .fully_fit()
         };
+
         let fully_fit = service
             .regions
             .iter()
@@ -145,9 +146,11 @@ impl Roster {
                 changes.has_confirmed_one |= !is_brief && evidence.serving.answers(region);
             }
         }
+
         if changes.has_confirmed_one && service.failback != Failback::Manual {
             self.confirm_serving(service, evidence);
         }
+
         let has_ended = self.end_ramps(evidence, changes.has_lost_one);
         let has_admitted = self.keep_floor(service, evidence, &changes.leaving);
         changes.is_stored || has_ended || has_admitted
@@ -177,11 +180,13 @@ impl Roster {
                 self.returns.left(region, has_failed);
                 changes.has_lost_one |= had_clients;
             }
+
             changes
                 .leaving
                 .extend(service.steering.floor.map(|_| region));
             changes.is_stored = true;
         }
+
         let has_lost_quorum =
             eligibility.known == Some(Health::NoQuorum) || eligibility.fault == Fault::Quorum;
         let limit = if has_failed && !has_lost_quorum {
@@ -212,6 +217,7 @@ impl Roster {
         else {
             return false;
         };
+
         let mut eligibility = evidence.eligibility[region];
         let mut failback = self.returns.failback(service, region);
         if self.outages.is_brief(region) {
@@ -223,6 +229,7 @@ impl Roster {
                 eligibility.readiness = EndpointReadiness::Ready;
             }
         }
+
         member.step(&eligibility, failback, is_alone, evidence.now.mono);
         let has_joined = member.is_in();
         if has_joined {
@@ -233,6 +240,7 @@ impl Roster {
                 evidence.now.wall,
             );
         }
+
         has_joined
     }
 
@@ -273,6 +281,7 @@ impl Roster {
         if !returns.any_ramps() {
             return false;
         }
+
         let stays =
             |id: RegionId| members.get(&id).is_some_and(Membership::is_in) || outages.is_brief(id);
         let is_alone =
@@ -315,8 +324,10 @@ impl Roster {
                 self.join(service, region, false, evidence.now.wall);
             }
         }
+
         self.returns
             .end_ramps(|region| admission.early.contains(&region));
+
         // The fix of a health endpoint comes with a restart, which must not cost a re-admitted
         // region its clients.
         if service.steering.forgive.is_some() {
@@ -328,10 +339,12 @@ impl Roster {
                 }
             }
         }
+
         self.readmitted = admission.readmitted;
         if has_changed {
             self.end_ramps(evidence, false);
         }
+
         has_changed
     }
 }

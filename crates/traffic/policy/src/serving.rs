@@ -75,6 +75,7 @@ impl Placement {
                     .each_region(&mut |it| regions.extend((!regions.contains(&it)).then_some(it)));
             }
         }
+
         placement
     }
 

@@ -28,6 +28,7 @@ impl Tree {
             else {
                 break;
             };
+
             let weights = match &pick {
                 Pick::One(shares) => shares
                     .iter()
@@ -35,11 +36,14 @@ impl Tree {
                     .collect(),
                 pick => weights(&pick.shares()),
             };
+
             if weights.len() > count - chosen.len() {
                 return sample(&chosen, weights, count - chosen.len());
             }
+
             chosen.extend(weights.into_iter().map(|(region, _)| region));
         }
+
         together(chosen)
     }
 }
@@ -74,6 +78,7 @@ fn sample(
     let mut chosen = always.to_vec();
     let total = loop {
         let total: u64 = weights.iter().map(|(_, weight)| weight).sum();
+
         // A region with more than the distance between two marks is in every answer, and the others
         // share the rest.
         let certain = weights
@@ -83,11 +88,14 @@ fn sample(
             Some(certain) if count > 0 => chosen.push(weights.remove(certain).0),
             _ => break total,
         }
+
         count -= 1;
     };
+
     if count == 0 {
         return together(chosen);
     }
+
     // All lengths are multiplied by `count`, so that the marks are `total` apart and every angle is
     // a whole number.
     let mut end = 0;
@@ -98,6 +106,7 @@ fn sample(
             end
         })
         .collect();
+
     // The answer changes only where a mark passes from one region to the next.
     let mut turns: Vec<u64> = ends.iter().map(|end| end % total).collect();
     turns.sort_unstable();
@@ -153,6 +162,7 @@ mod tests {
                     "{weights:?}: no region twice, and none is missing"
                 );
             }
+
             // The regions that are not in every answer have shares in proportion to their weights.
             let mut ratios: Vec<f64> = Vec::new();
             for (share, weight) in often
@@ -162,9 +172,11 @@ mod tests {
             {
                 ratios.push(share / *weight as f64);
             }
+
             let Some(first) = ratios.first() else {
                 continue;
             };
+
             assert!(
                 ratios.iter().all(|ratio| (ratio - first).abs() < 1e-9),
                 "{weights:?}: {often:?}"

@@ -87,6 +87,7 @@ impl Steer<'_> {
         if self.allowances.is_empty() && !self.returns.any_ramps() {
             return home;
         }
+
         let mut parts: Vec<(Portion, Pick)> = Vec::new();
         let mut rank = Portion::NONE;
         while rank < Portion::ALL {
@@ -98,6 +99,7 @@ impl Steer<'_> {
             if rank == Portion::NONE && limits.next == Portion::ALL {
                 return home;
             }
+
             let pick = self.pick_at(tree, &home, may, stays, &mut limits);
             rank = limits.next;
             match parts.last_mut() {
@@ -105,6 +107,7 @@ impl Steer<'_> {
                 _ => parts.push((rank, pick)),
             }
         }
+
         match parts.len() {
             1 => parts.swap_remove(0).1,
             _ => Pick::Ranked(parts),
@@ -123,6 +126,7 @@ impl Steer<'_> {
     ) -> Pick {
         let rank = limits.rank;
         let has_returned = |region| may(region) && rank < self.returns.portion(region);
+
         // A ramp may use the whole policy: its clients stay where they were during the outage. It
         // gives none to a degraded region that has none, which would keep them after the ramp.
         let ramped = if home.any(|region| !has_returned(region)) {
@@ -133,13 +137,16 @@ impl Steer<'_> {
         } else {
             Some(home.clone())
         };
+
         let Some(ramped) = ramped else {
             return home.clone();
         };
+
         ramped.each_region(&mut |region| self.note_limits(region, limits));
         if !ramped.any(|region| rank >= self.keep(region)) {
             return ramped;
         }
+
         let mut reach = tree.spill_reach(&ramped);
         ramped.each_region(&mut |from| {
             if rank >= self.keep(from) {
@@ -150,6 +157,7 @@ impl Steer<'_> {
             }
         });
         let is_refused = |region| rank >= self.keep(region);
+
         // A region with stale load keeps its own clients, but takes none of a region that the pick
         // has besides it.
         let has_closed = ramped.any(|region| !is_refused(region) && !reach.contains(&region));
@@ -163,6 +171,7 @@ impl Steer<'_> {
         if has_closed {
             spilled = ramped.replacing(&is_refused, &spilled);
         }
+
         spilled.each_region(&mut |region| self.note_limits(region, limits));
         spilled
     }

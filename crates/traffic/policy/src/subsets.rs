@@ -114,6 +114,7 @@ impl PoolAddresses {
                 let Some(line) = line else {
                     return Some(given.clone());
                 };
+
                 Some(with_addresses(
                     given,
                     line.iter()
@@ -123,6 +124,7 @@ impl PoolAddresses {
             });
             each.reduce(united).unwrap_or_default()
         };
+
         points
             .windows(2)
             .map(|pair| (subset(pair[0]), (pair[1] - pair[0]) as u32))
@@ -164,6 +166,7 @@ fn stretches(mut members: Vec<&PoolMember>, at_most: usize) -> Vec<Stretch> {
                     length: UNIT,
                 };
             }
+
             let [start, end] = [before, before + weight].map(|sum| sum * places * UNIT / total);
             before += weight;
             Stretch {
@@ -201,6 +204,7 @@ fn with_addresses(given: &Records, addresses: impl Iterator<Item = IpAddr>) -> R
             records.add(rtype, hinted.as_deref().unwrap_or(rdata));
         }
     }
+
     records
 }
 
@@ -212,6 +216,7 @@ fn with_hints(rdata: &[u8], pool: &Records, answered: &Records) -> Option<Vec<u8
     while let length @ 1.. = *rdata.get(root)? {
         root += 1 + usize::from(length);
     }
+
     let (head, mut parameters) = rdata.split_at(root + 1);
     let mut hinted = head.to_vec();
     while let Some((&[k0, k1, l0, l1], rest)) = parameters.split_first_chunk() {
@@ -234,5 +239,6 @@ fn with_hints(rdata: &[u8], pool: &Records, answered: &Records) -> Option<Vec<u8
         hinted.extend([&[k0, k1], &(value.len() as u16).to_be_bytes(), value].concat());
         parameters = rest;
     }
+
     Some(hinted)
 }

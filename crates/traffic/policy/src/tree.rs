@@ -148,6 +148,7 @@ impl Tree {
                 regions.push((region, zeros));
             }
         }
+
         regions
     }
 
@@ -192,6 +193,7 @@ impl Tree {
                 .iter()
                 .for_each(|(_, weight, it)| part(*weight as usize, it)),
         }
+
         // Marks the end, so that nested parts differ from consecutive ones.
         hasher.write_u8(u8::MAX);
     }
@@ -219,6 +221,7 @@ fn first(parts: impl Iterator<Item = Tree>) -> Tree {
             part => add(part),
         }
     }
+
     match list.len() {
         1 => list.remove(0),
         _ => Tree::First(list),
@@ -281,6 +284,7 @@ fn by_distance(
             sort_by_distance(&mut order[NEAREST_RANKS..], nearest);
         }
     }
+
     order.into_iter().map(|(region, _)| region)
 }
 
@@ -290,6 +294,7 @@ pub(super) fn by_latency(policy: &Fastest, facts: &NetworkFacts) -> Vec<RegionId
     let Some(&(_, fastest)) = order.first() else {
         return by_distance(&policy.regions, facts.location).collect();
     };
+
     // Unlike distances, measurements can give any order. These ranks keep all possible orders below
     // the limit on classes.
     let ranks = match policy.regions.len() {
@@ -303,9 +308,11 @@ pub(super) fn by_latency(policy: &Fastest, facts: &NetworkFacts) -> Vec<RegionId
             order.push(*region);
         }
     }
+
     if measured < ranks {
         sort_by_distance(&mut order[measured..], facts.location.unwrap_or(fastest));
     }
+
     sort_by_distance(order.get_mut(ranks..).unwrap_or_default(), fastest);
     order.into_iter().map(|(region, _)| region).collect()
 }

@@ -34,6 +34,7 @@ impl<'w> Known<'w> {
                 .labels
                 .extend(facts.networks.iter().map(|label| &**label));
         }
+
         known
     }
 
@@ -89,6 +90,7 @@ pub fn idle_rules(config: &Config, world: &GeoWorld) -> Diagnostics {
     {
         return diagnostics;
     }
+
     let known = Known::of(world);
     for (who, place) in services
         .values()
@@ -114,6 +116,7 @@ pub fn idle_rules(config: &Config, world: &GeoWorld) -> Diagnostics {
             });
         }
     }
+
     if !known.has_locations {
         for place in services.values().flat_map(|service| &service.nearest) {
             diagnostics
@@ -128,5 +131,6 @@ pub fn idle_rules(config: &Config, world: &GeoWorld) -> Diagnostics {
                 );
         }
     }
+
     diagnostics
 }

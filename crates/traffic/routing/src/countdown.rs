@@ -51,6 +51,7 @@ impl Countdowns {
                 .and_modify(|other| *other = approach.min(*other))
                 .or_insert(approach);
         }
+
         let earlier = std::mem::take(&mut self.0);
         let each = nearest.into_iter().map(|(id, approach)| {
             let name = config.services.name(id);
@@ -58,7 +59,9 @@ impl Countdowns {
             if !counts_down(config, name) {
                 return (id, bounds.min);
             }
+
             let mut countdown = earlier.get(name).copied().unwrap_or_default();
+
             // A restart or a reload drops the choice.
             let unknown = if earlier.contains_key(name) {
                 Duration::ZERO
@@ -94,6 +97,7 @@ impl Countdowns {
         if databases(config, senses, plan).any(may_be_restarting) {
             return Mono(Duration::MAX);
         }
+
         let ends = plan
             .dialled()
             .filter_map(|service| Some(self.0.get(service)?.caches_expire));
@@ -112,6 +116,7 @@ impl Countdown {
             Approach::In(left) => Duration::from_secs(left.saturating_sub(TICK).as_secs()),
             Approach::Held => usual,
         };
+
         // Earlier stages may have used up the time, and the wait would then achieve nothing.
         let was_awaited = std::mem::replace(&mut self.is_awaited, approach == Approach::Awaited);
         let began = if was_awaited || !self.is_awaited {

@@ -51,6 +51,7 @@ impl DialBook {
                 self.by_name.remove(&name);
             }
         }
+
         let Some(stored) = stored else { return };
         for name in &stored.names {
             self.by_name
@@ -58,6 +59,7 @@ impl DialBook {
                 .or_default()
                 .insert(service.to_owned());
         }
+
         self.dials.insert(service.to_owned(), stored);
     }
 
@@ -92,6 +94,7 @@ impl DialBook {
         if self.by_name.is_empty() {
             return own;
         }
+
         let names = names_of(config, service);
         let overlaps =
             |one: &[String], other: &[String]| one.iter().any(|name| other.contains(name));
@@ -103,6 +106,7 @@ impl DialBook {
             let stored = self
                 .get(other)
                 .filter(|stored| overlaps(&stored.names, &names))?;
+
             // Two services that exist side by side, here or at another site, have a dial each.
             let is_separate = own.filter(|own| own.dial.is_some()).is_some_and(|own| {
                 config.services.id(other).is_some()
@@ -110,6 +114,7 @@ impl DialBook {
             });
             (!is_separate).then_some(stored)
         });
+
         // Of equal tokens the last one wins, which is the service's own.
         inherited
             .chain(own)
@@ -182,6 +187,7 @@ pub fn displaced<'a>(
                  differently: give both the same dial first"
             ));
         }
+
         let dialled: Vec<&str> = dial.shares.keys().map(String::as_str).collect();
         (service.switched_by == SwitchedBy::Workflow && is_unusable(new, id, dial)).then(|| {
             format!(
@@ -256,6 +262,7 @@ mod tests {
             };
             book.set(there.services.name(id), Some(stored));
         }
+
         let config = config(here);
         let id = config.services.id(here.split(':').next().unwrap()).unwrap();
         Some(book.applying_to(&config, id)?.dial.as_ref()?.token.index)

@@ -87,9 +87,11 @@ impl Fleet {
                         },
                     )
                 };
+
                 member.database_scope = add(BTreeSet::new());
                 member.own_scope = add(member.services.clone());
             }
+
             for cluster in workflow.clusters() {
                 fleet
                     .users
@@ -97,12 +99,14 @@ impl Fleet {
                     .or_default()
                     .extend(&member.services);
             }
+
             member
                 .promoted
                 .iter()
                 .for_each(|id| fleet.promoters.entry(*id).or_default().push(at));
             fleet.members.push(member);
         }
+
         fleet.add_checking_users(config);
         for member in &mut fleet.members {
             member.shared = member
@@ -112,6 +116,7 @@ impl Fleet {
                 .filter(|id| !fleet.users[id].is_subset(&member.services))
                 .collect();
         }
+
         fleet.confined = Arc::new(fleet.confine(config));
         fleet
     }
@@ -183,6 +188,7 @@ impl Fleet {
                 .flat_map(|at| &self[*at].promoted);
             ahead.extend(others.filter(|it| found.insert(**it)));
         }
+
         found
     }
 
@@ -213,6 +219,7 @@ impl Fleet {
                 None => {}
             }
         }
+
         found
     }
 
@@ -251,6 +258,7 @@ impl Fleet {
                 }
             }
         }
+
         let scoped = || {
             self.members
                 .iter()
@@ -274,6 +282,7 @@ impl Fleet {
                     ));
             }
         }
+
         diagnostics
     }
 }

@@ -56,6 +56,7 @@ impl Setup {
             .clone()
             .into_iter()
             .partition(|(name, value)| is_replaced(name, value));
+
         // Other values that the entry sets, such as a percentage, are the caller's to change.
         let selects_the_same = replaced.is_empty()
             || configured

@@ -34,10 +34,12 @@ impl Refusals {
     pub fn round(&mut self, config: &Config, round: &Round, now: Mono) {
         let group = &config.groups[round.group];
         let cluster = &config.clusters[group.cluster];
+
         // Only the writer of one group across regions can be moved.
         if group.inside.is_some() || cluster.kind.failover().is_none() {
             return;
         }
+
         let servers = self
             .0
             .entry(config.clusters.name(group.cluster).to_string())
@@ -52,6 +54,7 @@ impl Refusals {
                 (Endpoint::Port(address), true) => address,
                 _ => continue,
             };
+
             let continued = earlier.get(address).filter(|series| now <= series.expires);
             let began = continued.map_or(now, |series| series.began);
             let is_lasting = now.since(began) >= cluster.time_to_truth.max(LASTING_MIN);
@@ -117,6 +120,7 @@ mod tests {
                 let round = Round::of(GroupId(0), views);
                 refusals.round(&config, &round, now);
             }
+
             assert_eq!(refusals.lasting("other", now), []);
             match refusals.lasting("db", now).as_slice() {
                 [] => '.',

@@ -229,6 +229,7 @@ impl Setup {
             let Some(number) = self.image.zone(zone.name.as_wire()) else {
                 return (ZoneDifference::Whole, 0);
             };
+
             let old =
                 before.and_then(|before| Some((before, before.image.zone(zone.name.as_wire())?)));
             let change = old.map_or(ZoneDifference::Whole, |(before, old)| {
@@ -240,6 +241,7 @@ impl Setup {
             {
                 return (change, 0);
             }
+
             let old = old
                 .map(|(before, old)| before.digest(old.into()))
                 .filter(|digest| *digest != 0);
@@ -250,8 +252,10 @@ impl Setup {
                     .wrapping_sub(transfer::digest(deleted)),
                 _ => digest(&self.image, number),
             };
+
             (change, digest)
         };
+
         let (changes, digests) = self.config.zones.iter().map(compared).unzip();
         Arc::new(Self {
             tsig,
@@ -293,6 +297,7 @@ impl Setup {
         for (name, service) in objects {
             let _ = config.services.push(&name, service);
         }
+
         let audiences = config.services.values().map(Audience::unlocated).collect();
         let declared = Declared {
             files: Some(Arc::clone(&self.config)),
@@ -355,6 +360,7 @@ impl Setup {
             }
             diagnostics
         })?;
+
         // The zones stay the same.
         let changes = vec![ZoneDifference::None; self.config.zones.len()];
         Ok(Arc::new(Self {
@@ -415,6 +421,7 @@ impl Setup {
     ) -> impl Iterator<Item = (&Service, Guarantee)> {
         let config = &self.config;
         let waits = Waits::of(config);
+
         // The longest hold-down of the workflows that move each service.
         let mut holds: BTreeMap<ServiceId, Duration> = BTreeMap::new();
         let mut scopes = BTreeMap::new();
@@ -428,6 +435,7 @@ impl Setup {
                 *longest = hold.max(*longest);
             }
         }
+
         config
             .services
             .iter()
@@ -462,6 +470,7 @@ impl Setup {
                     .max_by_key(|(_, detection)| detection.within);
                 let slowest =
                     slowest.map_or(String::new(), |(_, detection)| detection.check.clone());
+
                 // Released versions left the members' own time out, and a configuration that they
                 // accepted must start.
                 let known = guarantee
@@ -497,6 +506,7 @@ impl Setup {
                 ));
             }
         }
+
         diagnostics
     }
 }
@@ -524,5 +534,6 @@ pub fn digest(image: &Image, number: u16) -> u64 {
         node.push_records(&mut records);
         digest = digest.wrapping_add(sum(&records));
     }
+
     digest
 }

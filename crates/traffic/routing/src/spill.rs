@@ -128,6 +128,7 @@ impl Spill {
         {
             return Vec::new();
         }
+
         let portions = |keeps: &BTreeMap<String, f64>| {
             regions
                 .iter()
@@ -138,6 +139,7 @@ impl Spill {
                 })
                 .collect()
         };
+
         let frozen = |region: &str| self.0.get(region)?.frozen.as_ref().map(portions);
         regions
             .iter()
@@ -219,6 +221,7 @@ impl Spill {
     ) {
         let known = || pool.iter().filter(|member| member.load.is_some());
         let can_shed = known().count() > 1;
+
         // If all regions are above their targets, moving clients only helps until the regions are
         // equally full.
         let mean = known().filter_map(|it| it.load).sum::<f64>()
@@ -241,6 +244,7 @@ impl Spill {
                 }
                 continue;
             };
+
             let wanted = rule(
                 state,
                 load,
@@ -253,9 +257,11 @@ impl Spill {
             if wanted < state.keep {
                 state.since = Some(now);
             }
+
             state.keep = keep;
             state.frozen = None;
         }
+
         // Only the differences between keeps move clients, so the highest one is 1.
         let is_all_known = known().count() == pool.len();
         let highest = keeps

@@ -212,6 +212,7 @@ impl Traffic {
     ) -> MovedServices {
         let unchanged = !self.update_eligibility(config, senses, outside);
         let dialled = std::mem::take(&mut self.dialled);
+
         // If nothing but time has passed, only failbacks, ramps and spill can change anything.
         let only_time = unchanged && !self.touched;
         self.touched = false;
@@ -238,6 +239,7 @@ impl Traffic {
             if only_time && !waits && !is_steered && is_same {
                 continue;
             }
+
             state.change_ahead = ahead;
             state.stays_in = stays_in.cloned();
             state.lacks_orders = outside.lacks_orders;
@@ -264,6 +266,7 @@ impl Traffic {
             if is_stored || progress == Progress::Stored {
                 moved.places.insert(id);
             }
+
             let before = state.chosen.as_ref();
             if !before.is_some_and(|before| before.answers_like(&chosen)) {
                 moved.answers.insert(id);
@@ -271,6 +274,7 @@ impl Traffic {
             if before.is_some_and(|before| before.addresses != chosen.addresses) {
                 moved.addresses.insert(id);
             }
+
             let same = |before: &Choice| {
                 (&before.outcomes, &before.classes) == (&chosen.outcomes, &chosen.classes)
             };
@@ -284,6 +288,7 @@ impl Traffic {
                 }
                 .insert(id);
             }
+
             let note = Note::on(&chosen, eligibility);
             let last_resort = if note == Note::Unfit && chosen.regions().is_empty() {
                 last_resort(service.regions.clone(), eligibility)
@@ -293,10 +298,12 @@ impl Traffic {
             if note != state.note || last_resort != state.last_resort {
                 moved.notes.insert(id);
             }
+
             state.note = note;
             state.last_resort = last_resort;
             state.chosen = Some(chosen);
         }
+
         let is_new_layout = !only_time || !dialled.is_empty() || !moved.places.is_empty();
         self.layout += u64::from(is_new_layout);
         self.revision +=
@@ -418,6 +425,7 @@ impl Traffic {
         for choice in following.filter_map(|(_, state)| state.chosen.as_ref()) {
             choice.each_region(&mut |region| answered.insert(region));
         }
+
         answered
     }
 
@@ -476,6 +484,7 @@ impl Traffic {
         if let Some(before) = self.newer_dial(service, dial.token) {
             return Err(before.clone());
         }
+
         let state = &mut self.services[service];
         if config.services[service].switched_by == SwitchedBy::Workflow {
             for region in state.answered() {
@@ -483,7 +492,9 @@ impl Traffic {
             }
             state.left.forget(|region| dial.share(region) > 0);
         }
+
         self.dials_end |= dial.expires.is_some();
+
         // Regions that traffic is sent to on purpose need not wait for failback.
         state
             .roster
@@ -525,6 +536,7 @@ impl Traffic {
         if (&state.dial, &state.left) == (&dial, &left) {
             return false;
         }
+
         state.roster.release(|id| {
             dial.as_ref()
                 .is_some_and(|dial| dial.share(config.regions.name(id)) > 0)
@@ -638,6 +650,7 @@ impl Traffic {
         if !self.dials_end {
             return Vec::new();
         }
+
         let mut over = Vec::new();
         for (id, state) in self.services.iter_mut() {
             if let Some(dial) = &mut state.dial
@@ -650,11 +663,13 @@ impl Traffic {
                 over.push((id, std::mem::replace(dial, released)));
             }
         }
+
         if !over.is_empty() {
             self.dials_end = self.services.values().any(ServiceState::dial_ends);
             self.touched = true;
             self.ordered = true;
         }
+
         over
     }
 
@@ -718,6 +733,7 @@ impl Traffic {
                 && is_known
                 && eligibility[other].fit()
         };
+
         let emptied = config.services.iter().filter(|(id, service)| {
             service.switched_by == SwitchedBy::Health
                 && service.regions.contains(&region)
@@ -745,6 +761,7 @@ impl Traffic {
         let tree = audience.trees().get(usize::from(class))?;
         let spec = &config.services[service];
         let scene = self.scene(config, service, now);
+
         // A region without an address only counts as unreachable. The text gives the health that
         // was measured.
         let mut eligibility = scene.eligibility.clone();
@@ -753,6 +770,7 @@ impl Traffic {
                 eligibility[region] = self.eligibility[region];
             }
         }
+
         // The same applies to a region whose pool is below its minimum.
         let shortage = |region| {
             let pool = spec
@@ -765,6 +783,7 @@ impl Traffic {
                 pool.at_least
             ))
         };
+
         let cause = |region| {
             let shortage = shortage(region)?;
             Some(match self.eligibility[region].known {
@@ -772,6 +791,7 @@ impl Traffic {
                 Some(health) => format!("{health}, and {shortage}"),
             })
         };
+
         let mut reasons = reasons(
             spec,
             tree,
@@ -788,20 +808,24 @@ impl Traffic {
                     .description
                     .push_str(&format!("; for this service: {order}"));
             }
+
             if spec.switched_by == SwitchedBy::Workflow
                 && let Some(shortage) = shortage(*region)
             {
                 reason.description.push_str(&format!("; {shortage}"));
             }
+
             if let Some(shortcoming) = self.shortcoming(service, *region) {
                 reason
                     .description
                     .push_str(&format!("; in Kubernetes: {}", shortcoming.describe()));
                 reason.grade = Some(scene.grade(*region).as_str().to_owned());
             }
+
             let Some(place) = senses.places.get(&(service, *region)) else {
                 continue;
             };
+
             if place.health() != Health::Healthy {
                 reason.description.push_str(&format!(
                     "; the service's own checks: {}: {}",
@@ -810,6 +834,7 @@ impl Traffic {
                 ));
             }
         }
+
         Some((describe_rule(spec, &scene, outcome.rule), reasons))
     }
 

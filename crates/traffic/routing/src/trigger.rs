@@ -91,6 +91,7 @@ impl TriggerState {
             *self = Self::Idle;
             return None;
         };
+
         let since = match self {
             // The region has not turned back since: `degraded` may have become `no_quorum`.
             Self::Ran { occasion: ran } => {
@@ -115,6 +116,7 @@ impl TriggerState {
                 now
             }
         };
+
         // An unmeasured region may have any health by now, and one that answers again may be back
         // before the role has moved. Both keep their turn, and start nothing.
         let sure = region.is_current() && !region.wavers();
@@ -215,6 +217,7 @@ fn occasion(trigger: &Trigger, known: &Known) -> Option<u64> {
     if known.generation == 0 {
         return None;
     }
+
     if trigger.turns.iter().all(|health| health.is_bad()) {
         known.episode
     } else {
@@ -290,6 +293,7 @@ mod tests {
                     'u' => Health::Unreachable,
                     _ => Health::Unknown,
                 };
+
                 let why = Why {
                     description: "seen".to_owned(),
                     ..Why::default()
@@ -312,6 +316,7 @@ mod tests {
                         }
                     }
                 }
+
                 seen.push(mark.unwrap_or(match self.state {
                     TriggerState::Idle | TriggerState::Left { .. } => '.',
                     TriggerState::Holding { .. } => 'h',
@@ -319,6 +324,7 @@ mod tests {
                     TriggerState::Ran { .. } => 'r',
                 }));
             }
+
             seen
         }
     }
@@ -349,6 +355,7 @@ mod tests {
             "due as soon as it can be measured"
         );
         assert_eq!(Bench::new().run("h??nnn"), "...hh!");
+
         // A region that answers again may be back before the role has moved.
         assert_eq!(Bench::new().run("huuUUUu"), ".hhhhh!");
         assert_eq!(Bench::new().run("huuUUh"), ".hhhh.");
@@ -363,6 +370,7 @@ mod tests {
             "it shows, and is never due"
         );
         assert_eq!(Bench::new().run("?nnnn"), ".hhhh");
+
         // Nor does it start when the region is bad in another way later: it never served.
         assert_eq!(Bench::new().run("nnuuu"), "hhhhh");
         assert_eq!(Bench::new().run("nnhnnn"), "hh.hh!");
@@ -392,8 +400,10 @@ mod tests {
                 "an earlier process's word starts nothing"
             );
         }
+
         assert_eq!(after.run("???"), "hhh");
         assert_eq!(after.run("nnn"), "!rr");
+
         // The turn has the number that the first process gave it, so the journal knows it.
         assert_eq!(after.state, TriggerState::Ran { occasion: 1 });
     }
@@ -416,12 +426,14 @@ mod tests {
         let TriggerState::Blocked { why, .. } = &bench.state else {
             panic!("{:?}", bench.state)
         };
+
         assert_eq!(why, "the store fails");
         assert_eq!(
             bench.state.due_in(&bench.trigger, bench.now.mono),
             None,
             "nothing to wake up for"
         );
+
         // When the reason is gone, the trigger does not hold again; when the region is healthy, it
         // is not blocked any more.
         assert_eq!(bench.run("nn"), "!r");
@@ -520,6 +532,7 @@ store: {embedded: {path: state}}
                 })
                 .collect::<String>()
         };
+
         assert_eq!(
             may_be_recovering("pppf"),
             "....",

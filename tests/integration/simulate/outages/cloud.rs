@@ -78,6 +78,7 @@ fn a_request_is_sent_once_and_ends_with_one_writer() {
             1 => it.database.set_fault(EU, Some(Fault::Crashed)),
             _ => it.database.set_fault(EU, Some(Fault::PoweredOff)),
         }
+
         it.until_requested();
         let mut when =
             || [0, rng.u64(..delay), rng.u64(delay..delay + 15), u64::MAX][rng.usize(..4)];
@@ -93,6 +94,7 @@ fn a_request_is_sent_once_and_ends_with_one_writer() {
             if second == returns {
                 it.database.set_fault(EU, None);
             }
+
             if second >= cancel
                 && !is_cancelled
                 && it.leader().is_some()
@@ -106,9 +108,11 @@ fn a_request_is_sent_once_and_ends_with_one_writer() {
                     it.story
                 );
             }
+
             it.pass(1);
             unfenced += u64::from(it.database.commits(EU));
         }
+
         let requests = it.database.cloud().requests;
         let facts = (
             requests,
@@ -218,6 +222,7 @@ fn a_promotion_by_hand_completes_a_failover_that_has_given_up() {
     it.database.set_fault(EU, Some(Fault::Crashed));
     it.within(2 * ASKED_WITHIN, |it| it.was_paged("given up"));
     it.database.cloud().promote_unasked(US);
+
     // Nothing has bounded the loss of that promotion.
     it.within(90, |it| it.was_paged("promote is asking"));
     assert!(it.steer(OrderVerb::Approve));

@@ -94,6 +94,7 @@ fn a_recovery_ends_no_execution_that_may_have_changed_something() {
         it.web_works[EU] = false;
         it.starts();
         it.pass(1);
+
         // The first call takes effect only at its end.
         let afterwards = std::mem::replace(&mut it.servers, [Writer, Standby]);
         it.web_works[EU] = true;
@@ -256,6 +257,7 @@ fn a_mistyped_check_asks_until_it_is_corrected() {
             it.restart(site);
             it.reload(site);
         }
+
         it.pass(STARTS_WITHIN);
         assert!(it.was_paged("has never passed"), "{:#?}", it.pages);
         it.edit(MISTYPED_URL, URL);
@@ -368,9 +370,11 @@ fn faults_of_the_observer_neither_move_the_writer_nor_prevent_a_later_failover()
                 4 => it.reload(site),
                 _ => it.restart(site),
             }
+
             it.pass(rng.u64(1..30));
             assert!(it.commits_in(EU), "{:#?}", it.pages);
         }
+
         it.servers[EU] = rng.choice([Crashed, PoweredOff]).unwrap();
         it.within(STARTS_WITHIN, |it| it.commits_in(US));
     }

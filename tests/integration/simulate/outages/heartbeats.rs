@@ -34,6 +34,7 @@ fn a_heartbeat_without_a_result_ends_no_outage_even_after_a_restart() {
         let mut it = Installation::modelled(OneSite, false, &[UNATTENDED]);
         it.database.set_fault(EU, Some(Fault::Stuck));
         it.within(60, |it| it.asking().is_some());
+
         // A hang that keeps beginning again never lasts long enough for a result.
         for second in 0..25 {
             it.database.set_fault(EU, Some(Fault::Stuck));
@@ -42,6 +43,7 @@ fn a_heartbeat_without_a_result_ends_no_outage_even_after_a_restart() {
             }
             it.pass(1);
         }
+
         assert!(!it.executions()[0].state.is_over(), "{:#?}", it.story);
         it.database.set_fault(EU, None);
         it.within(30, |it| it.executions()[0].state.is_over());
@@ -57,6 +59,7 @@ fn hangs_that_end_within_the_hold_down_add_up() {
         it.database.set_fault(EU, None);
         it.pass(15);
     }
+
     assert!(
         it.was_paged("has ended, succeeded") && it.serves(),
         "{:#?}",

@@ -110,6 +110,7 @@ impl<W: World> Installation<W> {
             assert!(text.contains(from), "{from}");
             text = text.replace(from, to);
         }
+
         Self::of_files(world, layout, text, WORKFLOW)
     }
 
@@ -136,6 +137,7 @@ impl<W: World> Installation<W> {
             this.restart(site);
             this.pass(3);
         }
+
         this.pass(15);
         assert_eq!((this.leader(), this.clients()), (Some(NYC), EU));
         this
@@ -332,6 +334,7 @@ impl<W: World> Installation<W> {
             };
             self.plan(site, later, News::Memories(REGIONS.map(memory).into()));
         }
+
         self.store.expire(self.now);
         let is_linked = self.sites[site].links.0;
         if is_linked {
@@ -340,6 +343,7 @@ impl<W: World> Installation<W> {
                 self.plan(site, later, News::Answer(id, answer));
             }
         }
+
         for site in 0..self.sites.len() {
             let Site {
                 session,
@@ -353,6 +357,7 @@ impl<W: World> Installation<W> {
             if !links.1 {
                 continue;
             }
+
             let sent = self
                 .sent
                 .insert((site, *life, connection), self.store.revision)

@@ -74,6 +74,7 @@ impl Installation {
                 client: None,
             })
         };
+
         REGIONS.map(|region| ask(region).unwrap().state)
     }
 
@@ -115,6 +116,7 @@ fn it_stops_naming_its_broken_region_before_the_failover_ends() {
                 .state
                 .as_str()
         };
+
         assert_eq!([FRA, NYC].map(advice), ["last_resort", "announce"]);
         it.within(60, |it| it.was_paged("It answers SERVFAIL instead"));
 
@@ -179,6 +181,7 @@ fn the_last_site_that_clients_can_ask_keeps_answering() {
         "nyc1: {region: us-east}",
         "nyc1: {region: us-east, mode: observe, listen: {dns: []}}",
     );
+
     // A power failure in `us-east` would look just like the partition.
     let witness_in_us = ("lon1: {mode", "lon1: {region: us-east, mode");
 

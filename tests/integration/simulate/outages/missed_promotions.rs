@@ -39,6 +39,7 @@ fn states(it: &Installation<Modelled>) -> [State; 2] {
             client: None,
         })
     };
+
     let states = REGIONS.map(|region| ask(region).unwrap().state);
     assert_eq!(
         crate::pools::answered(daemon, ServiceId(0)).is_empty(),

@@ -114,6 +114,7 @@ fn a_moved_database_is_not_shown_as_protected_before_the_rejoin() {
         assert!(!is_protected(&it));
         it.pass(1);
     }
+
     it.servers[EU] = Standby;
     it.within(10, is_protected);
 }
@@ -131,6 +132,7 @@ fn an_outage_soon_after_a_failback_fails_over_only_to_a_standby() {
         if has_rejoined {
             it.database.rebuild(US);
         }
+
         it.pass(30);
         it.pages.clear();
         it.database.set_fault(EU, Some(Fault::PoweredOff));
@@ -200,6 +202,7 @@ fn an_expired_guard_replaces_the_confirmation_unless_an_operator_has_declined() 
         if declines {
             it.answer(OrderVerb::Decline);
         }
+
         it.store.set(GUARD_LEASE, None);
         it.pass(15);
         assert_eq!(it.commits_in(US), !declines);
@@ -250,6 +253,7 @@ fn an_upgrade_during_the_outage_does_not_hide_it() {
     let mut it = Installation::new(OneSite, &[UNATTENDED]);
     it.servers[EU] = PoweredOff;
     it.sites[NYC].kill(true);
+
     // Release 3c1bba51 does not store this.
     assert!(it.sites[NYC].kept.state().contains_key(FOLLOWERS));
     it.sites[NYC].kept.write(Write {
@@ -272,6 +276,7 @@ fn a_rewind_that_release_3c1bba51_has_stored_outlasts_the_standbys_next_connecti
         else {
             panic!("the writer answers");
         };
+
         let stored = serde_json::json!({
             "system": writer.system, "timeline": writer.timeline, "marks": [{"position": 0, "at": at}], "at": at,
             "server": EU, "rewound": was_rewound,
@@ -464,6 +469,7 @@ fn a_leader_whose_region_fails_finishes_its_running_fence() {
 #[test]
 fn two_writers_do_not_replace_the_leader() {
     let mut it = Installation::new(TwoDataCentres, &[]);
+
     // Only the leader's region is then agreed to be lost.
     it.cut.insert((NYC, Database(EU)));
     it.servers[US] = Writer;
@@ -473,6 +479,7 @@ fn two_writers_do_not_replace_the_leader() {
         it.pass(1);
         assert_eq!(it.leader(), Some(NYC));
     }
+
     assert!(it.was_paged("more than one writer"), "{:#?}", it.pages);
 }
 
@@ -543,8 +550,10 @@ fn no_history_changes_the_outcome_of_an_outage() {
                         it.restart(site);
                     }
                 }
+
                 it.pass(rng.u64(1..12));
             }
+
             assert!(
                 it.commits_in(from) && it.executions().len() == earlier,
                 "{:#?}",
@@ -557,6 +566,7 @@ fn no_history_changes_the_outcome_of_an_outage() {
                         .unwrap(),
                 ));
             }
+
             it.servers[from] = rng.choice([Crashed, PoweredOff]).unwrap();
             it.fails_over_when_approved(to);
             it.cut.clear();
@@ -588,6 +598,7 @@ fn a_question_that_returns_after_another_one_is_sent_again() {
             even_if: Default::default(),
         });
     };
+
     it.servers[EU] = PoweredOff;
     it.within(120, |it| it.was_paged("promote is asking"));
     retry(&mut it);

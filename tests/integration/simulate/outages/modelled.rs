@@ -85,6 +85,7 @@ impl Installation<Modelled> {
                 let Some(daemon) = &mut self.sites[site].daemon else {
                     continue;
                 };
+
                 daemon.note_rehearsed(
                     daemon
                         .site_facts()
@@ -96,6 +97,7 @@ impl Installation<Modelled> {
             }
             self.pass(seconds);
         }
+
         self.daemon().reported().rehearsals("failover").to_vec()
     }
 
@@ -115,6 +117,7 @@ impl Installation<Modelled> {
         {
             tests.add_takeovers(&stage.op, self.database.takeovers(op, unreached));
         }
+
         let daemon = self.sites[site].daemon.as_ref()?;
         let state = pointsman_report::rehearsal_state(daemon, self.sites[site].now(self.now));
         Some(rehearse(
@@ -185,6 +188,7 @@ impl World for Modelled {
                 .views
                 .fill(NodeView::Unmeasured("no socket".to_owned()));
         }
+
         let lacks_writer =
             self.web_needs_writer && !self.database.commits(EU) && !self.database.commits(US);
         for (id, check) in setup.config.checks.iter() {
@@ -192,6 +196,7 @@ impl World for Modelled {
             else {
                 continue;
             };
+
             let is_inside = self.distortions.inside == Some((site, region));
             let web = if is_inside {
                 Web::Serves
@@ -210,6 +215,7 @@ impl World for Modelled {
                 Web::Serves if !lacks_writer => "pass",
                 _ => "error: status 503",
             };
+
             eyes.check(setup.config.checks.name(id), result);
         }
     }
@@ -225,6 +231,7 @@ impl World for Modelled {
                 },
             );
         }
+
         for call in std::mem::take(&mut site.out.calls) {
             if let Some(op) = call.op.database() {
                 self.note(format_args!(
@@ -240,6 +247,7 @@ impl World for Modelled {
                     .push((now + takes, News::Ended(Box::new(call), Box::new(outcome))));
             }
         }
+
         for event in &site.out.events {
             use pointsman_decide::Event::{Flip, Sites, Trigger};
             match event {
@@ -254,6 +262,7 @@ impl World for Modelled {
                 _ => {}
             }
         }
+
         site.out
             .notices
             .iter()
@@ -276,9 +285,11 @@ impl World for Modelled {
                 daemon.promotions_read(&found);
             }
         }
+
         if self.agents_hang {
             return;
         }
+
         for (number, life, call, mut agent) in std::mem::take(&mut self.calls) {
             let site = &mut sites[number];
             let Some(daemon) = site.daemon.as_ref() else {
@@ -287,6 +298,7 @@ impl World for Modelled {
             if site.life != life {
                 continue;
             }
+
             let outcome = self.database.advance(
                 &mut agent,
                 self.unreached(number),
@@ -302,6 +314,7 @@ impl World for Modelled {
                     .entry(call.execution.0.clone())
                     .or_insert(self.second);
             }
+
             match outcome {
                 Some(outcome) => {
                     self.note(format_args!("the agent says {:?}", outcome.kind_and_text()));

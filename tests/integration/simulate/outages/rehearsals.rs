@@ -158,6 +158,7 @@ fn a_wait_lengthens_the_time_and_a_hook_is_taken_on_trust() {
 #[test]
 fn every_site_that_may_lead_counts_and_so_do_the_votes() {
     let mut it = Installation::modelled(TwoDataCentres, true, &[]);
+
     // This site is lost with its region, but not with the writer's host.
     it.distortions.cut.insert((FRA, Host::Database(US)));
     it.pass(20);
@@ -166,6 +167,7 @@ fn every_site_that_may_lead_counts_and_so_do_the_votes() {
     it.distortions.cut = [(LON, Host::Web(US))].into();
     it.pass(20);
     it.predicts(["recovers"; 2], "");
+
     // This site could not tell the loss of its last region from that of its uplink.
     it.distortions.cut.insert((LON, Host::Database(US)));
     it.pass(20);
@@ -187,6 +189,7 @@ fn the_channels_hear_once_of_a_lasting_risk_and_of_its_end_whichever_site_leads(
         it.pass(seconds);
         [it.times_paged(AT_RISK), it.times_paged("The risk to")]
     };
+
     assert_eq!(change(&mut it, Web::Fails, 60), [0, 0]);
     assert_eq!(change(&mut it, Web::Serves, 15), [0, 0]);
     assert_eq!(change(&mut it, Web::Fails, 200), [1, 0]);
@@ -273,6 +276,7 @@ fn a_change_that_ends_the_recovery_is_a_hazard_except_at_a_start() {
             .iter()
             .any(|it| it.kind == HazardKind::NoRecovery)
     };
+
     let without_promotion = WORKFLOW.replace(PROMOTE, "");
     let sorted = without_promotion.clone() + PROMOTE;
     assert!(is_hazard(&old, &CONFIGURATION, &sorted, false));

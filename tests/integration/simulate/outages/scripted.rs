@@ -74,6 +74,7 @@ impl World for Scripted {
             } else {
                 "error: status 503"
             };
+
             eyes.check(
                 setup.config.checks.name(id),
                 self.web_result[region].unwrap_or(result),
@@ -112,6 +113,7 @@ impl Scripted {
         let Some(op) = call.op.database() else {
             return caller.eyes.call(call).unwrap().1;
         };
+
         let own = REGIONS
             .iter()
             .position(|region| *region == op.region)
@@ -123,6 +125,7 @@ impl Scripted {
                 shut: None,
             };
         }
+
         self.show(site, caller);
         let promotes = op.role == DatabaseRole::Writer;
         let now = caller.now(now);
@@ -146,6 +149,7 @@ impl Scripted {
                 self.servers[1 - own] = Server::Fenced;
             }
         }
+
         outcome
     }
 }

@@ -113,6 +113,7 @@ pub fn compare(
     if ours.questions != theirs.questions || ours.id != theirs.id {
         return Err("the question is not given back as it was".into());
     }
+
     let edns = |message: &Message| {
         message
             .opt
@@ -126,6 +127,7 @@ pub fn compare(
             edns(theirs)
         ));
     }
+
     let (asked, _, _) = &ours.questions[0];
     let mut ours = Reply::from(ours.clone());
     let mut theirs = Reply::from(theirs.clone());
@@ -136,6 +138,7 @@ pub fn compare(
         met.insert(Difference::EmptyWildcard);
         theirs.rcode = Rcode::NOERROR;
     }
+
     if ours.flags.contains("tc") || theirs.flags.contains("tc") {
         // Whether the engine had a reason to truncate its reply is checked in `our_answer`.
         let aa = |reply: &Reply| reply.flags.contains("aa");
@@ -146,6 +149,7 @@ pub fn compare(
             Err("truncated, but AA differs".into())
         };
     }
+
     if kind == Kind::Knot && loses_target_by_zero_byte(asked, &ours, &theirs) {
         met.insert(Difference::ZeroByteInChain);
         return Ok(met);
@@ -157,10 +161,12 @@ pub fn compare(
         met.insert(Difference::ProofAtCname);
         return Ok(met);
     }
+
     if is_long_chain(case.whole) && ours != theirs {
         let one = &ours.sections[ANSWER];
         let other = &theirs.sections[ANSWER];
         let parts = one.is_subset(other) || other.is_subset(one);
+
         // After some more substitutions a growing name becomes too long, for one server earlier
         // than for the other.
         let gives_up = |rcode| matches!(rcode, Rcode::SERVFAIL | Rcode::YXDOMAIN);
@@ -173,12 +179,14 @@ pub fn compare(
             Err("another chain".into())
         };
     }
+
     if let Some(lacking) = no_room(case, &ours, &theirs) {
         met.insert(Difference::NoRoom);
         for section in [AUTHORITY, ADDITIONAL] {
             ours.sections[section].retain(|line| !lacking.contains(line));
         }
     }
+
     additional(kind, case, &mut ours, &mut theirs, &mut met);
     if ours == theirs {
         Ok(met)
@@ -205,6 +213,7 @@ fn ends_at_empty_wildcard(case: &Case<'_>, asked: &[u8]) -> bool {
             .to_vec(),
         None => asked.to_ascii_lowercase(),
     };
+
     let exists = |name: &[u8]| {
         case.owners
             .iter()
@@ -218,6 +227,7 @@ fn ends_at_empty_wildcard(case: &Case<'_>, asked: &[u8]) -> bool {
     while !exists(encloser) {
         encloser = &encloser[1 + usize::from(encloser[0])..];
     }
+
     let wildcard = [b"\x01*", encloser].concat();
     exists(&wildcard) && !case.owners.iter().any(|owner| owner.as_wire() == wildcard)
 }
@@ -252,6 +262,7 @@ fn any(ours: &Reply, theirs: &Reply) -> Result<Option<Difference>, String> {
     if ours == theirs {
         return Ok(None);
     }
+
     let one = types(ours, ANSWER);
     let other = types(theirs, ANSWER);
     if one.contains("DNAME")
@@ -260,9 +271,11 @@ fn any(ours: &Reply, theirs: &Reply) -> Result<Option<Difference>, String> {
     {
         return Ok(Some(Difference::AnyFollows));
     }
+
     if ours.rcode != theirs.rcode || ours.flags != theirs.flags {
         return Err("code or flags of ANY".into());
     }
+
     let is_whole = |rtype: &String| only(ours, rtype) == only(theirs, rtype);
     match one.iter().next() {
         Some(rtype)
@@ -291,6 +304,7 @@ fn is_long_chain(whole: &Reply) -> bool {
             .filter(move |line| type_of(line) == rtype)
     };
     let owners: BTreeSet<_> = of_type("CNAME").map(|line| owner_of(line)).collect();
+
     // In a circle every target is also an owner.
     let is_circle =
         !owners.is_empty() && of_type("CNAME").all(|line| owners.contains(data_of(line)));
@@ -339,6 +353,7 @@ fn additional(
             met.insert(Difference::ServersBesideAnswer);
         }
     }
+
     let cut = ours.sections[AUTHORITY]
         .iter()
         .find(|line| type_of(line) == "NS")
@@ -368,6 +383,7 @@ fn additional(
             || (cut.is_none() && is_at_cut(&owner))
             || has(&["AFSDB"])
     };
+
     let is_crowded_out = |line: &str| {
         case.whole_octets > case.limit
             && case.whole.sections[ADDITIONAL].contains(line)

@@ -63,6 +63,7 @@ fn question(rng: &mut Rng, made: &Made) -> Option<Asked> {
         4 => prepend("\\000\\255", known),
         _ => known.clone(),
     };
+
     let rtype = RecordType(*rng.choice(TYPES).expect("there are some"));
     let over_tcp = rng.bool();
     let payload = *rng
@@ -74,6 +75,7 @@ fn question(rng: &mut Rng, made: &Made) -> Option<Asked> {
         let flags_at = query.len() - 4;
         query[flags_at] = 0x80;
     }
+
     // Random RD flag and random case.
     query[2] |= u8::from(rng.bool());
     let name = any_case(rng, &name);
@@ -85,6 +87,7 @@ fn question(rng: &mut Rng, made: &Made) -> Option<Asked> {
             break;
         }
     }
+
     let shown = format!("{name} {rtype} {payload:?} do={dnssec_ok} tcp={over_tcp}");
     Some(Asked {
         query,
@@ -131,6 +134,7 @@ fn our_answer(table: &Table, asked: &Asked) -> (Message, Reply, usize) {
             );
         }
     }
+
     (message, whole, whole_raw.len())
 }
 
@@ -147,6 +151,7 @@ fn agrees_with_knot_nsd_and_bind() {
     for (nth, made) in zones.iter().enumerate() {
         std::fs::write(scratch.path().join(format!("{nth}.zone")), &made.text).unwrap();
     }
+
     let peers: Vec<Peer> = Kind::ALL
         .into_iter()
         .map(|kind| Peer::start(kind, &scratch, &zones))
@@ -167,6 +172,7 @@ fn agrees_with_knot_nsd_and_bind() {
         let questions: Vec<Asked> = (0..QUESTIONS)
             .filter_map(|_| question(&mut rng, made))
             .collect();
+
         // All servers at once: on a busy machine each answer waits for its turn on a processor.
         let answers: Vec<Vec<Vec<u8>>> = std::thread::scope(|scope| {
             let questions = &questions;
@@ -221,6 +227,7 @@ fn agrees_with_knot_nsd_and_bind() {
             }
         }
     }
+
     let told = wrong
         .iter()
         .take(TOLD_MAX)
@@ -239,6 +246,7 @@ fn agrees_with_knot_nsd_and_bind() {
             .expect("every difference is listed");
         assert!(known.contains(kind), "{what:?} is new in {kind:?}");
     }
+
     for (known, _) in KNOWN
         .iter()
         .filter(|(known, _)| !known.depends_on_version())

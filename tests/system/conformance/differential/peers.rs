@@ -88,6 +88,7 @@ impl Kind {
                  controls {{ }};\n"
             ),
         };
+
         for (apex, file) in files {
             match self {
                 Self::Knot => writeln!(text, "  - domain: {apex}\n    file: {file}"),
@@ -99,6 +100,7 @@ impl Kind {
             }
             .unwrap();
         }
+
         text
     }
 
@@ -121,6 +123,7 @@ impl Peer {
         for directory in ["knot", "nsd", "named"] {
             std::fs::create_dir_all(home.join(directory)).unwrap();
         }
+
         let port = ports::free_for_both();
         let config = home.join(format!("{kind:?}.conf"));
         std::fs::write(&config, kind.config(home, port, zones)).unwrap();
@@ -161,6 +164,7 @@ impl Peer {
                 std::thread::sleep(PAUSE);
             }
         }
+
         // Drain late answers to the queries that waited for the server's start.
         while udp.recv(&mut [0; 4096]).is_ok() {}
         udp.set_read_timeout(Some(ANSWER)).unwrap();
@@ -179,6 +183,7 @@ impl Peer {
                 .ask_tcp(query)
                 .unwrap_or_else(|why| panic!("{:?} over TCP: {why}", self.kind));
         }
+
         self.udp.send(query).unwrap();
         let mut buffer = vec![0; 65_535];
         loop {

@@ -109,6 +109,7 @@ pub fn make(rng: &mut Rng, top: &str) -> Made {
         if zone.add(&owner, &rtype, &data) {
             pool.push(owner);
         }
+
         if let Some(target) = data
             .split(' ')
             .find(|word| word.ends_with('.') && word.len() > 1)
@@ -116,6 +117,7 @@ pub fn make(rng: &mut Rng, top: &str) -> Made {
             pool.push(target.to_owned());
         }
     }
+
     let text = zone.text(rng);
     Made {
         apex,
@@ -151,6 +153,7 @@ impl Zone {
                 name
             }
         };
+
         let inside = below
             .to_ascii_lowercase()
             .ends_with(&self.apex.to_ascii_lowercase());
@@ -209,6 +212,7 @@ impl Zone {
                 (*rtype, (*data).to_owned())
             }
         };
+
         (rtype.to_owned(), data)
     }
 
@@ -254,9 +258,11 @@ impl Zone {
             "DS" => self.has(&owner, "NS"),
             _ => !self.has(&owner, "CNAME"),
         };
+
         if !lawful || below_dname {
             return false;
         }
+
         self.sets
             .entry((owner, rtype.to_owned()))
             .or_default()
@@ -278,6 +284,7 @@ impl Zone {
             writeln!(text, "{apex} 400 IN NS {server}").unwrap();
             writeln!(text, "{server} 60 IN A 192.0.2.53").unwrap();
         }
+
         for ((owner, rtype), datas) in &self.sets {
             let ttl = *self
                 .ttls
@@ -288,6 +295,7 @@ impl Zone {
                 writeln!(text, "{owner} {ttl} IN {rtype} {data}").unwrap();
             }
         }
+
         text
     }
 }
@@ -303,6 +311,7 @@ pub fn labels(name: &str) -> impl Iterator<Item = &str> {
                 _ => {}
             }
         }
+
         None
     })
 }

@@ -59,6 +59,7 @@ impl Binder<'_> {
                         );
                 }
             }
+
             let carries = std::mem::take(&mut agent.carries)
                 .into_iter()
                 .map(|kind| kind.value)
@@ -84,6 +85,7 @@ impl Binder<'_> {
                         "remove the agent's `prefix` to use the default, `{PREFIX}`"
                     ));
             }
+
             bound.extend(reached.map(|reached| {
                 (
                     name.value,
@@ -95,6 +97,7 @@ impl Binder<'_> {
                 )
             }));
         }
+
         bound
     }
 
@@ -109,6 +112,7 @@ impl Binder<'_> {
                 .error(&ca.place, "`ca` needs a `url` that begins with https://")
                 .help("Kafka and etcd have their own `tls: {ca: …}`");
         }
+
         let (wrong, help) = match agent {
             spec::RemoteAgent {
                 url: Some(url),
@@ -181,6 +185,7 @@ impl Binder<'_> {
                 "drop `url` and `token`, or `kafka` and `etcd`",
             ),
         };
+
         self.diagnostics
             .error(&name.place, format!("agent `{}`: {wrong}", name.value))
             .help(help);
@@ -202,6 +207,7 @@ impl Binder<'_> {
                      can",
                 );
         }
+
         let fits = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
         let Placed {
             value: topic,
@@ -214,6 +220,7 @@ impl Binder<'_> {
                     "up to {TOPIC_MAX} letters, digits, `-`, `_` and `.`"
                 ));
         }
+
         let mechanism = kafka.mechanism;
         let login = match (kafka.user, kafka.password) {
             (Some(user), Some(password)) => Some(KafkaLogin {
@@ -236,6 +243,7 @@ impl Binder<'_> {
                 None
             }
         };
+
         let tls = kafka.tls.map(|tls| self.access(Some(tls)));
         Bus {
             kafka: KafkaTopic {
@@ -281,10 +289,12 @@ mod tests {
                 .filter(|message| message.contains("c.yaml:7:"))
                 .collect::<Vec<_>>()
         };
+
         let http = "url: \"http://a:1\", token: {file: t}";
         for fine in [http.to_owned(), format!("{KAFKA}, {ETCD}, carries: [exec]")] {
             assert_eq!(found(&format!("  a: {{{fine}}}\n")), [""; 0], "{fine}");
         }
+
         for (agent, wrong, hint) in [
             (
                 "{}".to_owned(),
@@ -352,6 +362,7 @@ mod tests {
             let [only] = found.as_slice() else {
                 panic!("{agent}: {found:#?}")
             };
+
             assert!(
                 only.contains(wrong) && only.contains(hint),
                 "{agent}: {only}"

@@ -23,6 +23,7 @@ impl Binder<'_> {
         if let Some(listen) = listen {
             self.check_api_listeners(&spec, listen);
         }
+
         let mut api = Api {
             tls: spec.tls.map(|tls| self.certificate(tls)),
             client_ca: spec.client_ca.map(|ca| (self.path(&ca.value), ca.place)),
@@ -39,6 +40,7 @@ impl Binder<'_> {
                 .extend(workflows.map(|name| (name.value.clone(), name.place.clone())));
             api.roles.insert(name.value.clone(), self.api_role(role));
         }
+
         for (name, credential) in spec.credentials.iter() {
             self.validate_name(name, "a credential");
             if let Some(credential) = self.api_credential(name, credential, &api) {
@@ -46,6 +48,7 @@ impl Binder<'_> {
                 api.credentials.insert(name.value.clone(), credential);
             }
         }
+
         api.oidc = spec.oidc.and_then(|oidc| self.oidc(oidc, &api));
         api
     }
@@ -64,6 +67,7 @@ impl Binder<'_> {
                 )
                 .help("give roles to a group of the provider: `groups: {GROUP: [ROLE]}`");
         }
+
         let mut persons = BTreeMap::new();
         for (person, subject) in spec.persons.iter() {
             self.validate_name(person, "a person");
@@ -73,6 +77,7 @@ impl Binder<'_> {
                     .help("link each subject to one person");
             }
         }
+
         let issuer = self.url(&spec.issuer)?;
         if issuer.scheme() != "https"
             || issuer.query().is_some()
@@ -85,6 +90,7 @@ impl Binder<'_> {
                 )
                 .help("copy the field `issuer` of the provider's discovery document");
         }
+
         Some(Oidc {
             issuer,
             client_id: spec.client_id,
@@ -120,11 +126,13 @@ impl Binder<'_> {
                 )
                 .help(NAME_A_CERTIFICATE);
         }
+
         if tls.value && spec.tls.is_none() {
             self.diagnostics
                 .error(&tls.place, "TLS needs a certificate")
                 .help(NAME_A_CERTIFICATE);
         }
+
         if require_login.value && !tls.value {
             self.diagnostics
                 .warn(
@@ -133,6 +141,7 @@ impl Binder<'_> {
                 )
                 .help("add `tls: true`, unless a proxy on this machine terminates TLS");
         }
+
         if listen.api.is_none()
             && let Some(oidc) = spec.oidc.as_ref()
         {
@@ -140,6 +149,7 @@ impl Binder<'_> {
                 .warn(&oidc.issuer.place, "no listener offers single sign-on")
                 .help("add one, as in `listen: {api: \"0.0.0.0:8443\"}`");
         }
+
         let is_used = listen.api.is_some() || (listen.http.is_some() && require_login.value);
         if let Some((name, _)) = spec.credentials.iter().next()
             && !is_used
@@ -154,9 +164,11 @@ impl Binder<'_> {
         for name in spec.services.iter().flat_map(|names| &names.value) {
             self.service(name);
         }
+
         for name in spec.regions.iter().flat_map(|names| &names.value) {
             self.region(name);
         }
+
         let role = ApiRole {
             allow: spec.allow.iter().map(|action| action.value).collect(),
             services: self.scope(spec.services.as_ref()),
@@ -173,6 +185,7 @@ impl Binder<'_> {
                     .help("move the action to another role; a credential can have several");
             }
         }
+
         role
     }
 
@@ -180,11 +193,13 @@ impl Binder<'_> {
         let Some(names) = names else {
             return Scope::All;
         };
+
         if names.value.is_empty() {
             self.diagnostics
                 .error(&names.place, "the list is empty")
                 .help("list at least one name, or leave the key out to allow all");
         }
+
         Scope::Only(names.value.iter().map(|name| name.value.clone()).collect())
     }
 
@@ -209,6 +224,7 @@ impl Binder<'_> {
                 .help("the journal records this name, as in `person: alice`");
             return None;
         };
+
         self.validate_name(holder, "a person or a program");
         Some(ApiCredential {
             holder: holder.value.clone(),
@@ -254,6 +270,7 @@ impl Binder<'_> {
                 "`pointsman api token` prints a complete entry",
             ),
         };
+
         self.diagnostics
             .error(place, format!("credential `{}` {message}", name.value))
             .help(help);
@@ -273,6 +290,7 @@ impl Binder<'_> {
                 )
                 .help("write it like 2030-01-31 or 2030-01-31T12:00:00Z");
         }
+
         parsed.ok()
     }
 

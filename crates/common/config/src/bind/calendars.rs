@@ -17,12 +17,14 @@ impl Binder<'_> {
             self.diagnostics
                 .error(&schedule.from.place, "`from` and `to` name the same region");
         }
+
         if schedule.at.is_empty() {
             self.diagnostics.error(
                 &schedule.from.place,
                 "`at` is empty: the workflow would never start",
             );
         }
+
         let time = |text: &str| Time::strptime("%H:%M", text).ok();
         let at = self.each(&schedule.at, time, "a time of the day, like `10:00`");
         let days = self.each(
@@ -49,6 +51,7 @@ impl Binder<'_> {
                 }
             }
         };
+
         let weekdays = schedule
             .weekdays
             .iter()
@@ -64,12 +67,14 @@ impl Binder<'_> {
             let message = format!("a drill takes 1 to {DRILL_PERCENT_MAX} percent of the clients");
             self.diagnostics.error(&wrong.place, message);
         }
+
         let whole = schedule.drill.as_ref().is_some_and(|drill| drill.whole);
         if whole && let Some(percent) = percent {
             self.diagnostics
                 .error(&percent.place, "a whole drill moves all clients")
                 .help("leave out `percent`");
         }
+
         let drill = schedule.drill.as_ref().map(|drill| ScheduledDrill {
             percent: percent.map_or(1, |percent| percent.value),
             whole,
@@ -117,6 +122,7 @@ impl Binder<'_> {
                 }
             }
         }
+
         found
     }
 }

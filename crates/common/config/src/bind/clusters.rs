@@ -175,6 +175,7 @@ impl Binder<'_> {
             (None, None) => return None,
             (Some(Placed { place, .. }), None) | (None, Some(Placed { place, .. })) => place,
         };
+
         self.diagnostics
             .error(&lone, "an etcd login needs both `username` and `password`")
             .help(
@@ -208,6 +209,7 @@ impl Binder<'_> {
                      `maximum_lag_on_failover` by `patronictl edit-config`",
                 );
         }
+
         if own.patroni.is_some()
             && let Some(key) = own.without_synchronous_standby.as_ref()
         {
@@ -220,6 +222,7 @@ impl Binder<'_> {
                     "leave out `without_synchronous_standby`, and use Patroni's `synchronous_mode`",
                 );
         }
+
         let roles = &own.application.roles;
         if let Some(Placed {
             value: spec::Proof { user, .. },
@@ -232,6 +235,7 @@ impl Binder<'_> {
                 .error(place, "a fence would not stop the heartbeat")
                 .help(format!("add `{user}` to `application.roles`"));
         }
+
         let elects_locally = own
             .patroni
             .as_ref()
@@ -311,6 +315,7 @@ impl Binder<'_> {
                 None
             }
         };
+
         let tls = rest.tls.is_some();
         let Access { ca, identity, .. } = self.access(rest.tls);
         let spans_regions = rest.spans_regions.is_some_and(|spans| spans.value);
@@ -384,6 +389,7 @@ impl Binder<'_> {
         let Some(tls) = tls else {
             return Access::default();
         };
+
         let identity = self.client_certificate(tls.cert, tls.key);
         Access {
             ca: tls.ca.map(|path| self.path(&path)),
@@ -476,6 +482,7 @@ impl Binder<'_> {
         if matches!(kind.profile().family, SystemFamily::Canary) {
             schedule.retry = schedule.retry.at_least(WRITE_INTERVAL_MIN);
         }
+
         schedule.hold = self.hold(
             frame.hold_connection.as_ref(),
             &schedule,
@@ -502,6 +509,7 @@ impl Binder<'_> {
                 )
                 .help("make `interval` shorter than `maximum_lag_time_on_failover`");
         }
+
         let lag = frame.lag.and_then(|lag| self.lag(&kind, &lag));
         let cluster = Cluster {
             kind,
@@ -667,6 +675,7 @@ impl Binder<'_> {
                 );
             }
         }
+
         match profile.voters.count(&members) {
             _ if members.is_empty() => {
                 self.diagnostics
@@ -700,6 +709,7 @@ impl Binder<'_> {
             }
             _ => {}
         }
+
         if let Ok(id) = self.groups.push(
             name,
             Group {
@@ -756,6 +766,7 @@ impl Binder<'_> {
                 (key, _) => problem(self, format!("unknown connection parameter `{key}`"), FORM),
             }
         }
+
         let (Some(host), Some(user)) = (host, user) else {
             problem(
                 self,
@@ -764,6 +775,7 @@ impl Binder<'_> {
             );
             return None;
         };
+
         let database = database.unwrap_or_else(|| "postgres".to_owned());
         Some(Endpoint::Postgres(DatabaseTarget {
             address: HostPort { host, port },

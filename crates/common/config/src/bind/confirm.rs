@@ -131,6 +131,7 @@ fn suspend_rules(config: &mut Config, trees: [&Node; 2]) {
                 .for_each(|rule| rule.key = Some(no_key.clone()));
             config.suspended.push(format!("updates of {}", zone.name));
         }
+
         if !zone.transfer.allow.is_empty() && !is_confirmed("transfer") {
             Arc::make_mut(&mut zone.transfer)
                 .allow

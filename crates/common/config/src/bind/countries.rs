@@ -47,6 +47,7 @@ mod tests {
     #[test]
     fn knows_the_codes_of_all_countries() {
         let given: Vec<&str> = ASSIGNED.split_ascii_whitespace().collect();
+
         // 249 codes are assigned, and there is Kosovo's.
         assert_eq!(given.len(), 250);
         assert!(given.is_sorted_by(|a, b| a < b));

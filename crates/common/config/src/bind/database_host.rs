@@ -211,6 +211,7 @@ impl Binder<'_> {
                 return None;
             }
         };
+
         let data = self.path(&data);
         let work = self.path(&file.work.value);
         if work.starts_with(&data) || data.starts_with(&work) {
@@ -221,11 +222,13 @@ impl Binder<'_> {
                 )
                 .help("use a directory next to the data directory");
         }
+
         if let (Some(only), None) | (None, Some(only)) = (&file.stop, &file.start) {
             self.diagnostics
                 .error(&only.place, "`stop` and `start` need each other")
                 .help("set both, or neither if Patroni runs the server");
         }
+
         if file.stop.is_none() && matches!(product, Some(HostProduct::Mysql(_))) {
             self.diagnostics
                 .error(
@@ -234,6 +237,7 @@ impl Binder<'_> {
                 )
                 .help("set `stop` and `start`");
         }
+
         for command in [&file.stop, &file.start]
             .into_iter()
             .flatten()
@@ -243,6 +247,7 @@ impl Binder<'_> {
                 .error(&command.place, "the command is empty")
                 .help("list a program and its arguments");
         }
+
         Some(DatabaseHost {
             cluster: file.cluster.value,
             server: self.host_port(&file.server)?,
@@ -274,6 +279,7 @@ impl Binder<'_> {
                 .error(&slot.place, "this is not the name of a replication slot")
                 .help("use lower-case letters, digits and underscores");
         }
+
         let programs = self.path(&programs);
         let slot = slot.map(|slot| slot.value);
         Some(PostgresHost {
@@ -306,6 +312,7 @@ impl Binder<'_> {
                 )
                 .help("list a program and its arguments, with `${host}` for the writer's host");
         }
+
         let copy = CopyMethod::Backup {
             command: backup.value,
             tools: self.path(&tools),
@@ -353,6 +360,7 @@ impl Binder<'_> {
             ),
             Some(login) => return Some(login),
         };
+
         self.diagnostics.error(&text.place, message).help(help);
         None
     }

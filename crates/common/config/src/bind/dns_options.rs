@@ -83,6 +83,7 @@ impl Binder<'_> {
                 )
                 .help("to withdraw a site for longer, use `pointsman site drain`");
         }
+
         Some(delay.value.0)
     }
 
@@ -95,6 +96,7 @@ impl Binder<'_> {
         else {
             return;
         };
+
         if names.value.is_empty() {
             self.diagnostics
                 .error(&names.place, "the list of services to count is empty")
@@ -103,6 +105,7 @@ impl Binder<'_> {
                      none",
                 );
         }
+
         for name in &names.value {
             self.service(name);
         }
@@ -138,6 +141,7 @@ impl Binder<'_> {
                 .help("use a short name such as the site's, or omit the key to reveal no identity");
             return None;
         }
+
         Some(text.value.clone())
     }
 
@@ -153,6 +157,7 @@ impl Binder<'_> {
                      well",
                 );
         }
+
         if cookies.handling == CookieHandling::Off
             && let Some(unused) = cookies.secrets.first()
         {
@@ -163,6 +168,7 @@ impl Binder<'_> {
                 )
                 .help("remove either `secrets` or `handling: off`");
         }
+
         let secrets = cookies.secrets.iter();
         let secrets =
             secrets.map(|secret| (self.secret(secret.value.clone()), secret.place.clone()));
@@ -182,12 +188,14 @@ impl Binder<'_> {
                 );
                 return 1;
             }
+
             seconds as u32
         });
         if let Some(surplus) = limit.exempt.get(EXEMPT_MAX) {
             self.diagnostics
                 .error(&surplus.place, format!("more than {EXEMPT_MAX} networks"));
         }
+
         let mut exempt = Vec::new();
         for text in &limit.exempt {
             match text.value.parse::<Prefix>() {
@@ -199,6 +207,7 @@ impl Binder<'_> {
                 }
             }
         }
+
         let alike = self.within(&Some(limit.responses_per_second.clone()), 1..=RATE_MAX, 1);
         let all = self.within(&limit.all_per_second, 1..=ALL_MAX, alike * ALL_TO_ALIKE);
         if let Some(placed) = limit.all_per_second.as_ref()
@@ -214,6 +223,7 @@ impl Binder<'_> {
                     alike * ALL_TO_ALIKE
                 ));
         }
+
         RateLimit {
             responses_per_second: alike as u32,
             all_per_second: all as u32,

@@ -99,6 +99,7 @@ impl Binder<'_> {
 
     fn lifetimes(&mut self, spec: &spec::Dnssec, timing: &Timing) -> Lifetimes {
         let given = [&spec.lifetime.ksk, &spec.lifetime.zsk].map(Option::as_ref);
+
         // Within one lifetime the key's successor must be known everywhere, and its predecessor be
         // gone.
         let least = timing.keys_known() + timing.data_known().max(timing.ds_known());
@@ -114,6 +115,7 @@ impl Binder<'_> {
                     .help("increase the key lifetime, or shorten TTLs, `propagation` and `safety`");
             }
         }
+
         let [ksk, zsk] = given.map(|span| span.map(|span| span.value.0));
         match (spec.keys, &spec.lifetime.zsk) {
             (Layout::KskZsk, _) => Lifetimes {
@@ -144,6 +146,7 @@ impl Binder<'_> {
         let standard = SignatureTimes::default();
         let ten = Duration::from_secs(10);
         let validity = self.span(&spec.validity, standard.validity, ten..=VALIDITY_MAX);
+
         // If only `validity` is set, `refresh` is the same share of it as by default.
         let share =
             validity.mul_f64(standard.refresh.as_secs_f64() / standard.validity.as_secs_f64());
@@ -153,6 +156,7 @@ impl Binder<'_> {
                 refresh: share,
             };
         };
+
         // With less, a late signing would leave answers with expired signatures; with more, signing
         // would hardly ever end.
         let allowed = validity / REFRESH_PARTS_MIN..=validity / 4 * 3;
@@ -176,6 +180,7 @@ impl Binder<'_> {
                 refresh: standard.refresh,
             };
         }
+
         SignatureTimes {
             validity,
             refresh: refresh.value.0,
@@ -200,6 +205,7 @@ impl Binder<'_> {
             );
             return standard;
         }
+
         span.value.0
     }
 
@@ -214,6 +220,7 @@ impl Binder<'_> {
         if sites.len() < 2 {
             return;
         }
+
         let least = if store.shares_keys() {
             SHARED_WITHIN
         } else {

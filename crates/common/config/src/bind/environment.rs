@@ -54,6 +54,7 @@ pub(super) fn normal(path: &Path) -> PathBuf {
             part => out.push(part),
         }
     }
+
     if out.as_os_str().is_empty() {
         PathBuf::from(".")
     } else {

@@ -38,6 +38,7 @@ impl Binder<'_> {
                     format!("{given} is not between {min} and {max}"),
                 );
             }
+
             every
         });
         Geo {
@@ -65,6 +66,7 @@ impl Binder<'_> {
                 });
             }
         }
+
         bound
     }
 }

@@ -32,6 +32,7 @@ impl Binder<'_> {
                 .map(|(id, _)| id)
                 .collect(),
         };
+
         regions.sort_unstable();
         regions.dedup();
         if regions.is_empty() {
@@ -39,6 +40,7 @@ impl Binder<'_> {
                 .error(&spec.place, "`global_services` has no region to watch")
                 .help("give the regions `kubernetes: {kubeconfig: …}`");
         }
+
         for region in &regions {
             let name = self.regions.name(*region);
             let region = &self.regions[*region];
@@ -66,6 +68,7 @@ impl Binder<'_> {
                     );
             }
         }
+
         for (name, _) in spec.public_addresses.iter() {
             if self
                 .region(name)
@@ -82,6 +85,7 @@ impl Binder<'_> {
                     .help("add it to `global_services.regions`, or remove the addresses");
             }
         }
+
         let gateways = spec.gateways.iter();
         let public = spec.public_addresses.iter();
         GlobalServices {
@@ -114,6 +118,7 @@ impl Binder<'_> {
                 )
                 .help("write NAMESPACE/NAME, such as `istio-system/istio-ingressgateway`");
         }
+
         let users = self.namespaces(&spec.namespaces);
         SharedGateway {
             namespace: namespace.to_owned(),
@@ -135,6 +140,7 @@ impl Binder<'_> {
                         "write it like `10.0.0.5: [203.0.113.5]` or `10.0.0.0/24: [203.0.113.5]`",
                     );
             };
+
             let parsed = public.iter().map(|it| {
                 it.parse::<IpAddr>()
                     .map_err(|_| error(it, "is not an IP address"))
@@ -151,6 +157,7 @@ impl Binder<'_> {
                 Ok(network) => drop(networks.insert(network, addresses)),
             }
         }
+
         networks
     }
 
@@ -192,6 +199,7 @@ impl Binder<'_> {
                 .help("add its zone under `zones:`");
             return;
         };
+
         let parent = if name.value.is_wildcard() {
             name.value.parent()
         } else {
@@ -292,6 +300,7 @@ pub fn declared_service(config: &Config, routing: &serde_json::Value) -> Result<
     if !is_in_policy {
         return Err(format!("in `ttl` or `failbackAfter`: {}", error.message));
     }
+
     // The hints about regions are for those who edit the file.
     let regions: Vec<&str> = config.regions.names().collect();
     Err(format!(
@@ -333,6 +342,7 @@ fn node(json: &serde_json::Value) -> Node {
                 .collect(),
         ),
     };
+
     Node {
         place: place(&json.to_string()),
         value,

@@ -79,6 +79,7 @@ impl Included {
             self.fingerprint
                 .extend(stable_hash(part.as_bytes()).to_be_bytes());
         }
+
         self.directories
             .insert(file.name().to_owned(), directory.to_owned());
     }
@@ -96,6 +97,7 @@ pub(super) fn merge(
     let Some(named) = tree.get("include") else {
         return Some(included);
     };
+
     let directories = directories(named, environment, diagnostics)?;
     let main = Arc::clone(tree.place.source());
     let mut defined = HashMap::new();
@@ -103,6 +105,7 @@ pub(super) fn merge(
         let keys = tree.get(section).into_iter().flat_map(Node::keys);
         defined.extend(keys.map(|key| ((section.to_owned(), key.text.clone()), key.place.clone())));
     }
+
     let mut bytes = 0;
     let mut is_complete = true;
     for (
@@ -124,6 +127,7 @@ pub(super) fn merge(
                 continue;
             }
         };
+
         if files.iter().any(|file| file.text() == main.text()) {
             diagnostics
                 .error(
@@ -136,6 +140,7 @@ pub(super) fn merge(
                 .help("move the files to include into a directory of their own, such as `conf.d`");
             return None;
         }
+
         bytes += files.iter().map(|file| file.text().len()).sum::<usize>();
         if bytes > BYTES_MAX {
             diagnostics.error(
@@ -144,6 +149,7 @@ pub(super) fn merge(
             );
             return None;
         }
+
         for file in &files {
             included.add(nth, directory, file);
             match yaml::parse(file) {
@@ -159,6 +165,7 @@ pub(super) fn merge(
             }
         }
     }
+
     is_complete.then_some(included)
 }
 
@@ -177,6 +184,7 @@ fn directories(
         );
         return None;
     }
+
     let mut directories: Vec<Placed<PathBuf>> = Vec::new();
     for Placed { value, place } in written {
         let directory = environment.path(&value);
@@ -187,11 +195,13 @@ fn directories(
         } else if directories.iter().any(|known| known.value == directory) {
             diagnostics.error(&place, format!("{} is included twice", directory.display()));
         }
+
         directories.push(Placed {
             value: directory,
             place,
         });
     }
+
     (diagnostics.errors() == errors_before).then_some(directories)
 }
 
@@ -215,6 +225,7 @@ fn add_file(
             return;
         }
     };
+
     if let Some((stages, _)) = sections.iter().find(|(key, _)| key.text == "stages") {
         diagnostics
             .error(
@@ -227,6 +238,7 @@ fn add_file(
             );
         return;
     }
+
     for (key, section) in sections {
         match key.text.as_str() {
             "services" | "clusters" | "channels" => {
@@ -257,10 +269,12 @@ fn add_named(
             return;
         }
     };
+
     // If the main file's section is of another type, reading the tree reports that.
     let Some(Value::Map(all)) = section_of(tree, key, Value::Map(Vec::new())) else {
         return;
     };
+
     let kind = key.text.trim_end_matches('s');
     for (name, entry) in entries {
         let id = (key.text.clone(), name.text.clone());
@@ -295,6 +309,7 @@ fn add_workflows(tree: &mut Node, key: &Key, section: Node, diagnostics: &mut Di
             return;
         }
     };
+
     let place = tree
         .get(&key.text)
         .map_or(&key.place, |own| &own.place)
@@ -302,6 +317,7 @@ fn add_workflows(tree: &mut Node, key: &Key, section: Node, diagnostics: &mut Di
     let Some(all) = section_of(tree, key, Value::List(Vec::new())) else {
         return;
     };
+
     // A single entry may be written without a list around it.
     if matches!(all, Value::Map(_)) {
         *all = Value::List(vec![Node {
@@ -309,6 +325,7 @@ fn add_workflows(tree: &mut Node, key: &Key, section: Node, diagnostics: &mut Di
             value: std::mem::replace(all, Value::Null),
         }]);
     }
+
     if let Value::List(all) = all {
         all.extend(workflows);
     }
@@ -319,6 +336,7 @@ fn section_of<'t>(tree: &'t mut Node, key: &Key, empty: Value) -> Option<&'t mut
     let Value::Map(sections) = &mut tree.value else {
         return None;
     };
+
     if sections.iter().all(|(known, _)| known.text != key.text) {
         sections.push((
             key.clone(),
@@ -328,12 +346,14 @@ fn section_of<'t>(tree: &'t mut Node, key: &Key, empty: Value) -> Option<&'t mut
             },
         ));
     }
+
     let (_, section) = sections
         .iter_mut()
         .find(|(known, _)| known.text == key.text)?;
     if section.value == Value::Null {
         section.value = empty;
     }
+
     Some(&mut section.value)
 }
 
@@ -348,6 +368,7 @@ fn refuse_key(key: &Key, main: &str, diagnostics: &mut Diagnostics) {
             .help(ONLY_THESE);
         return;
     }
+
     let help = match nearest(name, INCLUDED_KEYS) {
         Some(near) => format!("did you mean `{near}`?"),
         None => format!("{ONLY_THESE}; a service goes under `services:`"),

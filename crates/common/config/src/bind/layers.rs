@@ -69,6 +69,7 @@ impl Binder<'_> {
                 bound.insert(layer, checks);
             }
         }
+
         bound
     }
 
@@ -84,6 +85,7 @@ impl Binder<'_> {
             let Some(region) = self.region(&name) else {
                 continue;
             };
+
             if !regions.contains(&region) {
                 self.diagnostics
                     .error(
@@ -93,6 +95,7 @@ impl Binder<'_> {
                     .help("a service can have checks of its own only for regions in its policy");
                 continue;
             }
+
             let layers = self.layers(Some(&service.value), region, spec);
             if layers.is_empty() {
                 self.diagnostics.warn(
@@ -101,8 +104,10 @@ impl Binder<'_> {
                 );
                 continue;
             }
+
             bound.insert(region, layers);
         }
+
         bound
     }
 
@@ -123,18 +128,21 @@ impl Binder<'_> {
             let Some((check, part)) = self.check(scope, item) else {
                 continue;
             };
+
             if part.weight.is_some() || part.monitoring_only {
                 self.diagnostics.error(
                     &item.place,
                     "an anchor has neither `weight` nor `monitoring_only`",
                 );
             }
+
             let name = self.check_name(scope, &check);
             match self.checks.push(&name, check) {
                 Ok(id) => anchors.push(id),
                 Err(_) => drop(self.diagnostics.error(&item.place, "too many checks")),
             }
         }
+
         let count = anchors.len() as u32;
         if self.diagnostics.errors() == errors_before && count == 0 {
             self.diagnostics
@@ -143,6 +151,7 @@ impl Binder<'_> {
                     "list targets that are independent of your regions, such as public resolvers",
                 );
         }
+
         let wanted = at_least
             .as_ref()
             .map_or(count / 2 + 1, |at_least| at_least.value);
@@ -157,6 +166,7 @@ impl Binder<'_> {
                 )
                 .help(format!("write a number from 1 to {count}"));
         }
+
         (count > 0).then(|| SelfCheck {
             anchors,
             at_least: wanted.clamp(1, count),
@@ -171,6 +181,7 @@ impl Binder<'_> {
                 needed: 0,
             };
         };
+
         let diagnostics = self.diagnostics.errors();
         let mut checks = Vec::new();
         let mut votes: Vec<(CheckId, u32)> = Vec::new();
@@ -178,23 +189,27 @@ impl Binder<'_> {
             let Some((check, part)) = self.check(scope, item) else {
                 continue;
             };
+
             let name = self.check_name(scope, &check);
             let Ok(id) = self.checks.push(&name, check) else {
                 self.diagnostics.error(&item.place, "too many checks");
                 continue;
             };
+
             checks.push(id);
             let weight = self.weight(rule, part.weight.as_ref());
             if !part.monitoring_only {
                 votes.push((id, weight));
             }
         }
+
         let total: u64 = votes.iter().map(|(_, weight)| u64::from(*weight)).sum();
         let needed = match (rule, at_least) {
             (Rule::All, _) => total,
             (Rule::Any, _) => total.min(1),
             (Rule::AtLeast | Rule::Weights, Some(at_least)) => {
                 let wanted = u64::from(at_least.value);
+
                 // Checks that could not be read are missing in `total`, and were already reported.
                 if self.diagnostics.errors() == diagnostics && !(1..=total).contains(&wanted) {
                     let what = format!(
@@ -207,11 +222,13 @@ impl Binder<'_> {
                         )
                         .help(format!("write a number from 1 to {total}"));
                 }
+
                 wanted.min(total)
             }
             // Already reported by `rule`.
             (Rule::AtLeast | Rule::Weights, None) => total,
         };
+
         LayerChecks {
             checks,
             votes,
@@ -226,6 +243,7 @@ impl Binder<'_> {
             Value::List(items) => return Some((Rule::All, items.clone(), None)),
             _ => {}
         }
+
         let spec: spec::Layer = read(node, self.diagnostics)?;
         let forms = "`[…]`, `{all: […]}`, `{any: […]}`, `{at_least: N, of: […]}` or `{weights: \
                      […], at_least: N}`";
@@ -244,6 +262,7 @@ impl Binder<'_> {
                 .help(format!("one of {forms}"));
             return None;
         };
+
         match (rule, &spec.at_least) {
             (Rule::All | Rule::Any, Some(at_least)) => {
                 self.diagnostics
@@ -257,6 +276,7 @@ impl Binder<'_> {
             }
             _ => {}
         }
+
         Some((rule, items, spec.at_least))
     }
 
@@ -271,6 +291,7 @@ impl Binder<'_> {
                 .help("write the layer as `{weights: […], at_least: N}`");
             return 1;
         }
+
         if !(1..=WEIGHT_MAX).contains(&weight.value) {
             self.diagnostics
                 .error(
@@ -283,6 +304,7 @@ impl Binder<'_> {
                 .help("`monitoring_only: true` takes a check out of the count");
             return 1;
         }
+
         weight.value
     }
 
@@ -419,6 +441,7 @@ services:
                 .filter(|line| !line.contains("has no checks that determine"));
             assert_eq!(errors.count(), 1, "{messages}");
         }
+
         let messages = messages(
             &format!("[{A}]"),
             ", layers: {us: {reach: [{tcp: {address: \"a:1\"}}]}}",

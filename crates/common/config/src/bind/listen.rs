@@ -58,6 +58,7 @@ impl Binder<'_> {
                 }
             }
         }
+
         let http = listen
             .http
             .as_ref()
@@ -133,13 +134,16 @@ impl Binder<'_> {
             let Some(address) = self.socket_address(text) else {
                 continue;
             };
+
             for taken in &mut *taken {
                 if !self.claim(address, &text.place, taken) {
                     break;
                 }
             }
+
             addresses.push(address);
         }
+
         addresses
     }
 
@@ -181,6 +185,7 @@ impl Binder<'_> {
                 .error(&balanced.from.place, "`from` is empty: nobody may connect")
                 .help("list the networks of the balancers, as in `from: [\"10.0.0.0/24\"]`");
         }
+
         for (prefix, text) in from.iter().zip(&balanced.from.value) {
             if prefix.len() == 0 {
                 self.diagnostics
@@ -191,6 +196,7 @@ impl Binder<'_> {
                     .help("list only the networks of the balancers");
             }
         }
+
         let address = self.socket_address(&balanced.address)?;
         self.claim(address, &balanced.address.place, taken);
         Some(Balanced {
@@ -313,6 +319,7 @@ mod tests {
             config.is_some() && messages.contains("everybody may connect here"),
             "{messages}"
         );
+
         // For port 0 the system picks a free port each time.
         let (config, messages) = read("listen: {dns: [\"[::]:0\", \"[::]:0\"]}");
         assert!(config.is_some(), "{messages}");

@@ -32,6 +32,7 @@ impl Binder<'_> {
                 )
                 .help("write the most load that the region can carry, as in `capacity: 5000`");
         }
+
         let target = load
             .target
             .map_or(Some(TARGET), |target| self.load_target(&target));
@@ -49,6 +50,7 @@ impl Binder<'_> {
                 return None;
             }
         };
+
         let interval = match &source {
             LoadSource::Prometheus(prometheus) => prometheus.schedule.interval,
             LoadSource::Push { .. } => Duration::ZERO,
@@ -78,6 +80,7 @@ impl Binder<'_> {
                 )
                 .help("write a share of the region's `capacity`, such as 80%");
         }
+
         Some(percent? / 100.0)
     }
 
@@ -110,6 +113,7 @@ impl Binder<'_> {
                 )
                 .help(help);
         }
+
         span
     }
 
@@ -152,6 +156,7 @@ impl Binder<'_> {
                      next region",
                 );
         }
+
         Some(PrometheusLoad {
             url: url?,
             query: own.query.value,

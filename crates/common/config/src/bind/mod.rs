@@ -119,6 +119,7 @@ fn parse_edited(
     else {
         return Err(diagnostics.sorted());
     };
+
     blank_keys.append(&mut included.blank_keys);
     let observers = sites::observers(&tree);
     sites::choose(&mut tree, environment.site.as_deref(), &mut diagnostics);
@@ -132,6 +133,7 @@ fn parse_edited(
                     .help(example);
             }
         }
+
         let mut binder = Binder::new(&tree, environment, &mut diagnostics);
         binder.digest = included.digest(source);
         binder.service_digests = digests::of_services(&tree);
@@ -217,6 +219,7 @@ impl<'a> Binder<'a> {
                 declared.insert((section, key.text.clone()));
             }
         }
+
         if let Some(Node {
             value: Value::Map(regions),
             ..
@@ -228,6 +231,7 @@ impl<'a> Binder<'a> {
                 .filter(|(_, region)| region.get("capacity").is_some_and(has_value));
             declared.extend(sized.map(|(key, _)| ("regions.capacity", key.text.clone())));
         }
+
         let roles = tree.get("api").and_then(|api| api.get("roles"));
         declared.extend(
             roles
@@ -269,6 +273,7 @@ impl<'a> Binder<'a> {
                 )
                 .help("write `version: 1`");
         }
+
         let site_place = file.site.as_ref().map(|site| site.name.place.clone());
         let sites = file.sites.map(|sites| self.site_list(sites));
         let (site, sites) = file
@@ -295,6 +300,7 @@ impl<'a> Binder<'a> {
             &file.defaults.check.place,
             Schedule::DEFAULT,
         );
+
         // Regions first, by name alone: clusters and regions refer to each other.
         self.region_names(&file.regions);
         let (sites, located) = self.located(sites);
@@ -304,6 +310,7 @@ impl<'a> Binder<'a> {
                 binder.add_cluster(name, cluster)
             });
         }
+
         let alertmanagers = self.alertmanagers(file.alertmanagers);
         self.region_layers(file.regions, &file.services);
         let self_check = file.self_check.and_then(|spec| self.self_check(spec));
@@ -314,6 +321,7 @@ impl<'a> Binder<'a> {
         if let Some(listen) = &file.listen {
             self.warn_of_unused_serving(listen, sites.len());
         }
+
         let global_services = file
             .global_services
             .map(|spec| self.global_services(&spec, &zones));
@@ -325,6 +333,7 @@ impl<'a> Binder<'a> {
         if let Some(place) = site_place {
             self.warn_of_probe_overload(&place, site.probes_max);
         }
+
         let declared_channels = Vec::from_iter(file.channels.iter().map(|(name, _)| name.clone()));
         let workflows = self.workflows(file.workflows, &declared_channels);
         let api = self.api(file.api, file.listen.as_ref());
@@ -423,6 +432,7 @@ impl<'a> Binder<'a> {
             );
             return default;
         }
+
         value.value
     }
 
@@ -466,6 +476,7 @@ impl<'a> Binder<'a> {
                 )
                 .help("drop one of them; a stage can have a `hook` of its own");
         }
+
         for (name, _) in cluster
             .replicas
             .iter()
@@ -478,6 +489,7 @@ impl<'a> Binder<'a> {
                 )
                 .help("write it like `deployment/web`, `statefulset/cart` or `rollout/api`");
         }
+
         let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         if let Some(name) = cluster
             .namespace
@@ -491,6 +503,7 @@ impl<'a> Binder<'a> {
                 )
                 .help("it consists of lower-case letters, digits and `-`");
         }
+
         Kubernetes {
             kubeconfig: cluster.kubeconfig.clone().map(|place| self.secret(place)),
             context: cluster.context.clone(),
@@ -515,8 +528,10 @@ impl<'a> Binder<'a> {
             let Some(id) = self.regions.id(&name) else {
                 continue;
             };
+
             let errors_before = self.diagnostics.errors();
             self.regions[id].layers = self.layers(None, id, region.layers);
+
             // If a check had an error, a warning about missing checks would be misleading.
             if self.diagnostics.errors() == errors_before
                 && !pooled.contains(&name.value)
@@ -536,6 +551,7 @@ impl<'a> Binder<'a> {
                     )
                     .help("give it at least `layers: {reach: [{tcp: {address: …}}]}`");
             }
+
             self.regions[id].load = region.load.and_then(|load| self.load(id, load));
         }
     }
@@ -551,12 +567,14 @@ impl<'a> Binder<'a> {
                 format!("latitude {latitude} is not between -90 and 90"),
             );
         }
+
         if !(-180.0..=180.0).contains(&longitude) {
             self.diagnostics.error(
                 &location.place,
                 format!("longitude {longitude} is not between -180 and 180"),
             );
         }
+
         Location {
             latitude,
             longitude,
@@ -829,6 +847,7 @@ mod tests {
             assert!(hits[0].contains(hint), "{hits:?}");
             assert!(hits[0].starts_with("pointsman.yaml:"), "{hits:?}");
         }
+
         assert_eq!(found.len(), expected.len(), "{found:#?}");
     }
 

@@ -28,6 +28,7 @@ impl Binder<'_> {
                      `password`",
                 );
         }
+
         let login = match (spec.username, spec.password) {
             (Some(user), Some(password)) => Some((user.value, self.secret(password.value))),
             (None, None) => None,
@@ -39,6 +40,7 @@ impl Binder<'_> {
                 None
             }
         };
+
         let mut direct_domains = Vec::new();
         let mut direct_networks = Vec::new();
         for Placed { value, place } in spec.except {
@@ -63,6 +65,7 @@ impl Binder<'_> {
                 }
             }
         }
+
         let host = url.host_str()?.trim_matches(['[', ']']).to_owned();
         let address = HostPort {
             host,

@@ -83,6 +83,7 @@ impl Binder<'_> {
                      `databases: [shop]`",
                 );
         }
+
         if let Some(span) = file
             .pause_max
             .as_ref()
@@ -91,6 +92,7 @@ impl Binder<'_> {
             self.diagnostics
                 .error(&span.place, "`pause_max` must be between 3s and 1m");
         }
+
         let socket = file
             .address
             .value
@@ -126,6 +128,7 @@ impl Binder<'_> {
                      `/run/pgbouncer/.s.PGSQL.6432`",
                 );
         }
+
         address
     }
 
@@ -140,11 +143,13 @@ impl Binder<'_> {
                 )
                 .help("name the cluster whose writer a workflow moves");
         }
+
         if agent.kafka.is_some() {
             self.diagnostics
                 .error(&name.place, "a pause cannot be requested over Kafka")
                 .help("give the agent on PgBouncer's host a `url` and a `token`");
         }
+
         Some(name.value.clone())
     }
 }

@@ -65,11 +65,13 @@ impl Binder<'_> {
                 format!("the policy has more than {PARTS_MAX} parts"),
             );
         }
+
         let policy = policy.filter(|policy| !policy.regions().is_empty());
         if policy.is_none() && self.diagnostics.errors() == errors_before {
             self.diagnostics
                 .error(&node.place, "the policy names no region that exists");
         }
+
         let Extent { rules, nearest, .. } = extent;
         policy.map(|policy| Bound {
             policy,
@@ -84,6 +86,7 @@ impl Binder<'_> {
         if extent.parts > PARTS_MAX {
             return None;
         }
+
         if let Value::Text(name) = &node.value {
             let is_region = self.regions.id(name).is_some();
             if !is_region && POLICIES.contains(&name.as_str()) {
@@ -95,12 +98,14 @@ impl Binder<'_> {
                     .help("as in `failover: [eu-west, us-east]`");
                 return None;
             }
+
             let name = Placed {
                 value: name.clone(),
                 place: node.place.clone(),
             };
             return self.region(&name).map(Policy::Region);
         }
+
         if extent.depth == DEPTH_MAX {
             self.diagnostics
                 .error(
@@ -110,11 +115,13 @@ impl Binder<'_> {
                 .help("flatten the policy: a `failover` inside a `failover` can be one list");
             return None;
         }
+
         extent.depth += 1;
         let errors_before = self.diagnostics.errors();
         let policy = read::<spec::Policy>(node, self.diagnostics)
             .and_then(|spec| self.made_of(spec, node, extent));
         extent.depth -= 1;
+
         // A part without regions would leave some clients without an answer, however fit the other
         // parts are.
         if let Some(empty) = policy.as_ref().filter(|policy| policy.regions().is_empty())
@@ -130,6 +137,7 @@ impl Binder<'_> {
                 )
                 .help("list at least one region, or leave the whole part out");
         }
+
         policy
     }
 
@@ -146,6 +154,7 @@ impl Binder<'_> {
                         )
                         .help(format!("swap the nesting: put `all` inside `{drawn}`"));
                 }
+
                 Policy::All(parts)
             }
             spec::Policy::Several(several) => self.several(several, extent)?,
@@ -190,6 +199,7 @@ impl Binder<'_> {
                     )
                     .help("give the region a `location: {latitude: …, longitude: …}`");
             }
+
             Some((region, location?))
         });
         located.collect()
@@ -222,6 +232,7 @@ impl Binder<'_> {
                 .error(&count.place, message)
                 .help("lower `count`, or list more regions");
         }
+
         Some(Policy::Several {
             count: count.value.into(),
             of: Box::new(of),
@@ -243,6 +254,7 @@ impl Binder<'_> {
                 part => parts.push(part),
             }
         }
+
         parts
     }
 
@@ -261,6 +273,7 @@ impl Binder<'_> {
                 regions.push((region, name.place.clone()));
             }
         }
+
         regions
     }
 
@@ -279,9 +292,11 @@ impl Binder<'_> {
                     .diagnostics
                     .error(&weight.place, format!("a weight is at most {WEIGHT_MAX}"));
             }
+
             let Some(policy) = binder.part(part, extent) else {
                 return;
             };
+
             let name = policy.text(&|region| binder.regions.name(region));
             if shares.iter().any(|(_, there, _)| *there == name) {
                 binder
@@ -289,8 +304,10 @@ impl Binder<'_> {
                     .error(&part.place, format!("`{name}` is listed twice"));
                 return;
             }
+
             shares.push((weight.map_or(1, |weight| weight.value), name, policy));
         };
+
         match &node.value {
             Value::Map(entries) => {
                 for (key, weight) in entries {
@@ -303,6 +320,7 @@ impl Binder<'_> {
                     else {
                         continue;
                     };
+
                     take(self, Some(weight), &name);
                 }
             }
@@ -323,12 +341,14 @@ impl Binder<'_> {
                     .help("write `{eu-west: 70, us-east: 30}` or `[{weight: 70, to: …}, …]`");
             }
         }
+
         if !shares.is_empty() && shares.iter().all(|(weight, ..)| *weight == 0) {
             self.diagnostics.error(
                 &node.place,
                 "all weights are 0: nothing could ever be chosen",
             );
         }
+
         shares
     }
 
@@ -346,6 +366,7 @@ impl Binder<'_> {
                      to: …}`",
                 );
         }
+
         for rule in geo.rules.value {
             let who = self.who(&rule, &mut seen);
             extent
@@ -354,6 +375,7 @@ impl Binder<'_> {
             let to = self.part(&rule.value.to, extent);
             rules.extend(who.zip(to).map(|(who, to)| GeoRule { who, to }));
         }
+
         let default = Box::new(self.part(&geo.default, extent)?);
         Some(GeoPolicy { rules, default })
     }
@@ -382,6 +404,7 @@ impl Binder<'_> {
                 .help("write a separate rule for each; the most specific rule is tried first");
             return None;
         }
+
         let errors_before = self.diagnostics.errors();
         let who = if let Some(labels) = networks {
             Who::Networks(self.each_once(labels, "network", seen, |label| Ok(label.to_owned())))
@@ -394,6 +417,7 @@ impl Binder<'_> {
             let texts = continents.as_deref().unwrap_or_default();
             Who::Continents(self.each_once(texts, "continent", seen, parse_continent))
         };
+
         let is_empty = match &who {
             Who::Networks(list) => list.is_empty(),
             Who::Asns(list) => list.is_empty(),
@@ -412,6 +436,7 @@ impl Binder<'_> {
                 )
                 .help("list the clients that the rule applies to, or remove the rule");
         }
+
         (!is_empty).then_some(who)
     }
 
@@ -425,6 +450,7 @@ impl Binder<'_> {
             let Err(meant) = countries::validate(code) else {
                 continue;
             };
+
             let code = code.escape_ascii();
             let warning = self.diagnostics.warn(
                 &text.place,
@@ -454,6 +480,7 @@ impl Binder<'_> {
                 Err(why) => drop(self.diagnostics.error(&text.place, why)),
             }
         }
+
         values
     }
 
@@ -466,6 +493,7 @@ impl Binder<'_> {
             );
             among.truncate(STICKY_MAX);
         }
+
         let mut prefix = StickyPrefix::default();
         if let Some(given) = sticky.prefix {
             for (bits, given, max) in [
@@ -481,6 +509,7 @@ impl Binder<'_> {
                 }
             }
         }
+
         Sticky {
             among,
             prefix,

@@ -59,6 +59,7 @@ impl Binder<'_> {
             let Some((name, region)) = records.pool.as_ref().zip(self.regions.id(region)) else {
                 continue;
             };
+
             let spec::Records {
                 a,
                 aaaa,
@@ -74,6 +75,7 @@ impl Binder<'_> {
                     )
                     .help("move them into the pool, or remove `pool`");
             }
+
             if let Some(spec) = self.unused_pools.remove(&name.value) {
                 let host = service
                     .names
@@ -86,9 +88,11 @@ impl Binder<'_> {
                     binder.pool(name, &spec, region, host.trim_end_matches('.'))
                 });
             }
+
             let Some(id) = self.known(self.pools.id(name), "pools", "pool", name) else {
                 continue;
             };
+
             let pool = &self.pools[id];
             if pool.region != region {
                 let first = self.regions.name(pool.region);
@@ -102,8 +106,10 @@ impl Binder<'_> {
                     )
                     .help("give each region a pool of its own");
             }
+
             pools.insert(region, Arc::clone(pool));
         }
+
         pools
     }
 
@@ -120,6 +126,7 @@ impl Binder<'_> {
             .at_least
             .as_ref()
             .and_then(|node| self.pool_minimum(node, weights.len()));
+
         // Weights have no effect on an answer that has all addresses.
         let default = if matches!(spec.addresses.value, Value::Map(_)) {
             1
@@ -137,6 +144,7 @@ impl Binder<'_> {
             if members.is_empty() || check.is_none() {
                 self.diagnostics.extend(found);
             }
+
             let check = self.checks.push(
                 &format!("pools/{name}/{address}"),
                 Check {
@@ -153,6 +161,7 @@ impl Binder<'_> {
                 check,
             });
         }
+
         let at_least = at_least.unwrap_or(PoolMinimum::Count(1));
         self.pools
             .push(
@@ -177,6 +186,7 @@ impl Binder<'_> {
                 .map(|it| (it, 1))
                 .collect(),
         };
+
         if !(1..=Pool::MEMBERS_MAX).contains(&written.len()) {
             self.diagnostics.error(
                 &node.place,
@@ -187,6 +197,7 @@ impl Binder<'_> {
                 ),
             );
         }
+
         let mut weights = BTreeMap::new();
         for (Placed { value: text, place }, weight) in written {
             let (what, fix) = match text.parse::<IpAddr>() {
@@ -209,6 +220,7 @@ impl Binder<'_> {
             };
             self.diagnostics.error(&place, what).help(fix);
         }
+
         (self.diagnostics.errors() == errors_before).then_some(weights)
     }
 
@@ -231,6 +243,7 @@ impl Binder<'_> {
                 .filter(|it| (1..=size).contains(it))
                 .map(PoolMinimum::Count),
         };
+
         if minimum.is_none() {
             self.diagnostics
                 .error(
@@ -241,6 +254,7 @@ impl Binder<'_> {
                     "write a count from 1 to {size}, or a share such as 50%"
                 ));
         }
+
         minimum
     }
 
@@ -267,6 +281,7 @@ impl Binder<'_> {
                 )
                 .help("write weights as `addresses: {ADDRESS: WEIGHT}`");
         }
+
         let mut connect_to_address = |url: &Url, connect: &mut Option<HostPort>| {
             let is_addressed = url
                 .host_str()
@@ -280,6 +295,7 @@ impl Binder<'_> {
                 has_address = connect.is_some();
             }
         };
+
         match &mut check.kind {
             CheckKind::Http(http) => connect_to_address(&http.url, &mut http.connect),
             CheckKind::Grpc(grpc) => connect_to_address(&grpc.url, &mut grpc.connect),
@@ -304,6 +320,7 @@ impl Binder<'_> {
                 return None;
             }
         }
+
         if !has_address {
             self.diagnostics
                 .error(
@@ -314,6 +331,7 @@ impl Binder<'_> {
                     "write {ADDRESS} for the address, as in `tcp: {{address: \"{ADDRESS}:443\"}}`"
                 ));
         }
+
         Some(check)
     }
 }
@@ -329,6 +347,7 @@ fn fill_in(node: &mut Node, address: IpAddr, host: &str) -> bool {
                     .replace(&format!("//{ADDRESS}"), &format!("//[{address}]"))
                     .replace(&format!("{ADDRESS}:"), &format!("[{address}]:"));
             }
+
             *text = text
                 .replace(ADDRESS, &address.to_string())
                 .replace(HOST, host);
@@ -343,5 +362,6 @@ fn fill_in(node: &mut Node, address: IpAddr, host: &str) -> bool {
         }
         _ => {}
     }
+
     has_address
 }

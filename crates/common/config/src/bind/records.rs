@@ -36,6 +36,7 @@ impl Binder<'_> {
             let Some(region) = self.region(name) else {
                 continue;
             };
+
             let mut given = self.records(records, &name.place, &origins);
             pools
                 .get(&region)
@@ -53,6 +54,7 @@ impl Binder<'_> {
                          `alias` or a `cname`",
                     );
             }
+
             self.check_alias_conflicts(records);
             if let Some(cname) = &records.cname {
                 if given.sets().len() > 1 {
@@ -63,6 +65,7 @@ impl Binder<'_> {
                         )
                         .help("remove the other records, or add them at the CNAME's target");
                 }
+
                 let target = given
                     .set(RecordType::CNAME)
                     .and_then(|targets| targets.first());
@@ -74,6 +77,7 @@ impl Binder<'_> {
                         .error(&cname.place, "this CNAME points to the service itself");
                 }
             }
+
             let has = |rtype| given.set(rtype).is_some();
             if let Some(https) = records.https.first()
                 && ![RecordType::A, RecordType::AAAA, RecordType::CNAME]
@@ -92,8 +96,10 @@ impl Binder<'_> {
                     )
                     .help("add `a` or `aaaa`: not every client follows an HTTPS record");
             }
+
             bound.insert(region, given);
         }
+
         let leads = |records: &Records| records.set(RecordType::CNAME).is_some();
         if bound.values().any(leads)
             && let Some((name, _)) = answers.iter().find(|(_, records)| records.cname.is_none())
@@ -108,6 +114,7 @@ impl Binder<'_> {
                 )
                 .help("let all regions give a CNAME, or none: caches keep a CNAME for every type");
         }
+
         bound
     }
 
@@ -116,6 +123,7 @@ impl Binder<'_> {
         let Some((key, place)) = alias_place(records) else {
             return;
         };
+
         if records.cname.is_some() {
             self.diagnostics
                 .error(place, format!("{key} cannot be combined with a `cname`"))
@@ -138,6 +146,7 @@ impl Binder<'_> {
                 )
                 .help("leave out one of them");
         }
+
         let Some(alias) = &records.alias else { return };
         if alias.value.labels().count() < 2 || alias.value.is_wildcard() {
             self.diagnostics
@@ -147,6 +156,7 @@ impl Binder<'_> {
                 )
                 .help("write it in full, as in `alias: lb-1.eu.example.net`");
         }
+
         // Only warnings, because released versions start with both.
         let name = alias.value.to_string();
         if name
@@ -188,6 +198,7 @@ impl Binder<'_> {
                 targets.insert(region, (name, object.place.clone()));
             }
         }
+
         targets
     }
 
@@ -211,10 +222,12 @@ impl Binder<'_> {
                 ));
             return None;
         };
+
         let (namespace, name) = match text.split_once('/') {
             Some((namespace, name)) => (Some(namespace.to_owned()), name),
             None => (cluster.namespace.clone(), text.as_str()),
         };
+
         // Names are those of DNS (RFC 1123), and become part of a URL.
         let fits = |text: &str| {
             let one = |byte: u8| {
@@ -245,6 +258,7 @@ impl Binder<'_> {
                 ));
             return None;
         };
+
         self.exposed.insert(
             target.clone(),
             Exposed {
@@ -290,6 +304,7 @@ impl Binder<'_> {
                 given_once(&mut given, rtype, text, &rdata(rtype, text, origins)?)
             });
         }
+
         self.values(&records.txt, place, |text| {
             given_once(&mut given, RecordType::TXT, text, &strings(text)?)
         });
@@ -384,6 +399,7 @@ fn origins(names: &[Placed<Name>], zones: &[ZoneFile]) -> Vec<Name> {
                 .filter(|zone| !origins.contains(zone)),
         );
     }
+
     origins
 }
 
@@ -400,6 +416,7 @@ fn rdata(rtype: RecordType, text: &str, origins: &[Name]) -> Result<Vec<u8>, Str
             ));
         }
     }
+
     Ok(rdata)
 }
 
@@ -411,13 +428,16 @@ fn strings(text: &str) -> Result<Vec<u8>, String> {
             text.len()
         ));
     }
+
     let mut rdata = Vec::with_capacity(text.len() + 1 + text.len() / STRING_MAX);
     if text.is_empty() {
         rdata.push(0);
     }
+
     for string in text.as_bytes().chunks(STRING_MAX) {
         rdata.push(string.len() as u8);
         rdata.extend_from_slice(string);
     }
+
     Ok(rdata)
 }

@@ -36,6 +36,7 @@ impl Binder<'_> {
                 .help("write it like `{region: eu-west, returns: shop-db, for: 10s}`");
             return None;
         }
+
         if let Some(name) = entry.activate.as_ref().or(entry.deactivate.as_ref()) {
             self.diagnostics
                 .error(
@@ -47,6 +48,7 @@ impl Binder<'_> {
                      the writer",
                 );
         }
+
         let trigger: spec::ReturnTrigger = read(node, self.diagnostics)?;
         let region = self.region(&trigger.region);
         let cluster = self.cluster(&trigger.returns);

@@ -25,7 +25,9 @@ pub fn control_socket(
         ))
         .ok()
     };
+
     let tree = alone("listen").map_or_else(|| yaml::parse(source), Ok)?;
+
     // This site's entry in `sites` takes precedence.
     let named = alone("site").and_then(|site| sites::text(site.get("site")?.get("name")?));
     let own = environment.site.clone().or(named).zip(alone("sites"));
@@ -61,6 +63,7 @@ pub fn state_location(source: &Arc<SourceText>, environment: &Environment) -> St
     let Ok(mut tree) = yaml::parse(&readable_part(source)) else {
         return StateLocation::default();
     };
+
     sites::choose(
         &mut tree,
         environment.site.as_deref(),
@@ -82,6 +85,7 @@ pub fn readable_part(source: &Arc<SourceText>) -> Arc<SourceText> {
     if yaml::parse(source).is_ok() {
         return Arc::clone(source);
     }
+
     let text: String = sections(source.text())
         .filter(|section| is_yaml(section))
         .collect();

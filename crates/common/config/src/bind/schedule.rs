@@ -85,6 +85,7 @@ impl Binder<'_> {
         default: Schedule,
     ) -> Schedule {
         let interval = spec.interval.map_or(default.interval, |span| span.0);
+
         // A shorter interval alone shortens an inherited timeout with it.
         let timeout = spec
             .timeout
@@ -114,6 +115,7 @@ impl Binder<'_> {
                 ),
             );
         }
+
         if timeout.is_zero() || timeout > interval {
             let timeout = show_span(timeout);
             let interval = show_span(interval);
@@ -124,10 +126,12 @@ impl Binder<'_> {
                 )
                 .help("a probe must be over before the next one starts");
         }
+
         if schedule.rise == 0 || schedule.fall == 0 {
             self.diagnostics
                 .error(place, "`rise` and `fall` must be at least 1");
         }
+
         schedule
     }
 
@@ -160,6 +164,7 @@ impl Binder<'_> {
             }
             _ => {}
         }
+
         match holding {
             Holding::Never => false,
             Holding::IfAsked => asked.is_some(),
@@ -181,6 +186,7 @@ impl Binder<'_> {
                 ..default
             };
         };
+
         let gap = retry.value.0;
         if gap < INTERVAL_MIN || gap > interval {
             let gap = show_span(gap);
@@ -198,6 +204,7 @@ impl Binder<'_> {
                      value equal to the interval disables early probes",
                 );
         }
+
         Retry {
             rise: gap,
             fall: gap,
@@ -248,6 +255,7 @@ impl Binder<'_> {
                 share => share,
             };
         };
+
         let parsed = match &node.value {
             Value::Text(text) => parse_jitter(text),
             _ => None,
@@ -308,6 +316,7 @@ impl Binder<'_> {
                     continue;
                 }
             };
+
             if known {
                 self.diagnostics.error(
                     &node.place,
@@ -315,6 +324,7 @@ impl Binder<'_> {
                 );
             }
         }
+
         source
     }
 }
@@ -323,11 +333,13 @@ fn parse_jitter(text: &str) -> Option<Jitter> {
     let Some(share) = text.trim().strip_suffix('%') else {
         return parse_span(text).ok().map(Jitter::Span);
     };
+
     let (whole, tenth) = share.trim().split_once('.').unwrap_or((share.trim(), "0"));
     let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit()) && text.len() < 4;
     if !digits(whole) || !digits(tenth) || tenth.len() != 1 {
         return None;
     }
+
     Some(Jitter::PerMille(
         whole.parse::<u32>().ok()? * 10 + tenth.parse::<u32>().ok()?,
     ))
@@ -349,6 +361,7 @@ mod tests {
         for rubbish in ["5", "%", ".5%", "1.25%", "-5%", "five", "99999%"] {
             assert_eq!(parse_jitter(rubbish), None, "{rubbish}");
         }
+
         assert_eq!(
             Jitter::PerMille(125).of(Duration::from_secs(8)),
             Duration::from_secs(1)

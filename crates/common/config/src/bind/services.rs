@@ -62,6 +62,7 @@ impl Binder<'_> {
                         }
                         _ => "add its zone under `zones:`".to_owned(),
                     };
+
                     let names: Vec<String> =
                         zones.iter().map(|zone| zone.name.to_string()).collect();
                     let known = if names.is_empty() {
@@ -72,6 +73,7 @@ impl Binder<'_> {
                     let message = format!("{} is in none of the zones: {known}", owner.value);
                     self.diagnostics.error(&owner.place, message).help(help);
                 }
+
                 let claim = (name.value.clone(), owner.place.clone());
                 if let Some((other, place)) = taken.insert(owner.value.clone(), claim) {
                     self.diagnostics
@@ -84,12 +86,14 @@ impl Binder<'_> {
                         ));
                 }
             }
+
             if service.names.is_empty() {
                 self.diagnostics.error(
                     &name.place,
                     format!("service `{}` has no names", name.value),
                 );
             }
+
             // If a site overrides an included service, the name is in the included file and the
             // keys are not.
             let place = service.answers.place.clone();
@@ -126,6 +130,7 @@ impl Binder<'_> {
                      `failover`",
                 );
         }
+
         let pools = self.pools_of(&service);
         let answers = self.answers(&service.answers, &pools, &service.names, zones);
         let aliases = self.alias_targets(&service.answers);
@@ -140,6 +145,7 @@ impl Binder<'_> {
                     .help(format!("add `{region}: {{a: […]}}`"));
             }
         }
+
         for (region, _) in service.answers.iter() {
             if self
                 .regions
@@ -152,6 +158,7 @@ impl Binder<'_> {
                 );
             }
         }
+
         let leads = answers
             .values()
             .any(|records| records.set(RecordType::CNAME).is_some());
@@ -161,9 +168,11 @@ impl Binder<'_> {
                 .error(&service.policy.place, message)
                 .help("use `weighted`, or give addresses");
         }
+
         // Warn only if there were no errors: records that seem to be missing may be in a part that
         // could not be read. By now all regions give a CNAME, or none does.
         let are_read = self.diagnostics.errors() == errors_before;
+
         // If all regions are answered together, the records of one make up for what another lacks.
         let is_together = matches!(&policy, Policy::All(parts) if parts.iter().all(|part| matches!(part, Policy::Region(_))));
         if are_read && !is_together {
@@ -172,6 +181,7 @@ impl Binder<'_> {
                 let Some(given) = id.and_then(|id| answers.get(&id)) else {
                     continue;
                 };
+
                 // Which families an alias target has is not known here.
                 let is_certain = |rtype: RecordType| {
                     aliases.is_empty() || !matches!(rtype, RecordType::A | RecordType::AAAA)
@@ -194,6 +204,7 @@ impl Binder<'_> {
                 }
             }
         }
+
         let layers = self.service_layers(name, std::mem::take(&mut service.layers), &regions);
         let ttl = self.ttl(service.ttl.as_ref());
         let failback = match (&service.failback, service.switched_by) {
@@ -214,6 +225,7 @@ impl Binder<'_> {
                 after: DEFAULT_FAILBACK_AFTER,
             },
         };
+
         let switched_by = service.switched_by;
         let steered = Steered {
             policy: &policy,
@@ -264,6 +276,7 @@ impl Binder<'_> {
                 ..DEFAULT_TTL
             },
         };
+
         let whole = |span: Duration| span.subsec_nanos() == 0;
         if bounds.min < Duration::from_secs(1) || !whole(bounds.min) || !whole(bounds.max) {
             self.diagnostics.error(
@@ -278,6 +291,7 @@ impl Binder<'_> {
         } else {
             return bounds;
         }
+
         DEFAULT_TTL
     }
 }
@@ -301,6 +315,7 @@ fn missing_record_types(
             }
         }
     }
+
     lacks
 }
 
@@ -361,6 +376,7 @@ services:
                 .collect::<Vec<_>>()
                 .join("\n")
         };
+
         parse(&SourceText::new("c.yaml", text), &environment)
             .map(|(_, warnings)| shown(warnings))
             .map_err(shown)

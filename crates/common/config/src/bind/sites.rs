@@ -49,6 +49,7 @@ impl SiteList {
         let Ok(tree) = yaml::parse(source) else {
             return Self::default();
         };
+
         let mut sites = Self {
             own: tree.at(&["site", "name"]).map(name),
             ..Self::default()
@@ -68,6 +69,7 @@ impl SiteList {
             }
             _ => {}
         }
+
         sites
     }
 
@@ -110,6 +112,7 @@ pub(super) fn choose(tree: &mut Node, named: Option<&str>, diagnostics: &mut Dia
         };
         put(tree, &["site", "name"], &name);
     }
+
     let name = tree.get("site").and_then(|site| text(site.get("name")?));
     let Some(sites) = tree.get("sites").cloned() else {
         return;
@@ -117,6 +120,7 @@ pub(super) fn choose(tree: &mut Node, named: Option<&str>, diagnostics: &mut Dia
     let Value::Map(entries) = &sites.value else {
         return;
     };
+
     let mut listed = Vec::new();
     for (site, about) in entries {
         let mut about = about.clone();
@@ -139,8 +143,10 @@ pub(super) fn choose(tree: &mut Node, named: Option<&str>, diagnostics: &mut Dia
                 }
             }
         }
+
         listed.push((site.clone(), about));
     }
+
     let listed = Node {
         place: sites.place.clone(),
         value: Value::Map(listed),
@@ -179,6 +185,7 @@ fn put(tree: &mut Node, path: &[&str], node: &Node) {
     if rest.is_empty() {
         return put_at(tree, &key, node);
     }
+
     let mut inner = tree.get(first).cloned().unwrap_or(Node {
         place: node.place.clone(),
         value: Value::Map(Vec::new()),
@@ -251,6 +258,7 @@ impl Binder<'_> {
                     );
             }
         }
+
         let mut seen = HashSet::new();
         for ListedSite { name, .. } in &listed {
             self.validate_name(name, "a site");
@@ -261,6 +269,7 @@ impl Binder<'_> {
                 );
             }
         }
+
         listed
     }
 
@@ -286,6 +295,7 @@ impl Binder<'_> {
                 .error(&site.name.place, format!("`sites` does not list `{name}`"))
                 .help("`sites` lists every site that shares this configuration, this one too");
         }
+
         (
             Site {
                 name,
@@ -307,6 +317,7 @@ impl Binder<'_> {
                 located.insert(site.name.value.clone(), region);
             }
         }
+
         (
             sites.into_iter().map(|site| site.name.value).collect(),
             located,
@@ -337,6 +348,7 @@ impl Binder<'_> {
             }
             None => majority,
         };
+
         if store.etcd.is_some() && sites.len() > 1 {
             for (id, region) in self.regions.iter() {
                 let outside = sites
@@ -362,6 +374,7 @@ impl Binder<'_> {
                 }
             }
         }
+
         needed
     }
 
@@ -391,12 +404,14 @@ impl Binder<'_> {
                     "write `endpoints: [\"https://etcd-1.example.net:2379\"]`, with every member",
                 );
         }
+
         let mut prefix = etcd
             .prefix
             .map_or_else(|| "/pointsman/".to_owned(), |prefix| prefix.value);
         if !prefix.ends_with('/') {
             prefix.push('/');
         }
+
         let lease = etcd.lease.map_or(LEASE, |lease| {
             if !(LEASE_MIN..=LEASE_MAX).contains(&lease.value.0) {
                 self.diagnostics

@@ -46,6 +46,7 @@ impl Binder<'_> {
         } else if spec.failback.is_none() && service.switched_by == SwitchedBy::Health {
             steering.forgive = Some(Steering::FORGIVE);
         }
+
         steering.floor = spec
             .serve_at_least
             .as_ref()
@@ -107,6 +108,7 @@ impl Binder<'_> {
                 )
                 .help("raise `forgive`, or give the checks a `retry_interval` or a lower `rise`");
         }
+
         Some(limit)
     }
 
@@ -125,9 +127,11 @@ impl Binder<'_> {
                 .help("write it with the percent sign, as in `serve_at_least: 50%`");
             return None;
         };
+
         if !self.follows_health("serve_at_least", floor, service) {
             return None;
         }
+
         if service.failback == Failback::Manual {
             self.diagnostics
                 .error(
@@ -138,6 +142,7 @@ impl Binder<'_> {
                 .help("remove one of the two; `pointsman region hold` keeps a single region out");
             return None;
         }
+
         let checks = self.checks_in(Layer::Service, service);
         let kind = |check: &CheckId| &self.checks[*check].kind;
         let vague = checks
@@ -155,6 +160,7 @@ impl Binder<'_> {
                  x-app-version}` or `application: {status: [500]}`",
             );
         }
+
         if !checks
             .iter()
             .any(|check| matches!(kind(check), CheckKind::Http(_) | CheckKind::Grpc(_)))
@@ -178,6 +184,7 @@ impl Binder<'_> {
                      or `weighted`",
                 );
         }
+
         Some(percent)
     }
 
@@ -197,6 +204,7 @@ impl Binder<'_> {
         if !self.follows_health("spill", spill, service) {
             return false;
         }
+
         let unmeasured = service
             .regions
             .iter()
@@ -216,12 +224,14 @@ impl Binder<'_> {
                 .help("give each region of the policy `capacity` and `load`");
             return false;
         }
+
         if service.regions.len() < 2 {
             self.diagnostics.warn(
                 &spill.place,
                 "`spill` has no effect: the policy has only one region",
             );
         }
+
         true
     }
 

@@ -161,6 +161,7 @@ pub fn parse_status(node: &Node) -> Result<StatusRange, InvalidValue> {
         }),
         _ => None,
     };
+
     range.ok_or_else(|| InvalidValue {
         message: format!("`{}` is not a status code", node.place.text()),
         help: Some("write 200, or a range such as 200-299"),

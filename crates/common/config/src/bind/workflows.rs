@@ -39,6 +39,7 @@ impl Binder<'_> {
                 self.diagnostics
                     .error(&name.place, no_such("channel", name, &known));
             }
+
             let place = workflow.file.place.clone();
             let next = self.in_file_of(&place, |binder| binder.workflow(workflow));
             let position = *positions
@@ -78,12 +79,14 @@ impl Binder<'_> {
                 None => bound.push(next),
             }
         }
+
         bound
             .iter()
             .for_each(|workflow| self.refuse_mixed_triggers(workflow));
         for workflow in bound.iter_mut().filter(|it| it.channels.is_empty()) {
             workflow.channels = self.default_channels(channels, Some(&workflow.place));
         }
+
         bound
     }
 
@@ -122,6 +125,7 @@ impl Binder<'_> {
                 "`activate` and `deactivate` name the same region",
             );
         }
+
         let triggers = match &workflow.when {
             None => &[][..],
             Some(Node {
@@ -140,6 +144,7 @@ impl Binder<'_> {
             }
             Some(trigger) => std::slice::from_ref(trigger),
         };
+
         let (returns, flips): (Vec<_>, Vec<_>) =
             triggers.iter().partition(|node| is_return_trigger(node));
         let returns = returns
@@ -163,6 +168,7 @@ impl Binder<'_> {
                 }
             }
         }
+
         let schedules = workflow
             .schedule
             .iter()
@@ -210,6 +216,7 @@ impl Binder<'_> {
                 "`turns` is empty: nothing would ever start the workflow",
             );
         }
+
         for health in &trigger.turns {
             if health.value == Health::Unknown {
                 self.diagnostics
@@ -223,6 +230,7 @@ impl Binder<'_> {
                     );
             }
         }
+
         let named =
             |wanted: fn(Health) -> bool| trigger.turns.iter().find(|health| wanted(health.value));
         if let (Some(_), Some(bad)) = (
@@ -239,6 +247,7 @@ impl Binder<'_> {
                      workflows, with one trigger each",
                 );
         }
+
         let has_own_cooldown = trigger.cooldown.is_some();
         let cooldown = trigger.cooldown.map_or(COOLDOWN, |cooldown| {
             if cooldown.value.0 > COOLDOWN_MAX {
@@ -272,8 +281,10 @@ impl Binder<'_> {
                     .error(&name.place, format!("alias `{}` has no target", name.value))
                     .help("give it a `cluster`, a `region` or a `service`");
             }
+
             bound.insert(name.value, target);
         }
+
         bound
     }
 
@@ -292,6 +303,7 @@ impl Binder<'_> {
             });
             bound.extend(channel.map(|channel| (name.value, channel)));
         }
+
         bound
     }
 
@@ -320,11 +332,13 @@ impl Binder<'_> {
                     .help("write it like `on-call@example.com`");
             }
         }
+
         if mail.to.value.is_empty() {
             self.diagnostics
                 .error(&mail.to.place, "nobody would get these mails")
                 .help("list at least one address");
         }
+
         let login = match (&mail.username, &mail.password) {
             (None, None) => None,
             (Some(user), Some(password)) => {
@@ -345,6 +359,7 @@ impl Binder<'_> {
                 None
             }
         };
+
         let to = mail
             .to
             .value
@@ -373,6 +388,7 @@ impl Binder<'_> {
             }
             _ => self.header(&hook.url)?,
         };
+
         let headers = hook
             .headers
             .iter()
@@ -391,6 +407,7 @@ impl Binder<'_> {
             );
             return None;
         }
+
         Some(format!("{}/", url.as_str().trim_end_matches('/')))
     }
 }
@@ -447,6 +464,7 @@ workflows:
             })
             .collect::<Vec<_>>()
         };
+
         let file = || std::path::PathBuf::from("/etc/x/f.yaml");
         let both = [
             (file(), "eu".to_owned(), 3600, None),
@@ -464,6 +482,7 @@ workflows:
             format!("  - {{file: f.yaml, when: {one}}}\n  - {{file: f.yaml, when: {other}}}\n");
         assert_eq!(triggers(&apart), both);
         assert_eq!(read(&apart).unwrap().workflows.len(), 1);
+
         // Each trigger keeps the `activate` and `deactivate` of its own entry.
         let named = triggers(&apart.replacen("when:", "activate: us, when:", 1));
         assert_eq!(

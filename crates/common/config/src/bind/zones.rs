@@ -47,11 +47,13 @@ impl Binder<'_> {
                     continue;
                 }
             };
+
             if bound.iter().any(|other| other.name == parsed) {
                 self.diagnostics
                     .error(&name.place, format!("key {parsed} is listed twice"));
                 continue;
             }
+
             if key.algorithm == crate::TsigAlgorithm::Md5 {
                 self.diagnostics
                     .warn(
@@ -60,6 +62,7 @@ impl Binder<'_> {
                     )
                     .help("use hmac-sha256 if the client supports it");
             }
+
             let secret = self.secret(key.secret);
             bound.push(TsigKey {
                 name: parsed,
@@ -68,6 +71,7 @@ impl Binder<'_> {
                 place: name.place,
             });
         }
+
         bound
     }
 
@@ -87,6 +91,7 @@ impl Binder<'_> {
                 );
                 continue;
             }
+
             let file = self.path(&zone.file.value);
             let views = self.views(std::mem::take(&mut zone.views), &zone.transfer);
             let dnssec = zone
@@ -121,6 +126,7 @@ impl Binder<'_> {
                     )
                     .help(hint);
             }
+
             if dnssec.is_some() && zone.serial.value != SerialPolicy::Keep {
                 self.diagnostics
                     .error(
@@ -133,6 +139,7 @@ impl Binder<'_> {
                          this zone",
                     );
             }
+
             let transfer = TransferRules {
                 allow: zone
                     .transfer
@@ -167,10 +174,12 @@ impl Binder<'_> {
                          server that signs it",
                     );
             }
+
             if zone.transfer.allow.len().max(zone.transfer.notify.len()) > PEERS_MAX {
                 let message = format!("more than {PEERS_MAX} servers for one zone");
                 self.diagnostics.error(&zone.name.place, message);
             }
+
             if zone.transfer.allow.is_empty() && !zone.transfer.notify.is_empty() {
                 let place = &zone.transfer.notify[0].address.place;
                 self.diagnostics
@@ -183,10 +192,12 @@ impl Binder<'_> {
                     )
                     .help("list them under `allow` too");
             }
+
             if dynamic_names.is_none() && !zone.transfer.allow.is_empty() {
                 self.zones_without_dynamic_names
                     .push(zone.name.value.clone());
             }
+
             bound.push(ZoneFile {
                 name: zone.name.value,
                 file,
@@ -200,6 +211,7 @@ impl Binder<'_> {
                 place: zone.file.place,
             });
         }
+
         bound
     }
 
@@ -221,6 +233,7 @@ impl Binder<'_> {
                      this server only",
                 );
         }
+
         let bound = views.0.into_iter().map(|(label, file)| ViewFile {
             file: self.path(&file.value),
             label: label.value,
@@ -262,6 +275,7 @@ impl Binder<'_> {
             }
             return None;
         };
+
         if !sites.contains(&primary.value) {
             self.diagnostics
                 .error(
@@ -277,6 +291,7 @@ impl Binder<'_> {
                 )
                 .help("remove `primary`, or write `serial: increment`");
         }
+
         Some(primary.value.clone())
     }
 
@@ -310,6 +325,7 @@ impl Binder<'_> {
                 }
             },
         };
+
         let key = match key {
             None => None,
             Some(key) => Some(self.key(key, keys)?),
@@ -331,6 +347,7 @@ impl Binder<'_> {
                 );
             return None;
         }
+
         let mut types = Vec::new();
         for text in &rule.types {
             match RecordType::parse(text.value.as_bytes()) {
@@ -366,6 +383,7 @@ impl Binder<'_> {
                 }
             }
         }
+
         let names = rule.names.iter().map(|name| name.value.clone()).collect();
         let Permission { from, key } =
             self.client(rule.prefix.as_ref(), rule.key.as_ref(), keys)?;
@@ -425,6 +443,7 @@ impl Binder<'_> {
                 .error(&name.place, format!("there is no key `{}`", name.value))
                 .help(help);
         }
+
         found.map(|key| key.name.clone())
     }
 
@@ -468,6 +487,7 @@ impl Binder<'_> {
                     });
                 continue;
             }
+
             match zone.transfer.dynamic_names {
                 DynamicNames::LeaveOut => self
                     .diagnostics

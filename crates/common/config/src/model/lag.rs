@@ -94,6 +94,7 @@ impl std::str::FromStr for Lag {
         if let Ok(count) = text.parse() {
             return Ok(Self::Entries(count));
         }
+
         let size = SIZES
             .iter()
             .find_map(|(unit, shift)| Some((text.strip_suffix(unit)?.trim_end(), shift)));
@@ -106,6 +107,7 @@ impl std::str::FromStr for Lag {
                 .map(Self::Bytes)
                 .ok_or_else(|| format!("`{text}` is not a size; write it like 16MiB"));
         }
+
         let span = parse_span(text).map_err(|_| {
             format!("`{text}` is neither a size (16MiB), nor a number of entries, nor a time (10s)")
         })?;
@@ -144,6 +146,7 @@ impl<'de> serde::Deserialize<'de> for Lag {
                 Ok(Lag::Entries(count))
             }
         }
+
         deserializer.deserialize_any(Text)
     }
 }
@@ -162,6 +165,7 @@ mod tests {
         for odd in ["", "16MB", "-1MiB", "99999999999999999999MiB", "much"] {
             assert!(read(odd).is_err(), "{odd}");
         }
+
         assert_eq!(Lag::Bytes(288 << 20).to_string(), "288 MiB");
         assert_eq!(Lag::Bytes(2 << 20).to_string(), "2048 KiB");
         assert_eq!(Lag::Bytes(7).to_string(), "7 B");

@@ -74,6 +74,7 @@ impl JsonTest {
         let Some(found) = document.pointer(&self.pointer) else {
             return Err(format!("there is no `{place}`, wanted {}", self.wanted()));
         };
+
         let holds = match &self.wanted {
             JsonWanted::Scalar(wanted) => match (wanted.as_f64(), found.as_f64()) {
                 (Some(wanted), Some(found)) => wanted == found,
@@ -85,6 +86,7 @@ impl JsonTest {
                 other => test.holds(other.to_string().as_bytes()),
             },
         };
+
         if holds {
             Ok(())
         } else {
@@ -115,6 +117,7 @@ pub fn shown(octets: &[u8]) -> String {
         }
         push_escaped(char, &mut out);
     }
+
     out
 }
 
@@ -136,6 +139,7 @@ mod tests {
             Match::Regex(Regex::new(wanted).unwrap().into()).holds(answer)
         };
         assert!(regex("^SSH-2\\.0-", b"SSH-2.0-OpenSSH_9.2") && !regex("^OK$", b"NOT OK"));
+
         // Octets that are not UTF-8 must not break the match.
         assert!(regex("ab", b"\xff\xfeab"));
     }
@@ -150,6 +154,7 @@ mod tests {
             }
             .check(&document)
         };
+
         for (pointer, wanted) in [
             ("/status", json!("green")),
             ("/shards/lost", json!(0)),
@@ -159,6 +164,7 @@ mod tests {
         ] {
             assert_eq!(test(pointer, wanted), Ok(()), "{pointer}");
         }
+
         assert_eq!(
             test("/status", json!("red")).unwrap_err(),
             "`/status` is \"green\", wanted \"red\""
@@ -179,8 +185,10 @@ mod tests {
             }
             .check(&document)
         };
+
         assert_eq!(text("/status", "^(green|yellow)$"), Ok(()));
         assert_eq!(text("/shards/lost", "^0$"), Ok(()));
+
         // Lists and mappings never match, whatever they would look like as text.
         assert!(text("/shards", "lost").is_err() && text("/none", "null").is_err());
     }

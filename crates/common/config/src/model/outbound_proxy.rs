@@ -65,6 +65,7 @@ mod tests {
         ] {
             assert!(!proxy.carries(host), "{host}");
         }
+
         for host in [
             "mycorp.example",
             "corp.example.net",

@@ -92,6 +92,7 @@ impl Config {
                     .insert((cluster, region), [(Layer::Quorum, layer)].into());
             }
         }
+
         !regions.is_empty()
     }
 

@@ -156,11 +156,13 @@ impl Records {
                 at
             }
         };
+
         let rdatas = &mut self.0[at].1;
         let is_new = !rdatas.iter().any(|there| **there == *rdata);
         if is_new {
             rdatas.push(rdata.into());
         }
+
         is_new
     }
 

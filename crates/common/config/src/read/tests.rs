@@ -95,6 +95,7 @@ fn two_shapes_share_a_mapping() {
                 .collect::<Vec<_>>(),
         )
     };
+
     let (value, diagnostics) = load("rise: 3\nword: x\n");
     let value = value.unwrap();
     assert_eq!(diagnostics, [""; 0]);
@@ -106,6 +107,7 @@ fn two_shapes_share_a_mapping() {
         ),
         (Some(3), None, "x")
     );
+
     // Each error is reported once, at its place, and the suggestions include the keys of both
     // types.
     let (value, diagnostics) = load("rice: 1\nfall: x\nword: y\nwort: z\n");

@@ -204,11 +204,13 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
         if name != BESIDE {
             return self.deserialize_any(visitor);
         }
+
         self.is(Kind::Beside)?;
         let mut halves = [SAMPLE; 2];
         if let Some((position, half)) = self.next() {
             halves[position] = half;
         }
+
         visitor.visit_seq(SeqDeserializer::new(halves.into_iter()))
     }
 

@@ -98,6 +98,7 @@ impl<'de> Deserializer<'de> for At<'_> {
         if matches!(self.node.value, Value::Map(_) | Value::Null) {
             return self.deserialize_map(visitor);
         }
+
         let place = &self.node.place;
         match short::mapping(name, self.node) {
             Some(entries) => visitor.visit_map(Pairs {
@@ -311,6 +312,7 @@ impl<'de> Deserializer<'de> for Half<'_> {
             _ if self.taken.is_none() => &[],
             _ => return At { node: self.node }.deserialize_struct(name, fields, visitor),
         };
+
         let Some(taken) = self.taken else {
             let pass = |key: &str| fields.contains(&key);
             return visitor
@@ -321,6 +323,7 @@ impl<'de> Deserializer<'de> for Half<'_> {
                 })
                 .map_err(|fault| fault.at(place));
         };
+
         let stranger = |(_, (key, _)): &(usize, &(Key, Node))| {
             !fields.contains(&&*key.text) && !taken.contains(&&*key.text)
         };
@@ -328,6 +331,7 @@ impl<'de> Deserializer<'de> for Half<'_> {
             let fault = unknown_key(&key.text, &[fields, taken].concat());
             return Err(fault.inside(PathSegment::Key(position), &key.place));
         }
+
         let pass = |key: &str| !taken.contains(&key);
         visitor
             .visit_map(Pairs {
@@ -361,6 +365,7 @@ impl<'de> SeqAccess<'de> for Items<'_> {
         let Some(node) = self.items.get(self.position) else {
             return Ok(None);
         };
+
         let segment = PathSegment::Item(self.position);
         self.position += 1;
         seed.deserialize(At { node }).map(Some).map_err(|fault| {
@@ -392,6 +397,7 @@ impl<'de> MapAccess<'de> for Pairs<'_> {
         let Some((key, _)) = self.entries.get(self.position) else {
             return Ok(None);
         };
+
         let node = Node {
             place: key.place.clone(),
             value: Value::Text(key.text.clone()),
@@ -490,6 +496,7 @@ impl<'de> VariantAccess<'de> for Body<'_> {
                 }
             });
         }
+
         let node = self.node()?;
         seed.deserialize(At { node })
             .map_err(|fault| fault.inside(PathSegment::Key(0), &node.place))

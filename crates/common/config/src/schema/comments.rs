@@ -103,12 +103,14 @@ impl Descriptions {
             let Some(field) = fields.iter().find(|field| field.key == key.text) else {
                 continue;
             };
+
             if let Some(text) = comment(key) {
                 self.found
                     .entry((field.owner, field.key))
                     .or_default()
                     .push((location.to_owned(), text));
             }
+
             let mut shape = &field.shape;
             if let Shape::Depends(other, cases) = shape {
                 let chosen = mapping.get(other).map(|node| node.place.text());
@@ -117,6 +119,7 @@ impl Descriptions {
                     .find(|(case, _)| Some(*case) == chosen)
                     .map_or(shape, |(_, shape)| shape);
             }
+
             self.visit(shape, node, &below(location, field.key), definitions);
         }
     }
@@ -129,6 +132,7 @@ fn comment(key: &Key) -> Option<String> {
     if !indent.trim_start_matches([' ', '-']).is_empty() {
         return None;
     }
+
     let mut lines = after.lines();
     let own = lines.next()?.split_once(" # ").map(|(_, text)| text);
     let continued = lines
@@ -140,6 +144,7 @@ fn comment(key: &Key) -> Option<String> {
     if !after.is_empty() {
         return Some(after.join(" "));
     }
+
     let block = above
         .rsplit('\n')
         .map_while(|line| comment_line(line).filter(|(column, _)| *column == indent.len()));

@@ -48,6 +48,7 @@ fn file() -> Shape {
         if SAME_AT_ALL_SITES.contains(&section.key) && section.key != "site" {
             continue;
         }
+
         let mut required = Vec::new();
         for field in section
             .shape
@@ -58,10 +59,12 @@ fn file() -> Shape {
             field.required = false;
             required.push(field.key);
         }
+
         if !required.is_empty() && section.key != "site" {
             sections.insert(section.key.to_owned(), json!({"required": required}));
         }
     }
+
     let required: Vec<_> = REQUIRED
         .iter()
         .map(|(key, _)| *key)
@@ -137,6 +140,7 @@ fn forms(owner: &str, key: &str) -> Option<Shape> {
             "a weight such as 70 or 70%",
         )))
     };
+
     let share = || shape_of::<spec::Share>(forms);
     Some(match (owner, key) {
         ("File", "sites") => Shape::Either(vec![list(Shape::Text), Shape::Map(Box::new(site()))]),

@@ -37,6 +37,7 @@ pub fn common_definitions() -> Definitions {
         &format!(r"^\s*\+?(({part})+|({part})*{clock}\s*)$"),
         "a duration with a unit, such as 250ms, 30s, 1m30s, 2h or 14d",
     );
+
     // Editors show the title above the description of each key that takes a duration.
     let duration = Shape::With(Box::new(duration), json!({"title": "duration with a unit"}));
     Definitions::from([
@@ -57,6 +58,7 @@ impl Walk {
         let Answer::Kind(kind) = (self.ask)(path, Question::Kind) else {
             panic!("the type of `{key}` in `{owner}` cannot be traced");
         };
+
         let inner = || Box::new(self.shape(&[path, &[0]].concat(), within));
         match kind {
             Kind::Bool => quotable("boolean", "^(true|false)$", "true or false"),
@@ -116,6 +118,7 @@ impl Walk {
         let Answer::Kind(Kind::Struct(name, keys)) = (self.ask)(path, Question::Kind) else {
             panic!("both halves of a `Beside` must be structs");
         };
+
         // Otherwise every key would seem to be required.
         assert!(
             self.accepts(path, Question::Without("")),
@@ -186,5 +189,6 @@ fn with_short_form(name: &str, record: Record) -> Shape {
         Some(Shape::Either(_)) => Shape::Text,
         Some(shape) => Shape::NotEmpty(Box::new(shape.clone())),
     };
+
     Shape::Either(vec![Shape::Record(record), short])
 }

@@ -32,7 +32,9 @@ impl Writer {
                 used.insert(name, definition);
             }
         }
+
         used.sort_keys();
+
         // Editors would show a `title` above every description.
         let head = json!({"$schema": "http://json-schema.org/draft-07/schema#", "$comment": title});
         with(with(head, root), json!({"definitions": used}))
@@ -44,6 +46,7 @@ impl Writer {
         if !shape.may_be_empty() || matches!(shape, Shape::Null) {
             return schema;
         }
+
         // One schema with several types gives clearer errors than alternatives do.
         let kinds = if schema.get("enum").is_none() {
             schema.get("type")
@@ -57,6 +60,7 @@ impl Writer {
             Some(kind) => schema["type"] = json!([kind, "null"]),
             None => return any_of(vec![schema, json!({"type": "null"})]),
         }
+
         schema
     }
 
@@ -111,6 +115,7 @@ impl Writer {
         if record.closed {
             schema["additionalProperties"] = false.into();
         }
+
         let mut conditions = Vec::new();
         for Field { key, shape, .. } in &record.fields {
             let Shape::Depends(other, cases) = shape else {
@@ -126,9 +131,11 @@ impl Writer {
                 conditions.push(json!({"if": is_case, "then": then}));
             }
         }
+
         if !conditions.is_empty() {
             schema["allOf"] = conditions.into();
         }
+
         schema
     }
 
@@ -138,11 +145,13 @@ impl Writer {
             .filter(|kind| kind.shape.may_be_empty())
             .map(|kind| kind.key)
             .collect();
+
         // yaml-language-server suggests no key on an empty line if `maxProperties` is next to
         // `properties`.
         let mut mapping =
             json!({"type": "object", "minProperties": 1, "allOf": [{"maxProperties": 1}]});
         let word = json!({"type": "string", "enum": words});
+
         // Editors report the errors of the first alternative, so the usual form comes first.
         if kinds.iter().all(|kind| matches!(kind.shape, Shape::Null)) {
             // The reader accepts `{word: }` for a word, but editors should not suggest it.
@@ -150,6 +159,7 @@ impl Writer {
             mapping["additionalProperties"] = json!({"type": "null"});
             return any_of(vec![word, mapping]);
         }
+
         mapping["properties"] = self.properties(kinds, location);
         mapping["additionalProperties"] = false.into();
         if words.is_empty() {
@@ -182,6 +192,7 @@ fn with(schema: Value, keywords: Value) -> Value {
     if let (Value::Object(schema), Value::Object(keywords)) = (&mut schema, keywords) {
         schema.extend(keywords);
     }
+
     schema
 }
 

@@ -68,6 +68,7 @@ impl<'de> Deserialize<'de> for Span {
                 self.visit_str(&number.to_string())
             }
         }
+
         deserializer.deserialize_str(Text)
     }
 }

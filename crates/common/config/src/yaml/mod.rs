@@ -152,6 +152,7 @@ pub fn parse(source: &Arc<SourceText>) -> Result<Node, Diagnostics> {
             format!("the file is larger than {} MiB", BYTES_MAX >> 20),
         ));
     }
+
     if let Some(at) = source.first_invalid_utf8() {
         let mut diagnostics = Diagnostics::default();
         diagnostics
@@ -162,6 +163,7 @@ pub fn parse(source: &Arc<SourceText>) -> Result<Node, Diagnostics> {
             .help("save the file as UTF-8; `iconv -f latin1 -t utf-8` converts from Latin-1");
         return Err(diagnostics);
     }
+
     simple::parse(source).map_or_else(|| parse_fully(source), Ok)
 }
 
@@ -190,6 +192,7 @@ fn parse_fully(source: &Arc<SourceText>) -> Result<Node, Diagnostics> {
                 .location()
                 .map_or_else(|| SourceSpan::whole(source), |at| place(source, at));
             let message = plain_message(&error);
+
             // A duplicate key is wrong right where the parser noticed it.
             let began = if message.starts_with("duplicate") {
                 None
@@ -203,6 +206,7 @@ fn parse_fully(source: &Arc<SourceText>) -> Result<Node, Diagnostics> {
                     .help(help),
                 None => diagnostics.error(&noticed, message),
             };
+
             Err(diagnostics)
         }
     }
@@ -247,6 +251,7 @@ fn place(source: &Arc<SourceText>, at: Location) -> SourceSpan {
             )
         }
     };
+
     SourceSpan::new(source, start..start.saturating_add(len))
 }
 
@@ -291,6 +296,7 @@ fn build(source: &Arc<SourceText>, raw: Spanned<Raw>) -> Result<Node, Diagnostic
                     Value::Text(text) => text,
                     _ => key.place.text().to_owned(),
                 };
+
                 built.push((
                     Key {
                         place: key.place,
@@ -299,9 +305,11 @@ fn build(source: &Arc<SourceText>, raw: Spanned<Raw>) -> Result<Node, Diagnostic
                     build(source, value)?,
                 ));
             }
+
             Value::Map(built)
         }
     };
+
     Ok(Node { place, value })
 }
 
@@ -418,6 +426,7 @@ mod tests {
         let Some(Value::List(items)) = node.get("b").map(|n| &n.value) else {
             panic!()
         };
+
         assert_eq!(items[1].place.to_string(), "f:1:8");
     }
 

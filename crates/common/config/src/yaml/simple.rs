@@ -21,6 +21,7 @@ pub(super) fn parse(source: &Arc<SourceText>) -> Option<Node> {
     if source.text().contains(['\u{feff}', '\u{a0}']) {
         return None;
     }
+
     let events = Parser::new_from_str(source.text()).take(NODES_MAX);
     let mut reader = Reader {
         source,
@@ -31,6 +32,7 @@ pub(super) fn parse(source: &Arc<SourceText>) -> Option<Node> {
     else {
         return None;
     };
+
     let first = reader.next()?;
     let root = reader.node(first, 0)?;
     matches!(
@@ -63,6 +65,7 @@ impl<'a, E: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, E>
             Event::MappingStart(_, 0, None) if depth < DEPTH_MAX => self.map(depth + 1)?,
             _ => return None,
         };
+
         Some(Node { place, value })
     }
 
@@ -74,6 +77,7 @@ impl<'a, E: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, E>
                 item => items.push(self.node(item, depth)?),
             }
         }
+
         items.shrink_to_fit();
         Some(Value::List(items))
     }
@@ -85,10 +89,12 @@ impl<'a, E: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, E>
                 (Event::MappingEnd, _) => break,
                 key => self.node(key, depth)?,
             };
+
             // Keys such as `1` and `0x1` can be equal although their texts differ.
             let Value::Text(text) = key.value else {
                 return None;
             };
+
             let value = self.next()?;
             entries.push((
                 Key {
@@ -98,6 +104,7 @@ impl<'a, E: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, E>
                 self.node(value, depth)?,
             ));
         }
+
         entries.shrink_to_fit();
         let mut keys = HashSet::with_capacity(entries.len());
         let is_simple = entries
@@ -110,6 +117,7 @@ impl<'a, E: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, E>
         if let Some(value) = self.unquoted.get(text) {
             return Some(value.clone());
         }
+
         let alone = parse_fully(&SourceText::new("", format!("key: {text}"))).ok()?;
         let value = match &alone.get("key")?.value {
             Value::Text(read) if read != text => return None,
@@ -160,6 +168,7 @@ mod tests {
             _ if path.is_dir() => count_simple_files(&path),
             _ => 0,
         };
+
         paths.map(count).sum()
     }
 
@@ -193,6 +202,7 @@ mod tests {
                 .filter(|text| assert_readers_agree(text))
                 .count();
         }
+
         assert!(simple > 1000, "{simple}");
         assert!(
             scalars

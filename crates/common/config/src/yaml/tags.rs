@@ -11,6 +11,7 @@ pub fn tag_warnings(source: &Arc<SourceText>) -> Diagnostics {
     if !source.text().contains('!') {
         return diagnostics;
     }
+
     for (event, span) in Parser::new_from_str(source.text()).map_while(Result::ok) {
         let (Event::Scalar(.., Some(tag))
         | Event::SequenceStart(.., Some(tag))
@@ -18,6 +19,7 @@ pub fn tag_warnings(source: &Arc<SourceText>) -> Diagnostics {
         else {
             continue;
         };
+
         let tag = tag.to_string();
         let help = match tag.to_ascii_lowercase().as_str() {
             standard if standard == "!" || standard.starts_with("tag:yaml.org") => continue,
@@ -28,6 +30,7 @@ pub fn tag_warnings(source: &Arc<SourceText>) -> Diagnostics {
             "!include" => "to read further files, write `include: DIRECTORY` in the main file",
             _ => "remove it, or quote the value if the `!` is part of it",
         };
+
         let place = SourceSpan::new(source, span.byte_range().unwrap_or_default());
         diagnostics
             .warn(
@@ -36,5 +39,6 @@ pub fn tag_warnings(source: &Arc<SourceText>) -> Diagnostics {
             )
             .help(help);
     }
+
     diagnostics
 }

@@ -52,10 +52,12 @@ pub struct Client {
 /// The range of all keys with this prefix.
 pub fn below(prefix: &str) -> Range {
     let mut end = prefix.as_bytes().to_vec();
+
     // A prefix ends with a slash, so incrementing its last byte cannot overflow.
     if let Some(last) = end.last_mut() {
         *last += 1;
     }
+
     Range {
         key: prefix.into(),
         end,
@@ -77,6 +79,7 @@ impl Client {
                 Self::connect(&member).await.err()
             });
         }
+
         futures_util::future::join_all(each)
             .await
             .into_iter()
@@ -101,6 +104,7 @@ impl Client {
                 (nth, Self::connect_with_quorum(&options, url).await)
             }
         };
+
         let mut attempts = JoinSet::new();
         for (nth, _) in options.endpoints.iter().enumerate() {
             attempts.spawn(attempt(
@@ -108,6 +112,7 @@ impl Client {
                 STAGGER * u32::try_from(nth).unwrap_or(u32::MAX),
             ));
         }
+
         let mut failures = BTreeMap::new();
         while let Some(done) = attempts.join_next().await {
             match done.map_err(EtcdError::other)? {
@@ -121,6 +126,7 @@ impl Client {
                 }
             }
         }
+
         Err(EtcdError::other(
             failures.into_values().collect::<Vec<_>>().join("; "),
         ))
@@ -174,6 +180,7 @@ impl Client {
         let Some(user) = &options.user else {
             return Ok(None);
         };
+
         let password = read_secret(&user.password, Clock.deadline(REQUEST_WAIT)).await;
         let password = password
             .map_err(|why| EtcdError::other(why.description))?
@@ -347,6 +354,7 @@ impl Client {
 
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
+
         // A member without a leader must fail the request instead of answering from stale data.
         request
             .metadata_mut()
@@ -354,6 +362,7 @@ impl Client {
         if let Some(token) = &self.token {
             request.metadata_mut().insert("token", token.clone());
         }
+
         request
     }
 }

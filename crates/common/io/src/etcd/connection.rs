@@ -112,6 +112,7 @@ impl Connection {
             request.attempts.push(attempt.boxed());
             request.last_began = Some(Clock.mono());
         }
+
         request
     }
 
@@ -197,6 +198,7 @@ impl Connection {
             }
             Err(_) => {}
         }
+
         token
     }
 }
@@ -245,6 +247,7 @@ impl<'a, T: Send + 'a> RepeatedRequest<'a, T> {
         if failures.is_empty() {
             return Err(EtcdError::other("etcd does not answer in time"));
         }
+
         Err(EtcdError::other(
             failures.into_values().collect::<Vec<_>>().join("; "),
         ))

@@ -48,6 +48,7 @@ pub(super) fn message(request: &Request<'_>, holds: bool) -> Vec<u8> {
     let named = headers
         .get(HOST)
         .map_or(host.as_bytes(), HeaderValue::as_bytes);
+
     // Writing into memory cannot fail.
     let _ = write!(message, "{method} {} HTTP/1.1\r\nhost: ", target(url));
     message.extend_from_slice(named);
@@ -57,6 +58,7 @@ pub(super) fn message(request: &Request<'_>, holds: bool) -> Vec<u8> {
     if !headers.contains_key(ACCEPT_ENCODING) {
         let _ = write!(message, "\r\naccept-encoding: {ENCODING}");
     }
+
     for (name, value) in headers
         .iter()
         .filter(|(name, _)| **name != HOST && **name != CONNECTION)
@@ -64,10 +66,12 @@ pub(super) fn message(request: &Request<'_>, holds: bool) -> Vec<u8> {
         let _ = write!(message, "\r\n{name}: ");
         message.extend_from_slice(value.as_bytes());
     }
+
     // RFC 9110 §8.6: methods whose body has a meaning must say that there is none.
     if matches!(*method, Method::POST | Method::PUT | Method::PATCH) {
         message.extend_from_slice(b"\r\ncontent-length: 0");
     }
+
     let _ = write!(message, "\r\nconnection: {}\r\n\r\n", persistence(holds));
     message
 }
@@ -92,6 +96,7 @@ where
                 _ => Failure::of_talk(&error, to, false),
             });
         }
+
         let mut heard = Vec::new();
         loop {
             let mut seen = heard.len();
@@ -123,11 +128,13 @@ where
             }
         }
     };
+
     // Pinned, so that only a pointer is moved.
     let talked = contact.deadline().bound(pin!(talk)).await;
     if let Some(moment) = first_at {
         contact.heard_at(moment);
     }
+
     talked.unwrap_or_else(|_| Err(contact.silence()))
 }
 
@@ -158,6 +165,7 @@ fn parse(heard: &[u8]) -> Result<Option<(Exchange, usize)>, httparse::Error> {
         }
         httparse::Status::Partial => return Ok(None),
     };
+
     let status = parsed
         .code
         .and_then(|code| StatusCode::from_u16(code).ok())
@@ -175,6 +183,7 @@ fn parse(heard: &[u8]) -> Result<Option<(Exchange, usize)>, httparse::Error> {
             HeaderValue::from_bytes(line.value).map_err(|_| httparse::Error::HeaderValue)?;
         headers.append(name, value);
     }
+
     let answer = Answer {
         status,
         headers,
@@ -216,6 +225,7 @@ mod tests {
                 .headers
                 .append(*name, HeaderValue::from_static(value));
         }
+
         String::from_utf8(message(&request, false)).unwrap()
     }
 
@@ -231,6 +241,7 @@ mod tests {
             )
         );
         assert!(asked(Method::POST, &[]).contains("\r\ncontent-length: 0\r\n"));
+
         // Headers that the check sets replace the default ones.
         let own = asked(
             Method::HEAD,
@@ -255,6 +266,7 @@ mod tests {
         for cut in 1..whole.len() - 4 {
             assert!(parse(&whole[..cut]).unwrap().is_none(), "{cut}");
         }
+
         let (head, end) = parse(whole).unwrap().unwrap();
         assert_eq!(
             (head.version, head.answer.status, end),
@@ -295,7 +307,9 @@ mod tests {
                 let _ = theirs.write_all(&message[cut..]).await;
                 theirs
             };
+
             let mut contact = Contact::new(std::time::Duration::from_secs(2));
+
             // In this order, so that the first piece is read before the second comes.
             let (read, _open) =
                 tokio::join!(biased; exchange(&mut contact, ours, &to, b"GET"), speak);

@@ -36,14 +36,17 @@ impl Framing {
         if !persists || has_token(headers, &CONNECTION, "close") || status.is_informational() {
             return None;
         }
+
         if method == Method::HEAD
             || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
         {
             return Some(Self::Length(0));
         }
+
         if headers.contains_key(TRANSFER_ENCODING) {
             return has_token(headers, &TRANSFER_ENCODING, "chunked").then_some(Self::Chunked);
         }
+
         headers
             .get(CONTENT_LENGTH)?
             .to_str()
@@ -62,6 +65,7 @@ impl Framing {
             Self::Chunked if body.len() > REST_BYTES_MAX => return None,
             Self::Chunked => body,
         };
+
         while let httparse::Status::Complete((start, size)) =
             httparse::parse_chunk_size(rest).ok()?
         {
@@ -73,6 +77,7 @@ impl Framing {
             let Some(after) = rest.get(end..) else { break };
             rest = after;
         }
+
         Some(false)
     }
 }
@@ -105,9 +110,11 @@ pub(super) async fn hold_stream(
         }
         Some(())
     };
+
     if timeout(REST_WAIT_MAX, rest).await != Ok(Some(())) {
         return Ending::Unfinished;
     }
+
     drop(body);
     closed(stream).await
 }
@@ -129,6 +136,7 @@ pub(super) async fn hold_connection<S>(
         }
         Some(())
     };
+
     let unfinished = async { timeout(REST_WAIT_MAX, rest).await != Ok(Some(())) };
     let ending = tokio::select! {
         biased;
@@ -165,6 +173,7 @@ mod tests {
                 },
             )
         };
+
         let length = ("content-length", "2");
         let old = Version::HTTP_10;
         let new = Version::HTTP_11;
@@ -206,6 +215,7 @@ mod tests {
                 );
             }
         }
+
         assert_eq!(Framing::Chunked.is_complete(b"ffffffffffffffff\r\n"), None);
         assert_eq!(Framing::Chunked.is_complete(b"<html>"), None);
         assert_eq!(Framing::Length(REST_BYTES_MAX + 1).is_complete(b""), None);

@@ -71,6 +71,7 @@ pub async fn whole_exchange(
             }
         };
     }
+
     let trust = match &request.own_trust {
         Some(trust) => Arc::clone(trust),
         None => net.trust(request.trust, contact.deadline()).await?,
@@ -81,6 +82,7 @@ pub async fn whole_exchange(
         HttpVersion::V1_1 => &[],
         HttpVersion::V2 => &[H2],
     };
+
     // Boxed, like the futures below, so that thousands of checks over plain TCP do not reserve
     // memory for TLS.
     let stream = Box::pin(contact.secure_for(&trust, name, to, stream, offered)).await?;
@@ -108,6 +110,7 @@ where
     if !head::is_all(request) {
         return Box::pin(whole_over_h1(contact, stream, to, request, offer)).await;
     }
+
     let message = head::message(request, offer.is_some());
     let (exchange, body) = head::exchange(contact, &mut stream, to, &message).await?;
     if let Some(offer) = offer
@@ -115,6 +118,7 @@ where
     {
         offer.hold(contact.peer, idle::hold_stream(stream, framing, body));
     }
+
     Ok(exchange)
 }
 
@@ -129,6 +133,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let message = message(request, Version::HTTP_11, offer.is_some())?;
+
     // The bytes kept of an answer are limited in `read`; the bytes received are limited by the
     // deadline only.
     let (stream, meter) = Metered::new(stream, u64::MAX);
@@ -145,8 +150,10 @@ where
         {
             offer.hold(peer, idle::hold_connection(connection, sender, body));
         }
+
         Ok(exchange)
     };
+
     // Pinned, so that only a pointer is moved.
     let talked = contact.deadline().bound(pin!(talk)).await;
     conclude(contact, talked, &meter, to, "HTTP")
@@ -182,8 +189,10 @@ where
                 idle::hold_connection(connection, (sender, executor.clone()), body),
             );
         }
+
         Ok(exchange)
     };
+
     let talked = contact.deadline().bound(pin!(talk)).await;
     conclude(contact, talked, &meter, to, "HTTP/2")
 }
@@ -210,11 +219,13 @@ async fn converse<C: Future<Output = Result<(), hyper::Error>>>(
             end = &mut connection, if ended.is_none() => ended = Some(end),
         }
     };
+
     if answer.is_err() && ended.is_none() {
         ended = tokio::time::timeout(CLOSE_REASON_WAIT, &mut connection)
             .await
             .ok();
     }
+
     match (answer, ended) {
         (Ok((exchange, body)), ended) => {
             Ok((exchange, ended.is_none().then_some((connection, body))))
@@ -262,12 +273,14 @@ fn failure_of(error: &hyper::Error, peer: &HostPort, heard: bool, what: &str) ->
     if error.is_parse_too_large() {
         return too_long(peer);
     }
+
     if error.is_parse() {
         return Failure::rubbish(format!(
             "{peer} does not speak {what}: {}",
             causes::innermost(error)
         ));
     }
+
     // An error in HTTP/2 itself. I/O errors below it are classified as for any other connection.
     if let Some(h2) = causes::find::<h2::Error>(error) {
         return match h2.get_io() {
@@ -277,11 +290,13 @@ fn failure_of(error: &hyper::Error, peer: &HostPort, heard: bool, what: &str) ->
             )),
         };
     }
+
     // TLS errors are checked first: a rejected certificate also ends in a closed connection, like
     // many other failures.
     if let Some(tls) = causes::find::<rustls::Error>(error) {
         return Failure::of_tls(tls, peer);
     }
+
     let closed = error.is_incomplete_message() || error.is_closed() || error.is_canceled();
     if !closed {
         Failure::of_talk(error, peer, heard)
@@ -331,6 +346,7 @@ fn message(
         }
         headers.insert(CONNECTION, HeaderValue::from_static(persistence(holds)));
     }
+
     *message.headers_mut() = headers;
     Ok(message)
 }
@@ -365,6 +381,7 @@ async fn read(
             (Err(frame), _) => trailers = frame.into_trailers().ok(),
         }
     }
+
     let status = head.status;
     let headers = head.headers;
     let version = head.version;

@@ -127,6 +127,7 @@ impl Grant {
             .expiration_timestamp
             .as_ref()
             .and_then(|it| it.parse::<Timestamp>().ok());
+
         // An end in the past means that a clock is wrong, so the server decides.
         let life = end.and_then(|end| Duration::try_from(end.duration_since(now.wall)).ok());
         Self {
@@ -185,6 +186,7 @@ async fn by_file(
 ) -> Result<Api, Failure> {
     let wrong = |why: String| Failure::unmeasured(format!("the kubeconfig in {place}: {why}"));
     let text = read_secret(place, deadline).await?;
+
     // The parser's own error could quote a secret, so it is not shown.
     let file: File = serde_yaml::from_str(text.reveal())
         .map_err(|_| wrong("it is not a valid kubeconfig file".to_owned()))?;
@@ -194,6 +196,7 @@ async fn by_file(
             "it has no current context: name one with `context`".to_owned(),
         ));
     }
+
     let Context {
         cluster,
         user,
@@ -209,11 +212,13 @@ async fn by_file(
             "it asks for a proxy (`proxy-url`), which Pointsman does not use".to_owned(),
         ));
     }
+
     if user.auth_provider.is_some() {
         return Err(wrong(
             "`auth-provider` was removed from Kubernetes: use `exec`".to_owned(),
         ));
     }
+
     let home = match place {
         SecretRef::File(path) => path.parent().unwrap_or(Path::new("/")).to_owned(),
         SecretRef::Env(_) | SecretRef::Credential(_) => PathBuf::from("/"),
@@ -230,6 +235,7 @@ async fn by_file(
         }
         (None, None) => Ok(None),
     };
+
     let ca = pem(
         &cluster.certificate_authority_data,
         &cluster.certificate_authority,
@@ -273,6 +279,7 @@ async fn by_file(
         }
         (issued, _) => issued.or(user.token).map(Secret::new),
     };
+
     let authorization = match (token, user.username, user.password) {
         (Some(token), ..) => Some(format!("Bearer {}", token.reveal())),
         (None, Some(name), Some(password)) => {
@@ -280,6 +287,7 @@ async fn by_file(
         }
         _ => None,
     };
+
     let server = Url::parse(&cluster.server)
         .map_err(|_| wrong(format!("`{}` is not a valid server URL", cluster.server)))?;
     let (server, connect) = match cluster.tls_server_name {
@@ -308,6 +316,7 @@ async fn by_pod(deadline: Deadline) -> Result<Api, Failure> {
             "this process does not run in a pod; name a `kubeconfig`",
         ));
     };
+
     let host = if host.contains(':') {
         format!("[{host}]")
     } else {
@@ -374,6 +383,7 @@ fn impersonation(user: &User) -> Result<HeaderMap, String> {
                 .map(|value| (format!("extra-{}", key.replace('/', "%2F")), value)),
         );
     }
+
     let header = |(name, value): (String, &String)| {
         Some((
             HeaderName::try_from(format!("impersonate-{name}")).ok()?,
@@ -426,6 +436,7 @@ async fn issue(
             "certificate-authority-data": encoded,
         });
     }
+
     // Like kubectl, pass on the whole environment: it holds the identity on AWS, Azure and Google
     // Cloud. Only systemd's variables are meant for this process alone.
     let inherited = std::env::vars_os()
@@ -461,6 +472,7 @@ async fn issue(
         let stderr = ended.stderr.chars().take(300).collect::<String>();
         return Err(wrong(format!("`{command}` has failed: {stderr}")));
     }
+
     let message: Credential = serde_json::from_str(&ended.stdout).map_err(|_| {
         wrong(format!(
             "`{command}` did not print an ExecCredential with a status"
@@ -496,6 +508,7 @@ mod tests {
             )
             .unwrap();
         }
+
         let place = SecretRef::File(directory.join("config"));
         let api = by_file(
             &place,
@@ -530,6 +543,7 @@ mod tests {
                 "impersonate-group: b"
             ]
         );
+
         // Any variable of this process that programs do not get by default will do.
         let inherited = std::env::var("CARGO_MANIFEST_DIR").unwrap();
         let exec =

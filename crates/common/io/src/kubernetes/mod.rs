@@ -207,6 +207,7 @@ impl Api {
             };
             headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
         }
+
         let files = TrustFiles::default();
         let request = Request {
             headers,
@@ -228,6 +229,7 @@ impl Api {
             net.kubernetes_throttle
                 .delay(Lane::of(&self.server, &method, path), seconds);
         }
+
         if answer.cut {
             let description = format!(
                 "the answer of {host} is larger than {} MiB",
@@ -238,9 +240,11 @@ impl Api {
                 description,
             });
         }
+
         if answer.status.is_success() {
             return Ok(answer.body);
         }
+
         let reported: Status = serde_json::from_slice(&answer.body).unwrap_or_default();
         let status = answer.status.as_u16();
         let description = match reported.message.as_str() {

@@ -106,10 +106,12 @@ pub async fn list(
             }
             result => result?,
         };
+
         let page: Page<'_> = serde_json::from_slice(&body).map_err(|_| invalid(path))?;
         if page.metadata.resource_version.is_empty() {
             return Err(invalid(path));
         }
+
         page.items
             .iter()
             .flatten()
@@ -117,6 +119,7 @@ pub async fn list(
         if page.metadata.r#continue.is_empty() {
             return Ok(page.metadata.resource_version);
         }
+
         next = page.metadata.r#continue;
     }
 }
@@ -151,6 +154,7 @@ pub async fn watch(
         body: None,
         sink: Some(sink),
     };
+
     // A slow credential plugin must not use up the watch's time.
     let api = net
         .kubernetes
@@ -176,8 +180,10 @@ pub async fn watch(
                 }
             }
         }
+
         Ok(())
     };
+
     tokio::try_join!(call(net, cluster, request, &mut contact), read).map(drop)
 }
 
@@ -204,6 +210,7 @@ fn pass_on(
         EventKind::Bookmark => {}
         kind => each(event.object.get(), kind == EventKind::Deleted),
     }
+
     // Without a version the next watch would begin at the present, and miss deletions.
     *version = Some(head.metadata.resource_version).filter(|version| !version.is_empty())?;
     Some(Ok(()))

@@ -175,6 +175,7 @@ impl Session {
         if packet.first() == Some(&0xff) {
             return Err(session.server_error(&packet, classify_login));
         }
+
         let greeting = Greeting::parse(&packet).ok_or_else(|| session.invalid_response())?;
         session.id = greeting.id;
         session.version = greeting.version.clone();
@@ -185,6 +186,7 @@ impl Session {
                 let description = format!("{} does not offer TLS", login.address);
                 return Err(Failure::rubbish(description).into());
             }
+
             flags |= SSL;
             let mut request = login_head(flags);
             contact.bound(session.send(&mut request)).await??;
@@ -200,6 +202,7 @@ impl Session {
                 version: greeting.version.clone(),
             };
         }
+
         let tls_left_out = trusted.is_none() && greeting.flags & SSL != 0;
         match deadline
             .bound(session.log_in(login, flags, greeting, password.as_ref()))
@@ -224,6 +227,7 @@ impl Session {
         password: Option<&Secret>,
     ) -> Result<(), MysqlFailure> {
         let secret = password.map_or("", Secret::reveal);
+
         // Starts with the server's preferred plugin if it is known here. Otherwise the server
         // switches to another one.
         let mut plugin = if greeting.plugin == SHA2 {
@@ -286,6 +290,7 @@ impl Session {
                 _ => return Err(self.invalid_response()),
             }
         }
+
         Err(self.invalid_response())
     }
 
@@ -314,6 +319,7 @@ impl Session {
                 .filter_map(|(name, cell)| Some((name.to_ascii_lowercase(), cell?)));
             cells.collect()
         };
+
         Ok(rows.into_iter().map(by_name).collect())
     }
 
@@ -353,13 +359,16 @@ impl Session {
             }
             _ => return Err(self.invalid_response()),
         };
+
         let mut names = Vec::with_capacity(columns);
         for _ in 0..columns {
             names.push(column(&self.receive().await?).ok_or_else(|| self.invalid_response())?);
         }
+
         if !is_end(&self.receive().await?) {
             return Err(self.invalid_response());
         }
+
         let mut rows = Vec::new();
         loop {
             let packet = self.receive().await?;
@@ -409,6 +418,7 @@ impl Session {
         if length > PACKET_BYTES_MAX {
             return Err(self.invalid_response().failure);
         }
+
         self.sequence = header[3].wrapping_add(1);
         let mut payload = vec![0; length];
         self.wire
@@ -432,6 +442,7 @@ impl Session {
         let (Some(code), Some(rest)) = (packet.get(1..3), packet.get(3..)) else {
             return self.invalid_response();
         };
+
         let code = u16::from_le_bytes([code[0], code[1]]);
         let rest = match rest.first() {
             Some(b'#') => rest.get(6..).unwrap_or_default(),
@@ -499,6 +510,7 @@ impl Greeting {
         else {
             return None;
         };
+
         let end = rest.iter().position(|byte| *byte == 0)?;
         let version = String::from_utf8_lossy(&rest[..end]).into_owned();
         let rest = rest.get(end + 1..)?;
@@ -507,6 +519,7 @@ impl Greeting {
         let low = u16::from_le_bytes(rest.get(13..15)?.try_into().ok()?);
         let high = u16::from_le_bytes(rest.get(18..20)?.try_into().ok()?);
         let length = usize::from(*rest.get(20)?);
+
         // Ten reserved bytes, then the rest of the nonce: at least 13 bytes, the last of which is
         // zero.
         let more = length.saturating_sub(8).max(13);
@@ -537,6 +550,7 @@ fn scramble(plugin: &str, password: &str, nonce: &[u8]) -> Vec<u8> {
     if password.is_empty() {
         return Vec::new();
     }
+
     let algorithm = if plugin == SHA2 {
         &SHA256
     } else {
@@ -549,8 +563,10 @@ fn scramble(plugin: &str, password: &str, nonce: &[u8]) -> Vec<u8> {
         }
         context.finish()
     };
+
     let once = hash(&[password.as_bytes()]);
     let twice = hash(&[once.as_ref()]);
+
     // The two plugins differ in the order of the hashed parts.
     let mask = match plugin {
         SHA2 => hash(&[twice.as_ref(), nonce]),
@@ -602,6 +618,7 @@ fn cell(packet: &[u8]) -> Option<(Option<String>, &[u8])> {
         0xfe | 0xff => return None,
         short => (u64::from(*short), rest),
     };
+
     let length = usize::try_from(length).ok()?;
     let text = String::from_utf8_lossy(rest.get(..length)?).into_owned();
     Some((Some(text), rest.get(length..)?))
@@ -638,6 +655,7 @@ mod tests {
         for cut in 0..packet.len() - NATIVE.len() - 1 {
             assert_eq!(Greeting::parse(&packet[..cut]), None, "{cut}");
         }
+
         assert_eq!(Greeting::parse(b"SSH-2.0-OpenSSH_9.2p1"), None);
     }
 
@@ -649,6 +667,7 @@ mod tests {
                 .map(|byte| format!("{byte:02x}"))
                 .collect::<String>()
         };
+
         // A server stores H(H(password)). From the proof it recovers H(password), and hashes that
         // to compare.
         let nonce = b"01234567890123456789";

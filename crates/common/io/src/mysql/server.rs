@@ -167,6 +167,7 @@ impl Session {
                 },
             ),
         };
+
         // Read the replication status first, so that a transaction that is applied between the two
         // queries is not missed.
         let replication = self.named(contact, replication).await?;
@@ -191,6 +192,7 @@ fn state(product: Product, variables: &NamedRow, replication: &[NamedRow]) -> Op
     };
     let executed = read(text("executed")?)?.and(read(text("applied")?)?);
     let replication: Vec<NamedRow> = replication.iter().map(with_new_terms).collect();
+
     // MariaDB's receiver position implies all earlier transactions of the log.
     let position = if product == Product::Mysql {
         "retrieved_gtid_set"
@@ -274,6 +276,7 @@ mod tests {
         let variables = named(
             "id=2|host=db2|port=3306|read_only=1|super_read_only=0|executed=0-1-90|applied=0-1-95",
         );
+
         // Columns of 10.11 and 11.4, with the old names.
         let replica = named(
             "Connection_name=|Master_Host=db1|Master_Port=3306|Slave_IO_Running=Yes|Slave_SQL_Running=No|\
@@ -317,6 +320,7 @@ mod tests {
             source.trouble().unwrap(),
             "it is not connected to db1:3306: Can't connect"
         );
+
         // Without replication there is no row.
         assert_eq!(
             super::state(Product::Mysql, &variables, &[])

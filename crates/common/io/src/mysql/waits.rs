@@ -72,6 +72,7 @@ impl Session {
                     .await?,
             );
         }
+
         Ok(rows
             .iter()
             .filter_map(|row| row.first()?.clone().zip(row.get(1)?.clone()))
@@ -106,6 +107,7 @@ impl Session {
         if !self.waits_for_replica(contact).await? {
             return Ok(false);
         }
+
         let rows = self
             .named(contact, "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync%clients'")
             .await?;

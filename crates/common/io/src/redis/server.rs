@@ -180,6 +180,7 @@ impl<'a> Info<'a> {
         } else {
             None
         };
+
         let role = match (is_replica, has_source) {
             (false, _) => ServerRole::Primary,
             (true, _) if self.number("slave_read_only")? == 0 => ServerRole::WritableReplica,
@@ -224,6 +225,7 @@ impl<'a> Info<'a> {
             })
         };
         let offset = self.number("master_repl_offset")?;
+
         // A disconnected replica that could not resume at this offset may not have the data either.
         if self.text("master_link_status") == Some("down")
             && self.number("slave_repl_offset") != Some(offset)
@@ -233,6 +235,7 @@ impl<'a> Info<'a> {
                 previous: None,
             });
         }
+
         // Without a backlog, writes do not advance the offset, so it does not show how far the
         // server has diverged.
         let previous = if self.number("repl_backlog_active") == Some(1) {
@@ -260,14 +263,17 @@ impl Session {
         let [libraries, info] = replies.as_slice() else {
             return Err(invalid_response(peer));
         };
+
         self.accepted(&["INFO"], info)?;
         let Reply::Text(info) = info else {
             return Err(invalid_response(peer));
         };
+
         let info = Info::new(info);
         if let Some(why) = info.unsupported() {
             return Err(Failure::rubbish(format!("{peer} {why}")));
         }
+
         self.accepted(RECORD, libraries)?;
         info.state(record(libraries))
             .ok_or_else(|| invalid_response(peer))
@@ -282,6 +288,7 @@ fn record(libraries: &Reply) -> Option<String> {
     let Reply::Array(fields) = libraries.first()? else {
         return None;
     };
+
     let code = fields.chunks_exact(2).find_map(|field| match field {
         [Reply::Text(name), Reply::Text(code)] if name == "library_code" => Some(code),
         _ => None,

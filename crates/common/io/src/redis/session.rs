@@ -52,6 +52,7 @@ impl Session {
         let Some(password) = password else {
             return Ok(session);
         };
+
         let auth: Vec<&str> = ["AUTH"]
             .into_iter()
             .chain(login.user)
@@ -102,6 +103,7 @@ impl Session {
             }
             Ok(replies)
         };
+
         let replies = contact
             .deadline()
             .bound(exchange)

@@ -93,6 +93,7 @@ impl Whoami {
                 credential: credential.clone(),
             },
         };
+
         Self {
             name: identity.name().to_owned(),
             is_program: false,

@@ -102,6 +102,7 @@ impl IntoResponse for Denied {
             Reason::Forbidden | Reason::CrossSite => (StatusCode::FORBIDDEN, &[]),
             Reason::ProviderUnavailable => (StatusCode::BAD_GATEWAY, &[]),
         };
+
         let mut response = problem(status, &self.detail);
         for (name, value) in headers {
             response.headers_mut().insert(
@@ -109,6 +110,7 @@ impl IntoResponse for Denied {
                 HeaderValue::from_static(value),
             );
         }
+
         response.extensions_mut().insert(self);
         response
     }

@@ -115,8 +115,10 @@ pub(crate) async fn check(
         Ok(request) => next.run(request).await,
         Err(response) => *response,
     };
+
     if let Some(denied) = response.extensions_mut().remove::<Denied>() {
         counter!("pointsman_api_denied_total", "why" => denied.reason.label()).increment(1);
+
         // This is how the console learns that it must show its sign-in form.
         let is_visit = denied.reason == Reason::NoCredential && uri.path().starts_with("/v1/page/");
         if !is_visit {
@@ -128,9 +130,11 @@ pub(crate) async fn check(
             );
         }
     }
+
     if gate.listener == Listener::Api {
         protect(response.headers_mut());
     }
+
     response
 }
 
@@ -145,6 +149,7 @@ impl Gate {
         for reason in Reason::ALL {
             counter!("pointsman_api_denied_total", "why" => reason.label()).increment(0);
         }
+
         // Browsers share cookies between ports, and sites can share a name. `__Host-` keeps sibling
         // domains from setting it.
         let prefix = if tls.is_some() { "__Host-" } else { "" };
@@ -220,6 +225,7 @@ impl Gate {
             Permission::Action(action) => Some(action),
             Permission::Login | Permission::OfOrder => None,
         };
+
         let (mut head, mut content) = request.into_parts();
         if let Some(session) = self
             .cookie(&head.headers)
@@ -234,6 +240,7 @@ impl Gate {
                 .await;
             head.extensions.insert(HasSession);
         }
+
         let mut caller = self.log_in(&head.headers, connection).await.map_err(deny)?;
         *known = Some(caller.clone());
         if !head.method.is_safe() {
@@ -245,6 +252,7 @@ impl Gate {
             // The credential may have been revoked while the body arrived.
             caller = self.log_in(&head.headers, connection).await.map_err(deny)?;
         }
+
         // A browser's sign-in with a token logs itself.
         if let Caller::Remote(holder) = &caller
             && (bearer(&head.headers).is_some() || head.extensions.get::<HasSession>().is_none())
@@ -260,6 +268,7 @@ impl Gate {
                     "certificate"
                 });
         }
+
         action
             .map_or(Ok(()), |action| caller.has(action))
             .map_err(deny)?;
@@ -285,6 +294,7 @@ impl Gate {
                 denied.of(Arc::clone(&session.holder))
             });
         }
+
         let found = match (bearer(headers), &self.tls) {
             (Some(token), _) => login::by_token(&config.api, token, now.wall),
             (None, Some(tls)) if !connection.certificates.is_empty() => {
@@ -302,6 +312,7 @@ impl Gate {
                 ));
             }
         };
+
         found
             .and_then(|holder| self.unless_revoked(holder))
             .map(Caller::Remote)
@@ -326,11 +337,13 @@ impl Gate {
         let Some(unlogged) = self.throttle().take_line(caller.is_some(), Clock.mono()) else {
             return;
         };
+
         let owner = caller
             .and_then(|caller| caller.owner(None).ok())
             .or_else(|| Some(denied.holder.as_ref()?.owner.clone()));
         let (person, credential) = owner.as_deref().map(Actor::person_and_credential).unzip();
         let site = &self.handle.config().site.name;
+
         // Both can contain the client's text.
         let request = shortened(request);
         let detail = shortened(&denied.detail);

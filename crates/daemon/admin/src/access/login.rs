@@ -104,6 +104,7 @@ pub(super) fn by_user(api: &Api, oidc: &Oidc, user: &User) -> Result<Whoami, Den
             oidc.groups_claim
         ),
     };
+
     Err(Reason::Forbidden
         .because(format!("{} has no role: {why}", holder.owner))
         .of(holder))
@@ -125,6 +126,7 @@ pub(super) fn by_proof(
     if found.next().is_some() {
         return Err(wrong("matches several entries"));
     }
+
     match credential.expires {
         Some(expires) if expires <= now => Err(Reason::Expired
             .because(format!("the credential `{name}` expired at {expires}"))

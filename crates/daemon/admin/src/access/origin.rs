@@ -31,6 +31,7 @@ pub(super) fn client(peer: IpAddr, headers: &HeaderMap, proxies: &[Prefix]) -> I
     {
         client = hop;
     }
+
     client.to_canonical()
 }
 
@@ -52,6 +53,7 @@ pub(super) fn is_cross_site(headers: &HeaderMap, has_tls: bool, is_proxied: bool
         let rest = origin.strip_prefix(b"https://").or(plain);
         host.is_some_and(|host| rest == Some(host.as_bytes()))
     };
+
     headers
         .get_all(header::ORIGIN)
         .iter()

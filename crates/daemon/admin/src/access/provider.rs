@@ -122,6 +122,7 @@ fn scopes<'a>(issuer: &Url, configured: &'a [String]) -> Vec<&'a str> {
         scopes.retain(|it| !matches!(*it, "offline_access" | "email"));
         scopes.push("email");
     }
+
     scopes
 }
 
@@ -161,6 +162,7 @@ pub(super) async fn redeem(
         user.groups = groups_in_userinfo(&client, oidc, &grant, &user.subject, deadline).await?;
         user.needs_userinfo = true;
     }
+
     Ok(user)
 }
 
@@ -175,6 +177,7 @@ pub(super) async fn refresh(
     let Some(token) = user.refresh_token.clone() else {
         return Ok(user);
     };
+
     let deadline = Clock.deadline(WAIT);
     let client = token_client(net, oidc, deadline).await?;
     let mut grant = request_token(
@@ -184,6 +187,7 @@ pub(super) async fn refresh(
     )
     .await?;
     grant.refresh_token.get_or_insert(token);
+
     // OpenID Connect Core §12.2: the response need not have an ID token.
     let mut current = match grant.id_token {
         None => User {
@@ -195,9 +199,11 @@ pub(super) async fn refresh(
             ..verify(&client, oidc, &grant, None)?
         },
     };
+
     if current.subject != user.subject {
         return Err(refused("its subject has changed"));
     }
+
     if user.needs_userinfo {
         current.groups =
             match groups_in_userinfo(&client, oidc, &grant, &user.subject, deadline).await {
@@ -217,6 +223,7 @@ pub(super) async fn refresh(
             groups => current.groups = groups?,
         }
     }
+
     Ok(current)
 }
 
@@ -235,6 +242,7 @@ async fn request_token(
             .flatten()
             .any(|it| it == method)
     };
+
     let is_about_client = |error: &str| {
         matches!(
             error,
@@ -243,6 +251,7 @@ async fn request_token(
     };
     let only_posts = offers("client_secret_post") && !offers("client_secret_basic");
     let (mut status, mut answer) = post_form(client, form, only_posts, deadline).await?;
+
     // A provider that offers both may allow only one for this client.
     if !only_posts
         && offers("client_secret_post")
@@ -250,10 +259,12 @@ async fn request_token(
     {
         (status, answer) = post_form(client, form, true, deadline).await?;
     }
+
     let Some(error) = answer["error"].as_str() else {
         return serde_json::from_value(answer)
             .map_err(|_| unavailable(format!("status {status} without a token")));
     };
+
     let why = answer["error_description"]
         .as_str()
         .map_or_else(|| error.to_owned(), |it| format!("{error}: {it}"));
@@ -291,6 +302,7 @@ async fn post_form(
         // RFC 6749 §2.3.1 encodes both here as well.
         request = request.basic_auth(encoded(id), Some(encoded(secret)));
     }
+
     let body = Vec::from_iter(
         form.iter()
             .map(|(key, value)| format!("{key}={}", encoded(value))),
@@ -383,6 +395,7 @@ async fn discover(
             document.issuer
         )));
     }
+
     if let Some(url) = [
         &document.authorization_endpoint,
         &document.token_endpoint,
@@ -393,6 +406,7 @@ async fn discover(
     {
         return Err(unavailable(format!("its endpoint {url} has no TLS")));
     }
+
     let http = web::client(
         net,
         &Method::POST,
@@ -419,6 +433,7 @@ async fn discover(
 async fn token_client(net: &Net, oidc: &Oidc, deadline: Deadline) -> Result<Client, Failure> {
     let mut client = discover(net, oidc, None, deadline).await?;
     let set: Value = fetch(net, oidc, client.config().jwks_uri.clone(), deadline).await?;
+
     // A key of another kind must not make the whole set unreadable.
     let keys = set["keys"]
         .as_array()
@@ -456,6 +471,7 @@ async fn fetch<T: DeserializeOwned>(
             answer.url, answer.status
         )));
     }
+
     serde_json::from_str(&answer.body)
         .map_err(|why| unavailable(format!("{} cannot be read: {why}", answer.url)))
 }
@@ -474,6 +490,7 @@ fn decode(client: &Client, encoded: &str) -> Result<IdToken<Claims>, Failure> {
             "it must be signed with RSA, such as RS256 or PS256",
         ));
     }
+
     let keys = client.jwks.iter().flat_map(|it| &it.keys);
     let mut keys = keys.filter(|key| {
         key.common
@@ -501,6 +518,7 @@ fn verify(
             .ok_or_else(|| refused("the provider has sent none"))?,
     )?;
     let Claims(claims) = token.payload().map_err(refused)?;
+
     // The library would also parse the profile, and refuse a user whose picture is no URL.
     let checked = ["iss", "sub", "aud", "azp", "exp", "iat", "nonce"]
         .into_iter()
@@ -548,6 +566,7 @@ fn groups(claims: &Map<String, Value>, name: &str) -> Option<BTreeSet<String>> {
         let (first, rest) = name.split_once('.')?;
         return groups(claims.get(first)?.as_object()?, rest);
     };
+
     let list = value
         .as_array()
         .map_or(std::slice::from_ref(value), Vec::as_slice);

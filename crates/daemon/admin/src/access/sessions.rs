@@ -78,6 +78,7 @@ impl Sessions {
         {
             sessions.remove(&oldest);
         }
+
         let times_barred = revocations.times_barred(&holder.keys);
         sessions.insert(
             hash(cookie),
@@ -120,6 +121,7 @@ impl Session {
         if now.mono.since(self.began) >= api.sign_in_for {
             return Err(ended("it is older than `api.sign_in_for`"));
         }
+
         match &self.basis {
             Basis::Token(proof) => {
                 login::by_proof(api, std::slice::from_ref(proof), "the token", now.wall)
@@ -143,6 +145,7 @@ impl Session {
         let Some(oidc) = vouched.provider_in(api) else {
             return;
         };
+
         let checked = async {
             let mut asked = Arc::clone(&vouched.asked).lock_owned().await;
             if Clock.mono().since(*asked)
@@ -154,9 +157,11 @@ impl Session {
             {
                 return;
             }
+
             let vouched = Arc::clone(vouched);
             let net = net.clone();
             let oidc = oidc.clone();
+
             // The task outlives the request, so that a late answer is not lost.
             let _ = tokio::spawn(async move {
                 vouched.refresh(&net, &oidc).await;
@@ -164,6 +169,7 @@ impl Session {
             })
             .await;
         };
+
         let _ = tokio::time::timeout(PROVIDER_WAIT, checked).await;
     }
 }

@@ -122,6 +122,7 @@ pub(crate) async fn finish(
             .because("this sign-in was not started in this tab: start it again")
             .into());
     }
+
     let user = limited(provider::redeem(&gate.net(), oidc, &attempt, &code)).await?;
     let holder = gate.unless_revoked(login::by_user(&config.api, oidc, &user)?)?;
     Caller::Remote(Arc::clone(&holder))
@@ -138,6 +139,7 @@ pub(crate) async fn finish(
             show_span(config.api.sign_in_for)
         );
     }
+
     Ok(begin(
         &gate,
         &connection,
@@ -193,6 +195,7 @@ fn begin(
     if let Some(earlier) = gate.cookie(headers) {
         gate.sessions.end(earlier);
     }
+
     gate.actor(&holder, connection).signed_in(method);
     gate.sessions
         .begin(&cookie, holder, basis, &gate.handle.revocations());

@@ -44,6 +44,7 @@ impl Throttle {
         if self.failures.len() >= ADDRESSES_MAX && !self.failures.contains_key(&network) {
             return true;
         }
+
         let failures = self.failures.entry(network).or_default();
         *failures = failures.saturating_add(1);
         *failures > FAILURES_MAX

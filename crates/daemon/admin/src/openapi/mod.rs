@@ -13,6 +13,7 @@ pub(super) fn document(routes: &[Route]) -> Value {
     for route in routes {
         paths[route.path][route.method] = operation(route);
     }
+
     let mut schemas = orders::schemas();
     schemas.extend(answers());
     json!({
@@ -56,6 +57,7 @@ fn operation(route: &Route) -> Value {
     if let Some(body) = route.takes {
         operation["requestBody"] = json!({"required": true, "content": content(body)});
     }
+
     operation
 }
 
@@ -73,9 +75,11 @@ fn parameters(route: &Route) -> Vec<Value> {
             |field: &Field| parameter(field.key, "query", field.required, type_of(&field.shape));
         all.extend(query.fields.iter().map(each));
     }
+
     if route.permission == Permission::OfOrder {
         all.push(parameter("Idempotency-Key", "header", false, "string"));
     }
+
     all
 }
 

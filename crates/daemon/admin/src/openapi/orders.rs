@@ -169,6 +169,7 @@ fn variants<T: DeserializeOwned>(
             description.push(sample);
             continue;
         };
+
         let name: String = tag
             .split('_')
             .map(|verb| verb[..1].to_uppercase() + &verb[1..])
@@ -180,8 +181,10 @@ fn variants<T: DeserializeOwned>(
             Value::Object(fields) => add(name.clone(), struct_variant::<T>(tag, fields)),
             other => field(tag, other),
         };
+
         cases.push(add(name + suffix, record(&json!({tag: content}))));
     }
+
     cases.extend((!description.is_empty()).then(|| json!({"type": "string", "enum": description})));
     json!({"oneOf": cases})
 }

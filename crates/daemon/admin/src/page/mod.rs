@@ -51,6 +51,7 @@ pub(super) fn routes() -> impl Iterator<Item = Route> {
                 answer(&kind, POLICY, (vary, text))
             }
         };
+
         get(path, Permission::Public, file, "A file of the status page")
             .returns(Content::Text(kind))
     });

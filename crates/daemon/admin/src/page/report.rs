@@ -28,12 +28,14 @@ pub fn figures(report: &Report) -> Vec<(&str, String)> {
     if let Some(broke) = report.broke {
         figures.push(("failure began", moment(broke)));
     }
+
     if let Some(known) = report.known {
         figures.push((
             "failure detected",
             moment(known) + &since(after(report.known, report.broke)),
         ));
     }
+
     let started = Some(execution.started);
     let first = report.known.or(report.broke);
     figures.push((
@@ -50,6 +52,7 @@ pub fn figures(report: &Report) -> Vec<(&str, String)> {
             format!("{}, {whole} after the beginning{kept}", moment(moved)),
         ));
     }
+
     let approvals = execution
         .turns
         .iter()
@@ -59,6 +62,7 @@ pub fn figures(report: &Report) -> Vec<(&str, String)> {
     for figure in report.drain.iter().flat_map(Drain::figures) {
         figures.push(figure);
     }
+
     for (key, value) in &report.measured {
         let (what, unit) = match key.as_str() {
             "seconds_without_writer" => ("time without a writer", "s"),
@@ -72,14 +76,17 @@ pub fn figures(report: &Report) -> Vec<(&str, String)> {
         };
         figures.push((what, format!("{value} {unit}")));
     }
+
     if !report.measured.contains_key(LOST_TRANSACTIONS)
         && execution.losses.iter().any(|loss| loss.at_least)
     {
         figures.push(("lost", "an unknown number of transactions".to_owned()));
     }
+
     if let Some(ended) = execution.ended {
         figures.push(("workflow ended", moment(ended)));
     }
+
     figures
 }
 
@@ -140,6 +147,7 @@ pub fn page(report: &Report) -> String {
             escaped(&value)
         );
     }
+
     out.push_str(
         "</dl>\n</section>\n<section class=\"panel\">\n<header><h2>What happened</h2></header>\n\
          <table class=\"steps\">\n\
@@ -160,6 +168,7 @@ pub fn page(report: &Report) -> String {
             escaped(&step.what)
         );
     }
+
     out.push_str("</table>\n</section>\n</main>\n</html>\n");
     out
 }
@@ -169,6 +178,7 @@ fn open_decisions(execution: &ExecutionView) -> String {
     if execution.decisions.is_empty() {
         return String::new();
     }
+
     let mut out = "<section class=\"panel\">\n<header><h2>Waits for an operator</h2></header>\n\
                    <dl class=\"facts\">\n"
         .to_owned();
@@ -180,6 +190,7 @@ fn open_decisions(execution: &ExecutionView) -> String {
         let what = escaped(&decision.describe()).replace('\n', "<br>");
         let _ = writeln!(out, "<dt>{}</dt><dd>{what}</dd>", escaped(&about));
     }
+
     out + "</dl>\n</section>\n"
 }
 

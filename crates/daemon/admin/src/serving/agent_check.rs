@@ -26,11 +26,13 @@ pub(super) async fn serve(mut listener: UntilReplaced, feed: Feed) {
         if open.len() >= Listen::POLLERS_MAX {
             open.retain(|task| !task.is_finished());
         }
+
         // HAProxy sends its line at once, so the oldest connection is the least likely to be a
         // check.
         if open.len() >= Listen::POLLERS_MAX {
             open.pop_front().inspect(|oldest| oldest.abort());
         }
+
         open.push_back(tokio::spawn(answer(stream, feed.clone())));
     }
 }
@@ -39,11 +41,13 @@ async fn answer(mut stream: TcpStream, feed: Feed) {
     let mut line = String::new();
     let mut reader =
         BufReader::with_capacity(LINE_BYTES_MAX, (&mut stream).take(LINE_BYTES_MAX as u64));
+
     // After an error the line has no end, and is refused: a part of a name may be the name of
     // another region.
     let _ = timeout(LINE_WAIT, reader.read_line(&mut line)).await;
     let question = line.strip_suffix('\n').unwrap_or_default().trim();
     let reply = reply(ask(newest(&feed).as_deref(), question, "agent_check"));
+
     // An error only means that the client has gone.
     let _ = stream.write_all(reply.as_bytes()).await;
 }

@@ -56,12 +56,14 @@ impl Subscriber {
             if state.is_replaced {
                 return None;
             }
+
             if let Some(event) = state
                 .snapshot
                 .and_then(|snapshot| self.event(&self.listings.of(snapshot)))
             {
                 return Some(event);
             }
+
             match heartbeat.bound(self.feed.changed()).await {
                 Ok(changed) => changed.ok()?,
                 Err(_) => return Some(vec![HEARTBEAT]),

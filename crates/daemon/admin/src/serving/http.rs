@@ -50,6 +50,7 @@ pub(super) async fn serve(listener: UntilReplaced, feed: Feed) {
             response,
         )
     };
+
     let router = Router::new()
         .route("/v1/serving", get(list))
         .route("/v1/serving/{*question}", get(question).options(question))
@@ -82,11 +83,13 @@ async fn question(State(shared): State<Shared>, uri: Uri) -> Response {
             return problem(StatusCode::NOT_FOUND, &missing.to_string());
         }
     };
+
     let mut body = json!(standing);
     if let Some(snapshot) = snapshot {
         body["table"] = json!(snapshot.generation());
         body["shared_state"] = json!(snapshot.shared_state());
     }
+
     let serves = standing.state == serving::State::Serving;
     (
         if serves {
@@ -126,10 +129,12 @@ async fn stream(
             format!("{STREAMS_MAX} streams are open: ask another site, or poll /v1/serving");
         return problem(StatusCode::TOO_MANY_REQUESTS, &detail);
     };
+
     let resumes = headers
         .get("last-event-id")
         .and_then(|id| id.to_str().ok())
         .map(str::to_owned);
+
     // Without the second header, an nginx in front of the listener holds events back.
     let headers = [
         ("content-type", "text/event-stream"),

@@ -38,6 +38,7 @@ impl ServingPorts {
         if self.http.is_none() && self.agent_check.is_none() {
             return Ok(());
         }
+
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
@@ -49,6 +50,7 @@ impl ServingPorts {
             tokio::net::TcpListener::from_std(socket)
                 .map(|socket| UntilReplaced::new(socket, feed.clone()))
         };
+
         let http = self
             .http
             .map(register)
@@ -99,6 +101,7 @@ fn ask(
         Err(Unanswered::Invalid) => "invalid",
         Err(Unanswered::Missing(_)) => "not_found",
     };
+
     counter!("pointsman_serving_questions_total", "listener" => listener, "result" => result)
         .increment(1);
     answer

@@ -26,12 +26,14 @@ impl Reloader {
             )
         });
         let (config, store, gap) = query.await.map_err(|gone| gone.to_string())?;
+
         // A scheduled job would replace a good backup with an empty one.
         if let Some(gap) = gap {
             return Err(format!(
                 "this site has no shared state, because {gap}; back up another site"
             ));
         }
+
         let store = store.ok_or("this site's store is not open; `pointsman status` shows why")?;
         let pack = move || {
             let file = backup::scratch_file(&config)?;

@@ -56,6 +56,7 @@ struct Basis {
 impl Basis {
     fn of(daemon: &Daemon) -> Self {
         let config = &daemon.setup().config;
+
         // Sites without a shared store have no leader.
         let is_chosen = match config.store.etcd {
             Some(_) => daemon.decides(),
@@ -64,6 +65,7 @@ impl Basis {
                 .first()
                 .is_none_or(|first| *first == config.site.name),
         };
+
         Self {
             setup: Arc::clone(daemon.setup()),
             image: Arc::clone(daemon.publisher().image()),
@@ -133,6 +135,7 @@ impl State {
             has_changed |= seen.revision != region.seen.revision;
             region.seen = seen;
         }
+
         has_changed
     }
 
@@ -176,6 +179,7 @@ impl State {
                  shows how to accept that"
             );
         }
+
         for (region, kinds) in &outcome.unreadable {
             let known = self.outcome.unreadable.get(region);
             for (kind, why) in kinds
@@ -190,6 +194,7 @@ impl State {
                 );
             }
         }
+
         for namespace in &outcome.shrunk {
             warn!(
                 event = "kubernetes.namespace_shrunk", %namespace,
@@ -197,6 +202,7 @@ impl State {
                  strict: true}}` holds such deletions"
             );
         }
+
         let is_final = !outcome.is_waiting && Arc::ptr_eq(&outcome.ledger, &self.outcome.ledger);
         self.outcome = Arc::new(outcome);
         self.basis = is_final.then(|| basis.clone());
@@ -225,9 +231,11 @@ impl State {
             ) else {
                 continue;
             };
+
             if Clock.mono() < region.compare_at {
                 continue;
             }
+
             let name = name.clone();
             let outcome = Arc::clone(&self.outcome);
             let pointing = Arc::clone(&self.pointing.1);
@@ -248,6 +256,7 @@ impl State {
             if writes.is_empty() {
                 region.compare_at = Clock.mono() + RETRY_AFTER;
             }
+
             region.writer.begin(writes, watch.access(), &self.net);
         }
     }
@@ -306,6 +315,7 @@ impl Reloader {
         else {
             return;
         };
+
         // The predecessor of an upgrade has followed the clusters since this process read the file
         // at its start.
         let kept = Kept::of(&self.handle.config());
@@ -332,6 +342,7 @@ impl Reloader {
             } else if Box::pin(self.follow_declared(&mut state)).await.is_err() {
                 return;
             }
+
             // Objects that change without a pause must leave the control loop time for its other
             // work.
             sleep(Clock.mono().since(began).min(TURN_EVERY) / 2).await;
@@ -380,6 +391,7 @@ impl Reloader {
         {
             result = state.reconcile(&basis, accepted).await;
         }
+
         let ledger = Arc::clone(&state.outcome.ledger);
         self.handle.set_ledger(Arc::clone(&ledger)).await?;
         let compiled = &basis.setup.declared.ledger;
@@ -389,11 +401,13 @@ impl Reloader {
             self.redeclare(ledger).await
         };
         result = result.and(state.save(&basis.setup.config).await);
+
         // DNS opens when the view says that all clusters are listed, so their objects must be
         // served first.
         if is_applied == Ok(false) {
             return Ok(());
         }
+
         result = result.and(is_applied.map(drop));
         let now = self.handle.query(|daemon, _| Basis::of(daemon)).await?;
         self.handle
@@ -406,6 +420,7 @@ impl Reloader {
                 .for_each(|region| region.writer = Writer::default());
             return Ok(());
         }
+
         if state.pointing.0 != now.answers {
             state.pointing = (
                 now.answers,
@@ -420,6 +435,7 @@ impl Reloader {
                 .values_mut()
                 .for_each(|region| region.compare_at = Mono::default());
         }
+
         // A status that is written while an older form is served would be wrong.
         if now
             .setup
@@ -429,6 +445,7 @@ impl Reloader {
         {
             state.write_statuses().await;
         }
+
         Ok(())
     }
 
@@ -438,6 +455,7 @@ impl Reloader {
         let Ok(_turn) = timeout(RELOAD_WAIT, self.turn.lock()).await else {
             return Ok(false);
         };
+
         let stopped = |gone: DaemonStopped| gone.to_string();
         let query = self.handle.query(|daemon, _| {
             let keys: Vec<_> = daemon
@@ -468,6 +486,7 @@ impl Reloader {
             .await;
             self.handle.resolved(found).await.map_err(stopped)?;
         }
+
         let compiled = self.catch_up(compiled, &setup).await?;
         let served = setup.config.services.len() - setup.file_config().services.len();
         let is_applied = self
@@ -481,6 +500,7 @@ impl Reloader {
                 served, "GlobalService objects have changed"
             );
         }
+
         Ok(is_applied)
     }
 }

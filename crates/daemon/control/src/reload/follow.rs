@@ -39,6 +39,7 @@ impl Follower {
         let seen = files.stamps();
         let is_due =
             !self.is_being_written(&files) && self.change.poll(&seen, read) == FileAction::Read;
+
         // The configuration may name other files now. These must be stable too.
         let named = if is_due {
             ConfigFiles::find(path)
@@ -63,6 +64,7 @@ impl Follower {
             self.warn_at = None;
             return false;
         };
+
         if now >= *self.warn_at.get_or_insert(now + OPEN_MAX) {
             let file = file.display();
             let span = show_span(OPEN_MAX);
@@ -73,6 +75,7 @@ impl Follower {
             );
             self.warn_at = Some(now + OPEN_MAX * 10);
         }
+
         true
     }
 }
@@ -93,6 +96,7 @@ impl Reloader {
         } else {
             Stamps::new()
         };
+
         self.read.send_replace(stamps);
         Ok(())
     }
@@ -122,10 +126,12 @@ impl Reloader {
             *follower = Follower::default();
             return Ok(());
         }
+
         let mut polling = std::mem::take(follower);
         let path = self.path.clone();
         let read = self.read.borrow().clone();
         let is_paused = self.turn.lock().await.is_rolled_back() || self.is_leaving().await?;
+
         // The files may be on a slow network mount.
         let polled = blocking(move || {
             let due = if is_paused {
@@ -141,18 +147,22 @@ impl Reloader {
                 self.reload_changed(files, seen).await?;
             }
         }
+
         Ok(())
     }
 
     async fn reload_changed(&self, files: ConfigFiles, seen: Stamps) -> Result<(), DaemonStopped> {
         self.fetch_keys().await;
         let mut state = self.turn.lock().await;
+
         // A rollback or an operator's reload may have had the turn first.
         if state.is_rolled_back() || *self.read.borrow() == seen {
             return Ok(());
         }
+
         self.log_reading();
         let request = ReloadRequest::unattended(None, "the files have changed");
+
         // A file that is cut off may lack the key. Restoring that file would then have no effect.
         let prepared = self.prepare(&state, &request).await.and_then(|prepared| {
             if prepared.setup.config.follow {
@@ -161,6 +171,7 @@ impl Reloader {
                 Err(NOT_FOLLOWED.to_owned().into())
             }
         });
+
         // Files that have changed while they were read may be a mixture of two versions. A later
         // poll reads them again.
         let is_stable = blocking(move || files.stamps())
@@ -169,11 +180,14 @@ impl Reloader {
         if !is_stable || self.is_leaving().await? {
             return Ok(());
         }
+
         self.read.send_replace(seen);
+
         // Errors are logged where the reload is refused.
         if let Ok(reloaded) = self.complete(&mut state, request, None, prepared).await {
             info!("reloaded: {}", reloaded.message);
         }
+
         Ok(())
     }
 }

@@ -38,6 +38,7 @@ impl Reloader {
                  fall back to them: {why}"
             );
         }
+
         let config = if is_whole {
             keep_config(Arc::clone(&setup)).await
         } else {
@@ -62,6 +63,7 @@ impl Reloader {
                 })
             });
             let Ok(changed) = changed.await else { return };
+
             // A failure is retried. The store reports a state directory that cannot be written.
             if let Some((version, kept, conditions)) = changed
                 && blocking(move || kept.keep_conditions(&conditions))
@@ -71,6 +73,7 @@ impl Reloader {
             {
                 saved = version;
             }
+
             sleep(CONDITIONS_EVERY).await;
         }
     }
@@ -88,5 +91,6 @@ pub(crate) async fn keep_config(setup: Arc<Setup>) -> Result<(), String> {
              start with an older one: {why}"
         );
     }
+
     kept
 }

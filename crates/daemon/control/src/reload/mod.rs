@@ -71,6 +71,7 @@ impl ReloadRequest {
         let Some(zone) = &self.zone else {
             return Ok(None);
         };
+
         let name =
             Name::parse(zone).map_err(|why| format!("`{zone}` is not a domain name: {why}"))?;
         config
@@ -216,10 +217,12 @@ impl Reloader {
                 self.log_reading();
             }
         }
+
         let mut state = self.turn.lock().await;
         if zone.is_none() {
             self.note_reading().await?;
         }
+
         let prepared = self.prepare(&state, &request).await;
         self.complete(&mut state, request, zone, prepared).await
     }
@@ -237,6 +240,7 @@ impl Reloader {
         {
             return;
         }
+
         let path = self.path.clone();
         if let Ok(Ok((config, _))) = blocking(move || sys::load_config(&path)).await
             && sys::zones_without_keys(&config).next().is_some()
@@ -266,6 +270,7 @@ impl Reloader {
         if let (Err(why), None) = (&mut applied, &zone) {
             why.message.extend(self.warn_of_kept_access().await);
         }
+
         self.handle.saved().await?;
         let outcome = applied.as_ref().map(drop).map_err(Clone::clone);
         self.handle
@@ -275,6 +280,7 @@ impl Reloader {
         if zone.is_none() {
             log_refused(&setup);
         }
+
         unless_refused(&setup, zone.as_ref(), "applied; ", reloaded)
     }
 
@@ -285,6 +291,7 @@ impl Reloader {
         if served.api.credentials.is_empty() && served.api.oidc.is_none() {
             return None;
         }
+
         let path = self.path.clone();
         let kept = match blocking(move || sys::load_config(&path)).await.ok()? {
             Ok((new, _)) => Some(listed(&pointsman_diff::revoked_access(
@@ -294,6 +301,7 @@ impl Reloader {
             .filter(|it| !it.is_empty())?,
             Err(_) => "any API credential".to_owned(),
         };
+
         Some(format!(
             "\nwarning: the reload has not removed {kept}; `pointsman api revoke` ends access at \
              once"
@@ -412,6 +420,7 @@ impl Reloader {
             let _ =
                 spawn_blocking(move || signatures::sign_image(&setup, &image, &keys, None)).await;
         }
+
         Ok(())
     }
 
@@ -475,6 +484,7 @@ impl Reloader {
         if let Some(next) = tried {
             self.begin_trial(state, next).await?;
         }
+
         let prefix = if tried.is_some() { "unconfirmed: " } else { "" };
         let change = (format!("{prefix}{headline}"), request.by.clone());
         match self
@@ -488,6 +498,7 @@ impl Reloader {
                 return Err(why);
             }
         }
+
         self.accept_deletions(deletions.hashes);
         notes.extend(deletions.warnings);
         let (served, kept) = self.keep(zone).await?;
@@ -498,6 +509,7 @@ impl Reloader {
             self.enter(state, next).await?;
             notes.extend(state.instructions(&served));
         }
+
         Ok((served, Reloaded::new(headline, changes, hazards, notes)))
     }
 
@@ -521,6 +533,7 @@ impl Reloader {
                 .collect::<Vec<_>>()
         });
         let in_force = query.await?;
+
         // Reloading one zone leaves the keys as they are, taken from the table: those in the setup
         // may have been rolled since. A zone that was vacant has no keys in force, so that they are
         // made.
@@ -543,7 +556,9 @@ impl Reloader {
             )
             .into());
         }
+
         let (compiled, notes) = self.compile(&setup).await?;
+
         // New alias targets need addresses before the first client asks.
         let next = Arc::clone(&setup);
         let unknown = self
@@ -552,6 +567,7 @@ impl Reloader {
             .await?;
         let mut found = Vec::new();
         let looked_up = aliases::resolve(unknown, &setup.config, &mut found);
+
         // Whatever was not found by then is looked up while the new configuration is served.
         let _ = Clock.deadline(ALIASES_WAIT).bound(looked_up).await;
         self.handle.resolved(found).await?;
@@ -609,6 +625,7 @@ impl Reloader {
             if !compiled.image.lags_by_more_than(INLINE_NAMES_MAX, &updates) {
                 break;
             }
+
             let newer = spawn_blocking(move || compiled.with_updates(&updates, &config)).await;
             compiled = newer.map_err(|why| why.to_string())?;
         }
@@ -646,9 +663,11 @@ fn unless_refused(
         ));
         diagnostics.extend(errors.clone());
     }
+
     if messages.is_empty() {
         return Ok(reloaded);
     }
+
     let rest = if only.is_none() {
         format!("; everything else: {outcome}{}", reloaded.message)
     } else {

@@ -36,6 +36,7 @@ pub(super) async fn changed_checks(old: Arc<Config>, new: Arc<Config>) -> Vec<St
     {
         probes.spawn(group(net.clone(), Arc::clone(&new), id));
     }
+
     for id in checks
         .into_iter()
         .filter(|id| only_reads(&new.checks[*id].kind))
@@ -43,6 +44,7 @@ pub(super) async fn changed_checks(old: Arc<Config>, new: Arc<Config>) -> Vec<St
     {
         probes.spawn(check(net.clone(), Arc::clone(&new), id));
     }
+
     let probed = probes.len();
     let mut notes = Vec::from_iter(probes.join_all().await.into_iter().flatten());
     notes.sort();
@@ -75,6 +77,7 @@ fn changed(old: &Config, new: &Config) -> (Vec<CheckId>, Vec<GroupId>) {
             Vec::from_iter(group.members.iter().map(|it| &it.endpoint))
         )
     };
+
     let groups = new.groups.ids().filter(|id| {
         old.groups
             .id(new.groups.name(*id))

@@ -84,6 +84,7 @@ impl TrialState {
             );
             return request.confirm_within.map_or(Ok(None), |_| Err(refusal));
         }
+
         let pending = self.pending().ok();
         let next = match (request.confirm_within, pending) {
             // Confirming the zone would also end the rollback, and a restart would apply the other
@@ -109,6 +110,7 @@ impl TrialState {
                 Self::new(Some(trial), previous, now)
             }
         };
+
         let changed_zones: Vec<_> = changes
             .records
             .iter()
@@ -140,6 +142,7 @@ impl TrialState {
         let Ok(trial) = self.pending() else {
             return Vec::new();
         };
+
         let zones = served
             .config
             .zones
@@ -237,10 +240,12 @@ impl Reloader {
                 .changed_at_start(change, By::daemon(&reason))
                 .await?;
         }
+
         self.resume(&mut state, origin).await?;
         let Some(diagnostics) = refusal else {
             return Ok(());
         };
+
         let message = format!("{}what was served last stays", diagnostics.render(false));
         let refusal = ReloadRefused::in_files(message, diagnostics);
         self.handle
@@ -270,6 +275,7 @@ impl Reloader {
                 (Some(trial), true)
             }
         };
+
         *state = TrialState {
             is_unsaved: is_new_rollback,
             ..TrialState::new(record, None, Clock.now())
@@ -315,6 +321,7 @@ impl Reloader {
             // Clears the report of a rollback that has failed.
             self.handle.reloaded(None, Ok(()), None).await?;
         }
+
         self.enter(&mut state, TrialState::default()).await?;
         info!(event = "config.confirmed", owner = by.who, "{message}");
         self.handle.confirmed(by).await?;
@@ -354,6 +361,7 @@ impl Reloader {
             reloaded.message += "\nwarning: the rollback is not saved yet, so a restart would undo \
                  it; the log says why";
         }
+
         Ok(reloaded)
     }
 
@@ -384,6 +392,7 @@ impl Reloader {
         if let Some(dial) = dial_changes(&before.config, &setup.config, &conditions).first() {
             return Err(format!("the rollback would undo a dial: {dial}").into());
         }
+
         self.ensure_applicable(&setup).await?;
         let changes = super::compare([&before, &setup], conditions).await?;
         let headline = format!("rolled back: {}", changes.headline());
@@ -408,6 +417,7 @@ impl Reloader {
         if state.is_unsaved {
             self.save_trial(&mut state).await?;
         }
+
         let by = state
             .overdue(Clock.now())
             .map(|it| By::daemon(&format!("not confirmed by {}", it.owner)));
@@ -418,9 +428,11 @@ impl Reloader {
                 POLL_EVERY
             });
         };
+
         let Err(why) = self.restore_previous(&mut state, by).await else {
             return Ok(POLL_EVERY);
         };
+
         // A reload that has succeeded since the last attempt has cleared the alert.
         let is_alerting = self
             .handle
@@ -445,6 +457,7 @@ impl Reloader {
             };
             self.handle.reloaded(None, Err(why), None).await?;
         }
+
         Ok(RETRY_AFTER)
     }
 }

@@ -58,6 +58,7 @@ impl Control {
                 .into_iter()
                 .for_each(|hint| self.daemon.hint(hint, now)),
         }
+
         if let Some((listener, traced)) = self.listener.as_ref().zip(traced) {
             // An error means that the listener has gone.
             let _ = listener.send(traced);
@@ -206,6 +207,7 @@ impl Control {
                         "pointsman stops"
                     );
                 }
+
                 // Dropping the successor kills it and its answer channel, which tells the client
                 // that the upgrade failed.
                 self.successor = None;
@@ -234,6 +236,7 @@ impl Control {
                 .fences
                 .start_round(&self.daemon, Some((request.order, reply)));
         }
+
         let result = self.daemon.order(request, Clock.now());
         self.await_reply(result, reply);
     }
@@ -259,28 +262,34 @@ impl Control {
                     .to_owned(),
             );
         }
+
         // This was checked before the keys were made; orders given since then count too.
         if let Some(why) = refusal(&self.daemon, &setup) {
             return Err(why);
         }
+
         self.systemd.reloading();
         let same_config = Arc::ptr_eq(&old, setup.file_config());
         let doubts = self.daemon.publisher().stale_zones(&setup);
+
         // Reloading one zone does not change what is probed.
         if !same_config && let Some(probes) = self.probes.take() {
             let (probes, reports) = probes.replace(&setup.config).await;
             self.probes = Some(probes);
             inputs.reports = reports;
         }
+
         if let (Some(certificate), Some(files)) = (self.certificate(), &setup.config.tls) {
             certificate.follow(PemFiles::from(files));
             // In the background: a certificate file may be on a mount that hangs.
             tokio::spawn(renew(Arc::clone(certificate)));
         }
+
         self.signatures = Signatures::of(signed.as_ref());
         if !same_config {
             self.durations = Durations::of(&setup.config);
         }
+
         telemetry::start_counters(&setup);
         self.daemon
             .reconfigure_with(setup, &image, description, Some(by));
@@ -338,6 +347,7 @@ impl Control {
         if self.server.as_ref().is_some_and(DnsServer::is_broken) {
             self.give_up("a DNS thread has ended");
         }
+
         self.systemd.alive();
         self.show_status();
         let now = Clock.now();
@@ -357,6 +367,7 @@ impl Control {
         if self.daemon.wants_fences() {
             self.fences.start_round_if_due(&self.daemon);
         }
+
         if now.mono >= self.alive_at {
             self.daemon.keep(ALIVE, &now.wall);
             self.daemon.record_alive(now);

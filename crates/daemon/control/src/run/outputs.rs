@@ -30,8 +30,10 @@ impl Control {
             }
             telemetry::concluded(Clock.mono().since(now.mono));
         }
+
         self.feed.publish_revocations(&self.daemon);
         self.beacon.publish(self.daemon.anycast().announcement());
+
         // A process that was suspended may have lost leadership without knowing it. The current
         // leader site makes these calls.
         let leads = self.shared.as_ref().is_none_or(SharedStore::leads);
@@ -40,6 +42,7 @@ impl Control {
                 self.perform(call);
             }
         }
+
         self.calls
             .call_off(|call| self.daemon.situation().waits_in_vain(call));
         self.calls
@@ -48,11 +51,13 @@ impl Control {
             probes.probe_early(effects.early_probes);
             probes.send_heartbeats(&effects.heartbeats);
         }
+
         if self.server.is_some() {
             self.feed.publish(&self.daemon);
             self.daemon.record_answers(now);
             self.log_gap();
         }
+
         let aftermath = self.daemon.aftermath(now);
         for event in aftermath.events {
             event_log::log(&event);
@@ -61,6 +66,7 @@ impl Control {
                 let _ = listener.send(TraceEvent::Event(event));
             }
         }
+
         for over in aftermath.settled {
             telemetry::execution_over(&over.workflow, over.state);
             info!(
@@ -73,21 +79,25 @@ impl Control {
                 over.state
             );
         }
+
         for notice in aftermath.notices {
             self.notices.send(notice, &self.daemon.setup().config);
         }
+
         if let Some(write) = aftermath.write {
             self.write(write);
         }
         if let Some(work) = aftermath.shared {
             self.share(work);
         }
+
         for (order, reply) in aftermath.replies {
             if let Some(client) = self.replies.remove(&order) {
                 // An error means that the client has gone; the order stays in force.
                 let _ = client.send(reply);
             }
         }
+
         self.wake = aftermath.wake;
     }
 

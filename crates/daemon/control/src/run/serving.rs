@@ -31,6 +31,7 @@ impl Control {
         {
             return;
         }
+
         let first_round = self.daemon.senses().first_round_over();
         let patience = if self.daemon.is_catching_up() {
             CATCH_UP_MAX
@@ -38,6 +39,7 @@ impl Control {
             Duration::ZERO
         };
         let late = Clock.mono() >= self.open_at + patience;
+
         // Orders that were given elsewhere meanwhile must count from the first answer on. Alias
         // targets need their addresses, and zones need their dynamic updates.
         let has_updates = self.daemon.amendment().is_none();
@@ -51,6 +53,7 @@ impl Control {
         let Some(sockets) = self.sockets.take() else {
             return;
         };
+
         let addresses = sockets.udp_addresses();
         let limits = self.daemon.setup().config.dns.clone();
         let opened = Clock.now();
@@ -69,9 +72,11 @@ impl Control {
             }
             Err(why) => return self.give_up(&format!("DNS cannot be served: {why}")),
         }
+
         self.daemon.serves(true);
         self.feed.publish(&self.daemon);
         self.daemon.record_answers(opened);
+
         // The next turn writes that frame.
         self.wake = Some(opened.mono);
         if matches!(self.daemon.storage().knowledge(), Some(Knowledge::Older(_))) {
@@ -80,6 +85,7 @@ impl Control {
                 "the shared store cannot be used: DNS is served from this site's copy"
             );
         }
+
         let basis = match (first_round, self.fresh) {
             (true, _) => "after the first round of checks",
             (_, true) => "from the state of the previous process",
@@ -99,6 +105,7 @@ impl Control {
                 "some checks have not answered yet; `pointsman status` shows which"
             );
         }
+
         let _ = self.serving.send(true);
         self.systemd.ready();
         self.show_status();
@@ -117,6 +124,7 @@ impl Control {
             line +=
                 "; files were refused, so a saved configuration is running: see `pointsman status`";
         }
+
         let down = reported.listener_faults().iter().filter(|it| it.is_down);
         line.extend(down.map(|it| format!("; `{}` serves no clients", it.listener)));
         if line != self.shown_status {
@@ -143,6 +151,7 @@ impl Control {
                 );
             }
         }
+
         self.logged_gap = gap.cloned();
     }
 
@@ -251,10 +260,12 @@ impl Control {
                 "calls are still under way; their outcome is checked at the next start"
             );
         }
+
         self.calls.abort();
         self.socket_tests = None;
         self.leave(true).await;
         self.end_recording(FrameKind::Stop);
+
         // Dropping these joins their threads, which would block this one.
         let server = self.server.take();
         let store = self.store.take();

@@ -96,6 +96,7 @@ impl Control {
                 } else {
                     format!("{why}; fix that, then restart the daemon")
                 };
+
                 error!(
                     target: LOG_TARGET,
                     %why,
@@ -104,10 +105,12 @@ impl Control {
                 (None, Some(why))
             }
         };
+
         let seed = u64::from_ne_bytes(
             ring::rand::generate::<[u8; 8]>(&ring::rand::SystemRandom::new())
                 .map_or([7; 8], |random| random.expose()),
         );
+
         // Every process stores at least when it was alive.
         let is_empty = alive.is_none() && restored.head == 0;
         let mut daemon = Daemon::new(
@@ -122,6 +125,7 @@ impl Control {
         if succeeds {
             daemon.succeeds();
         }
+
         let shared = setup.config.store.etcd.clone().map(|etcd| {
             let instance = instance.unwrap_or_else(|| {
                 let name = format!("{:016x}", fastrand::Rng::with_seed(seed).u64(..));
@@ -134,6 +138,7 @@ impl Control {
         if service.is_some() || (succeeds && sockets.is_some()) {
             daemon.continues_to_serve();
         }
+
         if new && shared.is_none() {
             let directory = setup.config.state_directory().display();
             warn!(
@@ -144,6 +149,7 @@ impl Control {
                  are unknown"
             );
         }
+
         daemon.begin_reading_fences(new, now);
         let fresh = daemon.situation().knows_every_region() && is_fresh(alive, now);
         let signed = signatures::with_updates(signed, &setup, daemon.publisher().image()).await;
@@ -165,6 +171,7 @@ impl Control {
             }
             None => (None, None, Arc::new(ArcSwap::new(compiled))),
         };
+
         let net = Net::new();
         let guards = shared.as_ref().zip(setup.config.store.etcd.clone());
         let guards = guards.map_or_else(Guards::default, |(shared, etcd)| {
@@ -233,5 +240,6 @@ fn is_fresh(alive: Option<pointsman_base::Timestamp>, now: Now) -> bool {
             rounded_span(age)
         );
     }
+
     age.is_some_and(|age| age <= FRESH)
 }

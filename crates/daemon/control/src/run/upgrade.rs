@@ -74,6 +74,7 @@ impl Control {
         let Some(succession) = self.succession.clone() else {
             return;
         };
+
         info!(
             target: LOG_TARGET,
             event = "daemon.upgrading",
@@ -124,6 +125,7 @@ impl Control {
         if upgrade.has_waited && upgrade.reply.is_closed() {
             return fail_upgrade("the command that requested it has ended", upgrade.reply);
         }
+
         let obstacle = self.obstacle();
         match (
             upgrade.waiting.action(obstacle.as_ref(), Clock.mono()),
@@ -133,6 +135,7 @@ impl Control {
                 let Some(successor) = upgrade.successor else {
                     return;
                 };
+
                 let id = successor.id();
                 let calls = self.calls.len();
                 info!(
@@ -165,6 +168,7 @@ impl Control {
             }
             _ => {}
         }
+
         self.upgrade = Some(upgrade);
     }
 
@@ -218,6 +222,7 @@ impl Control {
                     arrived
                         .drain(..)
                         .for_each(|report| self.report(report, now));
+
                     // This only publishes tables: the daemon has no store, and starts no stage
                     // while it is stopping.
                     if self.daemon.has_news() {
@@ -227,6 +232,7 @@ impl Control {
                 Some(message) = messages.recv() => asked_to_stop |= self.answer_during_handover(message),
             }
         };
+
         let failed = match taken {
             Ok((Ok(()), successor)) => {
                 let id = successor.id();
@@ -257,6 +263,7 @@ impl Control {
                     stopped.await
                 });
                 self.stop_probes().await;
+
                 // Control clients that have connected to this process are still answered.
                 loop {
                     tokio::select! {
@@ -264,6 +271,7 @@ impl Control {
                         Some(message) = messages.recv() => drop(self.answer_during_handover(message)),
                     }
                 }
+
                 self.end().await;
                 return Ended::For(DaemonEnd::Succeeded);
             }
@@ -272,12 +280,14 @@ impl Control {
             }
             Err(broken) => format!("the upgrade panicked: {broken}"),
         };
+
         fail_upgrade(&failed, reply);
         self.stop_probes().await;
         if asked_to_stop {
             self.end().await;
             return Ended::For(DaemonEnd::Stopped);
         }
+
         self.again()
     }
 
@@ -348,6 +358,7 @@ impl Control {
             | ControlMessage::Established => {}
             ControlMessage::Stop => return true,
         }
+
         false
     }
 }

@@ -18,6 +18,7 @@ pub fn render_answers(ledger: &AnswerTotals) -> String {
     let Some(layout) = ledger.layout() else {
         return String::new();
     };
+
     let beyond = layout.split_at_series_max().1.len();
     let mut text = format!(
         "# HELP {OVERFLOW} Services beyond dns.count_answers.series_max, which are added up as \
@@ -40,5 +41,6 @@ pub fn render_answers(ledger: &AnswerTotals) -> String {
             "{ANSWERS}{{service=\"{service}\",region=\"{region}\"}} {answers}"
         );
     }
+
     text + "\n"
 }

@@ -23,6 +23,7 @@ pub(super) fn refresh(daemon: &Daemon) {
     let Some(view) = daemon.reported().declared_view(daemon.setup()) else {
         return;
     };
+
     gauge!("pointsman_kubernetes_objects", "state" => "served").set(view.served as f64);
     gauge!("pointsman_kubernetes_objects", "state" => "rejected").set(view.rejected.len() as f64);
     for cluster in &view.clusters {

@@ -18,6 +18,7 @@ pub(crate) fn start_counters(setup: &Setup) {
     ] {
         counter!(rare).increment(0);
     }
+
     for (region, to) in config
         .regions
         .names()
@@ -26,6 +27,7 @@ pub(crate) fn start_counters(setup: &Setup) {
         counter!("pointsman_flips_total", "region" => region.to_owned(), "to" => to.as_str())
             .increment(0);
     }
+
     for workflow in &setup.workflows {
         let name = ("workflow", workflow.name.clone());
         for state in [
@@ -37,6 +39,7 @@ pub(crate) fn start_counters(setup: &Setup) {
             let labels = [name.clone(), ("state", state_label(state).to_owned())];
             counter!("pointsman_executions_total", &labels).increment(0);
         }
+
         for stage in workflow.stages.iter().chain(&workflow.finally) {
             for outcome in Outcome::KINDS {
                 let labels = [
@@ -48,6 +51,7 @@ pub(crate) fn start_counters(setup: &Setup) {
             }
         }
     }
+
     let refused = |to: &'static str, own: &[&'static str]| {
         for why in [
             "closed",
@@ -63,6 +67,7 @@ pub(crate) fn start_counters(setup: &Setup) {
             counter!("pointsman_push_refused_total", "to" => to, "why" => *why).increment(0);
         }
     };
+
     if config
         .workflows
         .iter()
@@ -70,6 +75,7 @@ pub(crate) fn start_counters(setup: &Setup) {
     {
         refused("workflow", &[]);
     }
+
     for (id, _) in config
         .checks
         .iter()
@@ -81,6 +87,7 @@ pub(crate) fn start_counters(setup: &Setup) {
             counter!("pointsman_push_reports_total", "check" => check, "says" => says).increment(0);
         }
     }
+
     let mut loads = config
         .regions
         .values()
@@ -88,6 +95,7 @@ pub(crate) fn start_counters(setup: &Setup) {
     if loads.any(|load| matches!(load.source, LoadSource::Push { .. })) {
         refused("load", &["busy", "too_soon", "unexpected"]);
     }
+
     for name in config.alertmanagers.keys() {
         refused("alertmanager", &["unexpected"]);
         counter!("pointsman_alertmanager_notifications_total", "alertmanager" => name.clone())
@@ -147,6 +155,7 @@ pub(crate) fn keep(daemon: &Daemon, durations: &Durations) {
     for outcome in ["hint", "idle_timeout", "over_budget"] {
         counter!("pointsman_held_connections_closed_total", "outcome" => outcome).increment(0);
     }
+
     if daemon.publisher().signed().is_some() {
         for name in SIGNING {
             gauge!(name).increment(0.0);

@@ -34,9 +34,11 @@ pub(super) fn refresh(daemon: &Daemon, now: Now) {
             ];
             gauge!("pointsman_pool_addresses", &labels).set(count as f64);
         }
+
         gauge!("pointsman_pool_below_minimum", "pool" => name, "region" => region)
             .set(f64::from(pool.below_minimum));
     }
+
     let drains = daemon.traffic().drains();
     let services = drains
         .keys()

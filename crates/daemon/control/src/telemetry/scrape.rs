@@ -30,6 +30,7 @@ pub fn refresh(daemon: &Daemon, running: &Running) {
         };
         set("pointsman_mode", &[("mode", label)], mode == config.mode);
     }
+
     gauge!("pointsman_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     gauge!("pointsman_config_reload_success").set(bit(daemon
         .reported()
@@ -49,6 +50,7 @@ pub fn refresh(daemon: &Daemon, running: &Running) {
     if let Some(ends) = running.certificate_ends {
         gauge!("pointsman_tls_certificate_expiry_timestamp_seconds").set(ends.as_second() as f64);
     }
+
     for (name, credential) in &config.api.credentials {
         if let Some(expires) = credential.expires {
             gauge!(
@@ -58,6 +60,7 @@ pub fn refresh(daemon: &Daemon, running: &Running) {
             .set(expires.as_second() as f64);
         }
     }
+
     counter!("pointsman_journal_facts_lost_total").absolute(daemon.storage().facts_given_up());
     sites(daemon);
     regions(daemon, config);
@@ -81,6 +84,7 @@ pub fn refresh(daemon: &Daemon, running: &Running) {
     {
         counter!("pointsman_notify_total", "outcome" => outcome).absolute(count);
     }
+
     keys(daemon.reported().signed_zones(), running.now.wall);
     geo(daemon);
     queries(running);
@@ -103,17 +107,20 @@ fn sites(daemon: &Daemon) {
             gauge!("pointsman_site_clock_offset_seconds", &labels).set(offset as f64 / 1000.0);
         }
     }
+
     if let Some(knowledge) = daemon.storage().knowledge() {
         for name in Knowledge::NAMES {
             gauge!("pointsman_shared_state", "condition" => name)
                 .set(bit(name == knowledge.as_str()));
         }
     }
+
     gauge!("pointsman_store_behind").set(bit(daemon.storage().is_recovering()));
     if let Some(usage) = daemon.storage().store_usage() {
         gauge!("pointsman_store_size_bytes").set(usage.bytes as f64);
         gauge!("pointsman_store_quota_bytes").set(usage.quota_or_default() as f64);
     }
+
     // A workflow can have several triggers for one region.
     let mut stalls = std::collections::BTreeMap::new();
     daemon
@@ -155,6 +162,7 @@ fn regions(daemon: &Daemon, config: &Config) {
                 state.health() == health,
             );
         }
+
         set(
             "pointsman_region_outvoted",
             &[("region", name)],
@@ -167,6 +175,7 @@ fn regions(daemon: &Daemon, config: &Config) {
                 *duty == each,
             );
         }
+
         let generation = state.known().map_or(0, |known| known.generation);
         gauge!("pointsman_region_generation", "region" => name.to_owned()).set(generation as f64);
     }
@@ -211,6 +220,7 @@ fn checks(daemon: &Daemon, config: &Config, running: &Running) {
                 state.verdict() == verdict,
             );
         }
+
         let unknown = daemon.senses().unmeasured(config, id, running.now.mono);
         let unknown = unknown.map(|(span, _)| span).unwrap_or_default();
         let intervals = unknown.as_secs_f64() / spec.schedule.interval.as_secs_f64();
@@ -224,6 +234,7 @@ fn groups(daemon: &Daemon, config: &Config) {
         let Some((judgement, _)) = &daemon.senses().groups[id].judgement else {
             continue;
         };
+
         for standing in Standing::ALL {
             let labels = [("group", name), ("state", standing.as_str())];
             set(
@@ -232,7 +243,9 @@ fn groups(daemon: &Daemon, config: &Config) {
                 judgement.verdict == standing,
             );
         }
+
         let evidence = &judgement.evidence;
+
         // Without a measurement there is no margin, neither a good nor a bad one.
         let margin = if judgement.verdict.is_measured() {
             evidence.margin as f64
@@ -253,6 +266,7 @@ fn groups(daemon: &Daemon, config: &Config) {
             let sides = evidence.sides.map_or(f64::NAN, |sides| sides as f64);
             gauge!("pointsman_cluster_sides", "group" => name.to_owned()).set(sides);
         }
+
         let parts = [
             ("total", evidence.parts_total),
             ("lost", evidence.parts_lost),
@@ -276,6 +290,7 @@ fn groups(daemon: &Daemon, config: &Config) {
                     .set(lag);
             }
         }
+
         if config.clusters[config.groups[id].cluster]
             .kind
             .parts()
@@ -296,6 +311,7 @@ fn services(daemon: &Daemon, config: &Config) {
         let Some(choice) = daemon.traffic().choice(id) else {
             continue;
         };
+
         // The shares are those for clients of unknown location: how many clients there are in each
         // place is not known.
         let shares = choice
@@ -311,6 +327,7 @@ fn services(daemon: &Daemon, config: &Config) {
             gauge!("pointsman_service_share", "service" => name.to_owned(), "region" => region)
                 .set(share);
         }
+
         gauge!("pointsman_service_ttl_seconds", "service" => name.to_owned()).set(f64::from(
             daemon
                 .aliases()
@@ -345,6 +362,7 @@ fn workflows(daemon: &Daemon, running: &Running) {
                 state == each,
             );
         }
+
         for each in [
             State::Running,
             State::Paused,
@@ -361,10 +379,12 @@ fn workflows(daemon: &Daemon, running: &Running) {
             gauge!("pointsman_executions", &labels).set(count.count() as f64);
         }
     }
+
     for (workflow, ended) in daemon.situation().passed_drills() {
         gauge!("pointsman_drill_passed_timestamp_seconds", "workflow" => workflow)
             .set(ended.as_second() as f64);
     }
+
     // An obligation outlives a reload that removes its region.
     let mut regions: std::collections::BTreeSet<&str> =
         obligations.iter().map(|owed| owed.place()).collect();
@@ -376,6 +396,7 @@ fn workflows(daemon: &Daemon, running: &Running) {
             .count();
         gauge!("pointsman_obligations_open", "region" => region.to_owned()).set(owed as f64);
     }
+
     for cluster in daemon.oversight().watched_databases() {
         for kind in AlertKind::ALL {
             let labels = [("cluster", cluster), ("kind", kind.as_str())];
@@ -399,6 +420,7 @@ fn protection(daemon: &Daemon) {
         let Some(protected) = view.protected else {
             continue;
         };
+
         set(
             "pointsman_database_protected",
             &[("cluster", &view.cluster)],
@@ -419,6 +441,7 @@ fn readiness(daemon: &Daemon) {
         let Some(worst) = Rehearsal::worst(&of.rehearsals) else {
             continue;
         };
+
         for result in Rehearsal::LABELS {
             set(
                 "pointsman_workflow_rehearsal",
@@ -426,12 +449,14 @@ fn readiness(daemon: &Daemon) {
                 result == worst.label(),
             );
         }
+
         let seconds = worst
             .within_seconds
             .map_or(f64::NAN, |seconds| seconds as f64);
         gauge!("pointsman_workflow_recovery_seconds", "workflow" => of.workflow.clone())
             .set(seconds);
     }
+
     let config = &daemon.setup().config;
     let faults = daemon.site_faults();
     for channel in config.channels.keys() {
@@ -450,6 +475,7 @@ fn zones(daemon: &Daemon) {
         gauge!("pointsman_zone_shrunk_timestamp_seconds", "zone" => zone.to_string())
             .set(shrinkage.as_second() as f64);
     }
+
     for zone in pointsman_report::zones(daemon) {
         let name = zone.name;
         gauge!("pointsman_zone_serial", "zone" => name.clone()).set(f64::from(zone.serial));
@@ -490,6 +516,7 @@ fn keys(zones: &[ZoneKeysView], now: pointsman_base::Timestamp) {
             let is = f64::from(u8::from(view.parent.as_str() == says));
             gauge!("pointsman_dnssec_parent", "zone" => zone.clone(), "says" => says).set(is);
         }
+
         let well = f64::from(u8::from(view.trouble.is_none()));
         gauge!("pointsman_dnssec_keys_well", "zone" => zone.clone()).set(well);
         let next = view.next.map_or(0.0, |next| next.as_second() as f64);
@@ -584,8 +611,10 @@ mod tests {
                         "{round}: {lasting}: {text}"
                     );
                 }
+
                 sleep(idle / 2 + Duration::from_millis(10));
             }
+
             assert!(!shown.render().contains("pointsman_region_gone"));
         });
     }

@@ -63,6 +63,7 @@ impl Daemon {
             if self.balance(now.mono) {
                 moved.extend(&self.step_traffic(now));
             }
+
             self.start_followers(now);
             let waits = self.evaluate_triggers(now) | self.advance_evacuation(now);
             self.oversee(now);
@@ -70,6 +71,7 @@ impl Daemon {
                 break;
             }
         }
+
         let outputs = self.triggers.watch_for_stalls(situation!(self), now);
         self.emit(outputs);
         let facts = (&self.reported, &self.triggers, &self.evacuations);
@@ -80,6 +82,7 @@ impl Daemon {
         if has_changed {
             self.impediments.keep(&mut self.storage);
         }
+
         if let Some(rehearsed) = &self.reported.rehearsed {
             let outputs = self.rehearsal_alarm.review(
                 &rehearsed.rehearsals,
@@ -89,12 +92,14 @@ impl Daemon {
             );
             self.emit(outputs);
         }
+
         self.events.extend(
             self.anycast
                 .follow_site_orders(&self.setup, &mut self.storage, now),
         );
         self.anycast.advise(situation!(self), now);
         self.moved.extend(&moved);
+
         // Changed addresses of alias targets have their own event.
         moved.answers.extend(&self.aliases.take_changed());
         self.recorder.note_moved(&moved);
@@ -118,6 +123,7 @@ impl Daemon {
             effects.publish = Some(table);
             self.events.extend(events);
         }
+
         effects.early_probes = self.senses.take_early_probes(&self.setup.config);
         effects
     }
@@ -128,6 +134,7 @@ impl Daemon {
         for id in moved.places.iter() {
             edit_traffic!(self, keep_service(id));
         }
+
         self.events.extend(situation!(self).report_answers(
             &self.aliases,
             &self.publisher,
@@ -176,6 +183,7 @@ impl Daemon {
             }
             write = self.storage.next_write(&mut self.updates, now.mono);
         }
+
         let wake = self.wake(now);
         let settled = std::mem::take(&mut self.settled);
         Aftermath {
@@ -213,6 +221,7 @@ impl Daemon {
             let blind = blind.is_some();
             self.events.push(Event::Blind { blind, description });
         }
+
         let sites = self.storage.sites();
         let passed = LazyCell::new(|| sites.map(Sites::first_passes).unwrap_or_default());
         let probation = self
@@ -221,6 +230,7 @@ impl Daemon {
         if let Some(probation) = probation {
             self.storage.put_local(Probation::KEY, probation);
         }
+
         let turns = self.senses.turns(&config, now);
         for flip in turns.regions {
             let region = config.regions.name(flip.region).to_string();
@@ -233,20 +243,24 @@ impl Daemon {
                 why: flip.why,
             });
         }
+
         for (key, known) in turns.scopes {
             self.storage.put_local(StateKey::Region(&key), &known);
         }
+
         for (id, members) in turns.pools {
             let pool = config.pools.name(id).to_string();
             self.storage.keep_pool(&config, &self.senses, &pool);
             if members.is_empty() {
                 continue;
             }
+
             self.events.push(Event::Pool {
                 pool,
                 description: self.senses.describe_pool_change(&config, id, &members),
             });
         }
+
         for (service, flip) in turns.places {
             self.events.push(Event::Place {
                 service: config.services.name(service).to_string(),
@@ -256,6 +270,7 @@ impl Daemon {
                 why: flip.why,
             });
         }
+
         for (place, state) in &self.senses.places {
             let kept = self.kept_places.entry(*place).or_default();
             if let Some(known) = state
@@ -269,6 +284,7 @@ impl Daemon {
                 *kept = Some(known.clone());
             }
         }
+
         for region in config.regions.ids() {
             let known = self.senses.regions[region].known();
             let differs = differs(known, self.kept[region].as_ref());
@@ -287,6 +303,7 @@ impl Daemon {
         if flip.from.is_bad() && flip.to.serves() {
             self.engine.nudge(region);
         }
+
         if flip.to.is_bad() {
             stop_drills(
                 &mut self.engine,
@@ -332,9 +349,11 @@ impl Daemon {
             self.homes
                 .settle(&self.setup.config, *service, entry, &mut self.storage);
         }
+
         if !verdicts.is_empty() {
             self.outside.staying = self.homes.staying();
         }
+
         !verdicts.is_empty()
     }
 
@@ -346,6 +365,7 @@ impl Daemon {
         if self.storage.sites().is_some_and(|sites| !sites.leads()) {
             return false;
         }
+
         self.engine.withdraw(self.situation().reconsider(now));
         let mut again = false;
         for step in self.engine.advance(now, &gate, &mut self.rng) {
@@ -381,10 +401,12 @@ impl Daemon {
                                 let is_crashing = self.situation().is_crashing(&op.cluster);
                                 op.sighted_writers =
                                     self.oversight.sighted_writers(&op.cluster, is_crashing);
+
                                 // A check of a request waits for these servers to return.
                                 if op.sent_request().is_none() {
                                     op.refusing = self.refusals.lasting(&op.cluster, now.mono);
                                 }
+
                                 self.oversight.add_last_promotion(&self.engine, op);
                                 add_rejoins(&self.setup, &self.engine, op, Some(&call.execution));
                             }
@@ -396,11 +418,13 @@ impl Daemon {
                             }
                             _ => {}
                         }
+
                         effects.calls.push(call);
                     }
                 },
             }
         }
+
         self.end_steps() || again
     }
 
@@ -438,6 +462,7 @@ impl Daemon {
 
     fn wake(&self, now: Now) -> Option<Mono> {
         let due = |watch: &Watch| watch.state.due_in(watch.trigger(&self.setup), now.mono);
+
         // A trigger that is due and has not started waits for something other than time.
         let due = self
             .triggers
@@ -482,6 +507,7 @@ impl Daemon {
         if self.stopping || self.storage.is_held() {
             return Vec::new();
         }
+
         if std::mem::take(&mut self.notices.stale) {
             for key in
                 self.notices
@@ -490,6 +516,7 @@ impl Daemon {
                 self.storage.remove_local(key);
             }
         }
+
         self.notices.take_due(&self.setup, &self.storage, now)
     }
 
@@ -500,12 +527,14 @@ impl Daemon {
         for cluster in self.writers.take_relocated() {
             self.oversight.end_protection(&cluster, now);
         }
+
         for cluster in self.oversight.take_probed(now) {
             self.oversee_database(&cluster, now);
             self.oversight
                 .update_protection(&self.positions, &cluster, now);
             self.evaluate_returns(&cluster, now);
         }
+
         let outputs = self.oversight.report_and_store(&mut self.storage, now);
         self.emit(outputs);
     }
@@ -517,6 +546,7 @@ impl Daemon {
         else {
             return;
         };
+
         let (events, restores) = if self.storage.decides() {
             self.oversight
                 .act_on(&mut self.engine, cluster, &review, now)
@@ -530,10 +560,12 @@ impl Daemon {
         else {
             return;
         };
+
         for change in changes {
             self.events
                 .push(self.planner().alert_event(cluster, change, now));
         }
+
         if self.storage.decides() && self.setup.config.mode != Mode::Observe {
             for kind in AlertKind::ALL {
                 if self.oversight.must_notify(
@@ -568,6 +600,7 @@ impl Daemon {
                 self.recorder.note_dialled(id);
             }
         }
+
         if let Some(frame) = self.recorder.frame(Sources {
             setup: &self.setup,
             senses: &self.senses,
@@ -608,6 +641,7 @@ impl Daemon {
         let Some(sites) = self.storage.sites() else {
             return;
         };
+
         match sites.cut_off().map(str::to_owned) {
             Some(why) if sites.leads() => self.cease_to_lead(&why, now),
             // It has taken the key `leader` in order to write its copy.
@@ -616,6 +650,7 @@ impl Daemon {
             }
             _ => {}
         }
+
         if self.storage.decides()
             && let Some((report, sites)) =
                 self.site_reporter().report().zip(self.storage.sites_mut())
@@ -626,6 +661,7 @@ impl Daemon {
                 self.tell_engine(&flip);
             }
         }
+
         self.storage.settle_outcomes(&self.setup, &mut self.engine);
     }
 
@@ -634,6 +670,7 @@ impl Daemon {
         let Some(sites) = self.storage.leader_mut() else {
             return;
         };
+
         sites.share(StateKey::Automation, self.off.as_ref());
         self.publisher
             .zones
@@ -664,11 +701,13 @@ impl Daemon {
         let Some(events) = self.balancer.rebalance(situation!(self), now) else {
             return false;
         };
+
         self.events.extend(events);
         match self.balancer.state() {
             Some(state) => self.storage.put_local(steering::KEY.to_owned(), &state),
             None => self.storage.remove_local(steering::KEY.to_owned()),
         }
+
         self.traffic
             .set_allowances(self.balancer.allowances(&self.setup.config))
     }
@@ -724,6 +763,7 @@ impl Daemon {
                     .and_then(|(plan, cause)| self.engine.start(plan, cause, &gate, &mut self.rng));
                 self.triggers.note_start(position, occasion, started);
             }
+
             others_wait |= self.triggers.all()[position].state.waits() != before.waits();
             if self.storage.decides() {
                 let outputs = self
@@ -732,6 +772,7 @@ impl Daemon {
                 self.emit(outputs);
             }
         }
+
         others_wait
     }
 
@@ -771,6 +812,7 @@ impl Daemon {
                     self.triggers.note_return_start(started)
                 }
             };
+
             let outputs =
                 self.triggers
                     .set_return_state(situation!(self), workflow, trigger, state, now);

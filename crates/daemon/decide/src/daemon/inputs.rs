@@ -174,6 +174,7 @@ impl Daemon {
         {
             self.heartbeats.push((group, writer));
         }
+
         let was_stuck = self.nodes.was_stuck(name);
         self.oversight
             .share_rewinds(&mut self.positions, &self.storage, name);
@@ -183,12 +184,14 @@ impl Daemon {
         self.refusals.round(&config, &round, now.mono);
         let needs_heartbeat = config.clusters[cluster].kind.heartbeat().is_some()
             && (was_stuck || self.senses.groups[group].has_stuck_writer());
+
         // A blind site would wrongly record all nodes as unreachable.
         if self.senses.self_check.blind().is_none()
             && let Some((key, nodes)) = self.nodes.take(&config, &round, needs_heartbeat, now)
         {
             self.storage.put_local(key, nodes);
         }
+
         self.oversight.oversee_round(
             &self.setup,
             &self.senses,
@@ -227,6 +230,7 @@ impl Daemon {
         {
             self.writers.promoted(&op.cluster, &op.region);
         }
+
         self.notices.channels.note_call(call, &outcome);
         self.oversight
             .oversee_outcome(&self.storage, call, &outcome);
@@ -237,11 +241,13 @@ impl Daemon {
             self.arming.reread_fences(&mut self.engine);
             self.notices.stale = true;
         }
+
         if let Some(sites) = self.storage.sites_mut()
             && let Some(late) = LateOutcome::of(call, &outcome)
         {
             sites.keep_outcome(late);
         }
+
         self.engine.outcome(call, outcome)
     }
 
@@ -417,6 +423,7 @@ impl Daemon {
         if let Some(conditions) = &present.conditions {
             self.traffic.assume(config, conditions, now.mono);
         }
+
         self.balancer = Balancer::restored(&present.state).without_rounds();
         self.traffic
             .set_allowances(self.balancer.allowances(config));
@@ -444,6 +451,7 @@ impl Daemon {
         let Some(sites) = self.storage.sites_mut() else {
             return;
         };
+
         sites.note_event(&event);
         match event {
             SharedEvent::Reading | SharedEvent::Usage(_) | SharedEvent::Trouble(_) => {}
@@ -467,12 +475,14 @@ impl Daemon {
         let Some(sites) = self.storage.sites_mut() else {
             return;
         };
+
         let rest = sites.join(&self.setup.config, content, now);
         let tables = sites.peer_tables();
         self.apply_site_keys(rest, now);
         if let Some(sites) = self.storage.sites_mut() {
             sites.drop_outdated_spill(tables);
         }
+
         self.review_store(true, now);
     }
 
@@ -480,6 +490,7 @@ impl Daemon {
         let Some(sites) = self.storage.sites_mut() else {
             return;
         };
+
         let (durable, rest) = sites.sort_changes(changes, now);
         self.apply_shared(&durable, now);
         let orders = self.apply_site_keys(rest, now);
@@ -500,6 +511,7 @@ impl Daemon {
                 .map(|sites| sites.apply_site_key(key, text.as_deref(), now));
             self.apply_changes(changes.unwrap_or_default(), now);
         }
+
         let orders = keys
             .into_iter()
             .filter(|(key, _)| matches!(Key::parse(key), Key::Order(_)));
@@ -586,12 +598,14 @@ impl Daemon {
         if changes.is_empty() {
             return;
         }
+
         let local = sites.update_copy(changes);
         let leads = sites.leads();
         if !leads {
             self.updates.follow_copy(sites, changes);
             self.storage.follow_head();
         }
+
         self.apply_changes(local, now);
         for (key, text) in changes {
             if let (Key::State(StateKey::Other(key)), false) = (Key::parse(key), leads) {
@@ -614,9 +628,11 @@ impl Daemon {
                 _ => {}
             }
         }
+
         if let Some((first, settled)) = self.storage.shared_written(&mut self.updates, now) {
             self.engine_stored(first, settled, now);
         }
+
         let concerns_engine = |(key, _): &(String, _)| Key::parse(key) == Key::Journal;
         if let Some(sites) = self.storage.sites()
             && !leads
@@ -646,6 +662,7 @@ impl Daemon {
         let Some(owed) = sites.prepare_to_lead() else {
             return;
         };
+
         let logged = self.events.len();
         edit_traffic!(self, resync(&mut self.oversight, &mut self.publisher, now));
         if !owed.is_empty() {
@@ -653,12 +670,14 @@ impl Daemon {
             // reported below, before any answer changes.
             self.events.truncate(logged);
         }
+
         let Some((state, failure)) =
             self.storage
                 .begin_term(&mut self.engine, &mut self.rng, resumed, now)
         else {
             return;
         };
+
         self.events.extend(failure);
         let site = self.setup.config.site.name.clone();
         self.events.push(Event::Leader {
@@ -678,6 +697,7 @@ impl Daemon {
                 .begin_reading_fences(&mut self.engine, &mut self.storage, false, now);
             self.notices.stale = true;
         }
+
         self.traffic.mark_all_ordered();
         self.carry_out_waiting(owed, now);
     }
@@ -695,6 +715,7 @@ impl Daemon {
         if !self.storage.sites().is_some_and(Sites::leads) {
             return;
         }
+
         let refusal = Refusal::NotStored(format!("this site is no longer the leader: {why}"));
         for receipt in self.engine.store_failed(why, now.mono, &mut self.rng) {
             self.triggers.settle(receipt, Err(&refusal));
@@ -707,12 +728,14 @@ impl Daemon {
                 ))),
             );
         }
+
         self.replies.forget_sites();
         self.answers.waiting.clear();
         self.triggers.abandon_starts();
         let Some(state) = self.storage.end_term(why, now) else {
             return;
         };
+
         self.updates.abandon();
         let site = self.setup.config.site.name.clone();
         self.events.push(Event::Leader {
@@ -736,6 +759,7 @@ impl Daemon {
         let (config, Some(sites)) = (&self.setup.config, self.storage.sites_mut()) else {
             return;
         };
+
         let Some(StoreReview {
             is_taken,
             is_over,
@@ -744,12 +768,14 @@ impl Daemon {
         else {
             return;
         };
+
         if is_taken {
             self.take_store(now);
         }
         let Some(sites) = self.storage.sites_mut() else {
             return;
         };
+
         if is_taken && is_over {
             let changes = sites.end_recovery(now);
             self.apply_changes(changes, now);
@@ -769,6 +795,7 @@ impl Daemon {
         else {
             return;
         };
+
         self.apply_changes(local, now);
         self.apply_shared(&changes, now);
         edit_traffic!(self, resync(&mut self.oversight, &mut self.publisher, now));
@@ -800,11 +827,13 @@ impl Daemon {
         {
             return;
         }
+
         if new.image.aliases_differ(&base.image) {
             self.aliases.reconfigured(&self.setup, &new.image);
             self.outside.nameless = self.aliases.gone();
             self.publisher.forget_answers();
         }
+
         self.events.extend(self.publisher.amended(
             &self.setup,
             new,

@@ -77,6 +77,7 @@ impl Daemon {
         {
             return Ok(first);
         }
+
         if is_outdated
             && self
                 .setup
@@ -87,9 +88,11 @@ impl Daemon {
         {
             self.planner().check_overload_here(order, now)?;
         }
+
         if self.storage.sites().is_some_and(Sites::has_lenient_leader) {
             self.situation().check_bypass(order, now)?;
         }
+
         match self
             .storage
             .hand_over(&self.setup, &self.engine, order, claim, now)?
@@ -120,6 +123,7 @@ impl Daemon {
             }
             self.storage.check_room_for_answer(claim)?;
         }
+
         let done = self.carry_out_here(order.clone(), now);
         let outputs = self
             .triggers
@@ -139,6 +143,7 @@ impl Daemon {
                     given,
                 );
             }
+
             if let Some(mut why) = self
                 .storage
                 .owe(order, claim, *ticket, given, now)
@@ -150,9 +155,11 @@ impl Daemon {
                 *accepted = accepted.clone().only_at(&self.setup.config.site.name, &why);
             }
         }
+
         if let Some(claim) = claim {
             self.keep_result(claim, &order.what, &done, now);
         }
+
         Ok(done)
     }
 
@@ -162,6 +169,7 @@ impl Daemon {
         if let Some(revocation) = self.storage.revocations().barring_owner(&order.owner) {
             return Err(Refused::conflict(revocation.to_string()));
         }
+
         let reason = self.situation().validate_order(&order, now)?;
         let ticket = self.storage.ticket(&order.what);
         let done = |message: String| Pending::Write(Accepted::stored(message), ticket);
@@ -184,6 +192,7 @@ impl Daemon {
                 if kind == OverrideKind::Drain {
                     stop_drills(&mut self.engine, &region, "was drained");
                 }
+
                 let stays = match kind {
                     OverrideKind::Drain => {
                         self.situation()
@@ -191,6 +200,7 @@ impl Daemon {
                     }
                     OverrideKind::Force | OverrideKind::Hold => String::new(),
                 };
+
                 Ok(done(reported + &stays))
             }
             OrderKind::Release { region } => {
@@ -261,6 +271,7 @@ impl Daemon {
                         )
                     }
                 };
+
                 Ok(done(format!(
                     "{service} is dialled: {description}{until}{bypass}"
                 )))
@@ -440,6 +451,7 @@ impl Daemon {
                 if let Pending::Sites(accepted, ..) = &mut pending {
                     accepted.message += &self.situation().warn_of_revoked_approvals(now);
                 }
+
                 Ok(pending)
             }
             OrderKind::ConfirmStandby { cluster, server } => {
@@ -463,12 +475,14 @@ impl Daemon {
                 } else {
                     None
                 };
+
                 // The drain may have expired, and then there is nothing to release.
                 if let Some(release) =
                     release.filter(|it| self.situation().validate_order(it, now).is_ok())
                 {
                     self.order_here(&release, None, now.wall, now)?;
                 }
+
                 Ok(done(self.evacuations.begin(evacuation, order)))
             }
             OrderKind::SteerEvacuation { region, action } => self
@@ -538,6 +552,7 @@ impl Daemon {
                 true
             }
         };
+
         let outputs = self.evacuations.flush(&mut self.storage, now);
         self.emit(outputs);
         has_ordered
@@ -568,10 +583,12 @@ impl Daemon {
                     self.planner()
                         .plan(workflow, activate.as_deref(), deactivate, parameters)?;
                 plan.start_once(mark.clone());
+
                 // The earlier steps may have degraded the source, by leaving a fenced server there.
                 if was_healthy && self.situation().source_health(&plan).serves() {
                     plan.mark_routine();
                 }
+
                 self.run(plan, order.clone(), "", now)
             }
             _ => self.order_here(order, None, now.wall, now),
@@ -587,6 +604,7 @@ impl Daemon {
         now: Now,
     ) -> Result<Pending, Refused> {
         let mut objections = self.situation().against_start(&plan, Initiator::Order, now);
+
         // Only drills are refused because of load: a real move must not wait for capacity.
         if let OrderKind::Drill { percent, whole, .. } = order.what {
             objections.extend(self.situation().against_overload_by_drill(
@@ -595,12 +613,14 @@ impl Daemon {
                 now.mono,
             ));
         }
+
         let mut why = self
             .situation()
             .pass(&order.what, objections, &order.reason, now)?;
         if !given.is_empty() {
             why.push_str(&format!(" (with {given})"));
         }
+
         let by = By {
             who: order.owner,
             why,
@@ -621,6 +641,7 @@ impl Daemon {
                     .start(plan, Cause::Person(by), &gate, &mut self.rng)
             }
         };
+
         receipt.map(Pending::Engine).map_err(Refused::from)
     }
 
@@ -651,6 +672,7 @@ impl Daemon {
             ));
             lines.extend(edit_traffic!(self, follow_writers(&self.nodes, true, now)));
         }
+
         self.arming.arm();
         self.events.push(Event::Adopted {
             epoch: self.storage.epoch(),
@@ -687,6 +709,7 @@ impl Daemon {
         let Some(sites) = self.storage.sites_mut() else {
             return;
         };
+
         let withdrawn = sites.withdraw(is_withdrawn);
         for (key, (handed, _)) in withdrawn
             .into_iter()
@@ -743,6 +766,7 @@ impl Daemon {
         let Some(sites) = self.storage.sites_mut() else {
             return;
         };
+
         let orphans = sites.take_orphans();
         self.withdraw_orders(
             |key, at| orphans.contains_key(key) || now.mono.since(at) >= lease + LEADER_WAIT,
@@ -764,6 +788,7 @@ impl Daemon {
                 sites.note_unwritten(ticket, handed);
             }
         }
+
         let mail = self.storage.sites().map(Sites::mail).unwrap_or_default();
         mail.into_iter()
             .for_each(|(key, text)| self.carry_out(key, &text, now));
@@ -774,6 +799,7 @@ impl Daemon {
         let (Key::Order(site), Some(sites)) = (Key::parse(&key), self.storage.sites_mut()) else {
             return;
         };
+
         sites.remove_order(&key);
         let differs = sites.has_other_config(site);
         let handed = Handed::read(text);
@@ -820,6 +846,7 @@ impl Daemon {
             Err(_) if handed.alone_since.is_some() => claim = None,
             Err(why) => return Err(why),
         }
+
         let there = self
             .storage
             .sites()
@@ -828,6 +855,7 @@ impl Daemon {
             Some(at) => self.admit_late(handed, site, at, there),
             None => self.admit_waiting(handed, site, there),
         };
+
         // The next order may be compared with this one.
         self.share_state(now);
         match (claim, &done) {
@@ -845,6 +873,7 @@ impl Daemon {
             }
             _ => {}
         }
+
         done
     }
 
@@ -864,6 +893,7 @@ impl Daemon {
                 RefusedKind::Superseded.because(format!("nothing was done, because {defeat}"))
             );
         }
+
         let done = self.carry_out_here(handed.order.clone(), now)?;
         self.storage.stamp(
             &self.setup,
@@ -893,11 +923,13 @@ impl Daemon {
             return Err(RefusedKind::Invalid
                 .because("only orders on traffic can be applied at a single site"));
         };
+
         let ticket = self.storage.ticket(&order.what);
         let done = |message: &str| Ok(Pending::Write(Accepted::stored(message), ticket));
         if expiry_mut(&mut order.what).is_some_and(|expires| *expires <= now.wall) {
             return done("the order has expired");
         }
+
         let is_contested = matches!(key, StateKey::Dial(service) if self.engine.dials_ahead().any(|(it, _)| it == service));
         let shown = command(&order.what, &order.reason, now.wall);
         let result = match precedence {
@@ -910,6 +942,7 @@ impl Daemon {
                 self.carry_out_late(order, now).map(|done| (done, replaced))
             }
         };
+
         let incident = format!("late-order-{site}-{}", at.as_millisecond());
         let given = format!(
             "`{shown}`, which {} gave while {site} was cut off,",
@@ -925,6 +958,7 @@ impl Daemon {
                     );
                     self.emit(dropped_order(&incident, reason));
                 }
+
                 Ok(done)
             }
             Err(why) => {
@@ -959,12 +993,14 @@ impl Daemon {
             }
             _ => {}
         }
+
         let result = self.carry_out_here(order, now);
         if let Some((region, before)) = replaced
             && result.is_err()
         {
             self.traffic.set_override(region, before);
         }
+
         result
     }
 }

@@ -84,6 +84,7 @@ impl Alerts {
             {
                 return true;
             }
+
             let is_over = now
                 .mono
                 .since(*tracked.absent_since.get_or_insert(now.mono))
@@ -107,6 +108,7 @@ impl Alerts {
                 changes.push(AlertChange::Raised(kind));
             }
         }
+
         changes
     }
 

@@ -115,6 +115,7 @@ impl Database {
                 scope.services.extend(workflow.services());
             }
         }
+
         scopes
             .into_values()
             .map(|scope| (scope.op.cluster.clone(), Self::new(scope)))
@@ -197,6 +198,7 @@ impl Database {
                 }
             }
         }
+
         self.hidden = hidden;
     }
 
@@ -212,6 +214,7 @@ impl Database {
         {
             return None;
         }
+
         let any_silent = round
             .views
             .iter()
@@ -228,6 +231,7 @@ impl Database {
                 None => standby.source.as_ref() == Some(&facts.name),
             })
         };
+
         let probed = round.views.iter().map(|view| {
             let streams = facts(view).filter(|facts| facts.standby && facts.streaming);
             Probed {
@@ -253,6 +257,7 @@ impl Database {
                 news.returned.push(at);
             }
         }
+
         self.probed = probed;
         self.views.clone_from(&round.views);
         Some(news)
@@ -261,12 +266,14 @@ impl Database {
     /// The servers that a promotion has made the writer.
     pub(crate) fn successor(&self, promotion: &Promotion) -> Successor {
         let op = &self.scope.op;
+
         // Patroni and Sentinels move the writer within its region.
         let server = if op.patroni.is_none() && op.sentinels.is_none() {
             promotion.server.as_ref()
         } else {
             None
         };
+
         // After a change of its address, it may be any server of that region.
         let server =
             server.filter(|server| op.nodes.iter().any(|node| node.target.address == **server));
@@ -299,6 +306,7 @@ impl Database {
             |at: usize| matches!(probed[at].role, NodeRole::Fenced | NodeRole::Standby);
         self.restored
             .retain(|at, _| assessment.may_restore && !is_fenced_or_standby(*at));
+
         // A server that has followed the successor and was then promoted by hand had no fence.
         // Patroni also begins timelines in a region that was replaced, so there only the agent can
         // tell.
@@ -344,6 +352,7 @@ impl Database {
             region: promotion.region.clone(),
             ..self.scope.op.clone()
         };
+
         // The first server of the region is the one that an operation promotes.
         let first = nodes
             .iter()
@@ -353,6 +362,7 @@ impl Database {
         {
             op.nodes.swap(first, promoted);
         }
+
         op.fence_of(
             &nodes[server],
             OwedFence {

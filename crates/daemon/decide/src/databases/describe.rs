@@ -137,6 +137,7 @@ fn roles(database: &Database, servers: impl IntoIterator<Item = usize>) -> Strin
         if let Some(NodeView::Denied(why)) = database.replication().views.get(server) {
             return format!("{} rejects the check ({why})", database.name_of(server));
         }
+
         let role = match database.probed()[server].role {
             NodeRole::Writer => "accepts writes",
             NodeRole::Stuck => "is a primary that cannot commit",
@@ -145,6 +146,7 @@ fn roles(database: &Database, servers: impl IntoIterator<Item = usize>) -> Strin
             NodeRole::Refuses => "refuses connections",
             NodeRole::Silent => "does not answer",
         };
+
         format!("{} {role}", database.name_of(server))
     });
     each.collect::<Vec<_>>().join(", ")

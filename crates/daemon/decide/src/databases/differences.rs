@@ -19,6 +19,7 @@ impl Replication<'_> {
         let Some(writer) = self.only_writer() else {
             return Vec::new();
         };
+
         let standbys = || {
             self.views
                 .iter()

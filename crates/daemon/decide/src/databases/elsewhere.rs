@@ -43,6 +43,7 @@ impl Oversight {
         let Some(database) = self.databases.get_mut(cluster) else {
             return;
         };
+
         let mut roles = RegionRoles::new();
         for (server, probed) in database.probed().iter().enumerate() {
             let role = roles
@@ -50,6 +51,7 @@ impl Oversight {
                 .or_insert(probed.role);
             *role = probed.role.max(*role);
         }
+
         let mut hidden = BTreeMap::new();
         let cut_off = std::mem::take(&mut database.cut_off);
         for (region, role) in roles.iter().filter(|(_, role)| !role.answers()) {
@@ -71,6 +73,7 @@ impl Oversight {
             if !is_hidden {
                 continue;
             }
+
             let has_lasted = now.since(since) >= report_lifetime(config, database);
             let is_agreed_absent = sites.agree_on_absence(config, cluster, region);
             hidden.insert(
@@ -83,11 +86,13 @@ impl Oversight {
                 },
             );
         }
+
         if hidden.values().any(|it| it.has_lasted) {
             self.partly_hidden.insert(cluster.to_owned())
         } else {
             self.partly_hidden.remove(cluster)
         };
+
         database.set_hidden(hidden);
         if self
             .reported
@@ -113,6 +118,7 @@ impl Oversight {
         let Some(database) = self.databases.get(cluster) else {
             return Vec::new();
         };
+
         let has_crashed = |region: &str| {
             is_crashing
                 && database
@@ -146,6 +152,7 @@ impl Oversight {
                     listed(&hidden.seen_by)
                 ));
             }
+
             // The promotion would ask because of a report that is about to expire.
             let source = database
                 .hidden()

@@ -137,6 +137,7 @@ mod tests {
                 since: Timestamp::UNIX_EPOCH,
             }))
         };
+
         for (other, kept) in [
             (Ok(None), true),
             (record(1, "eu"), true),

@@ -81,6 +81,7 @@ impl Losses {
         if counts.iter().any(|earlier| loss.repeats(earlier)) {
             return false;
         }
+
         counts.push(loss);
         counts.drain(..counts.len().saturating_sub(COUNTS_MAX));
         self.counted.set(&execution.0, Some(counts));
@@ -92,6 +93,7 @@ impl Losses {
             let oldest = oldest.map(|(id, _)| id.to_owned()).unwrap_or_default();
             self.counted.set(&oldest, None);
         }
+
         true
     }
 
@@ -110,6 +112,7 @@ impl Losses {
             .iter()
             .filter_map(|(key, unit)| Some((outputs.get(*key)?, *unit)));
         let estimates: Vec<_> = estimates.collect();
+
         // An operator who has approved the promotion has seen the estimate in the question.
         if !estimates.is_empty() && op.role == DatabaseRole::Writer && !call.approved {
             let harmless = estimates
@@ -141,12 +144,14 @@ impl Losses {
                 harmless,
             });
         }
+
         let Some(transactions) = outputs
             .get(LOST_TRANSACTIONS)
             .and_then(|count| count.parse().ok())
         else {
             return notices;
         };
+
         let fence = op.owed.as_deref();
         let region = fence
             .and_then(|fence| fence.within.clone())
@@ -161,6 +166,7 @@ impl Losses {
             at,
         };
         let message = format!("{} ({execution}).\n{detail}", loss.summary());
+
         // A count of zero is not reported for a planned move. It is reported after an estimate.
         let harmless = transactions == 0 && !loss.at_least;
         let is_news = !harmless || fence.is_some_and(|fence| !fence.undone);
@@ -171,6 +177,7 @@ impl Losses {
                 harmless,
             });
         }
+
         notices
     }
 }

@@ -87,12 +87,14 @@ impl Protection {
                 return;
             }
         }
+
         if self.unprotected.get(cluster).is_none() != is_protected {
             self.unprotected.set(
                 cluster,
                 (!is_protected).then_some(Period { since: since.wall }),
             );
         }
+
         self.tracked.insert(
             cluster.to_owned(),
             Tracked {

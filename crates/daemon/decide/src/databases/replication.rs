@@ -125,7 +125,9 @@ impl<'a> Replication<'a> {
         let Some(own) = facts(&self.views[writer]) else {
             return false;
         };
+
         let mut link = server;
+
         // A chain that is longer than the cluster is a circle.
         for _ in self.servers() {
             let streams =
@@ -133,12 +135,14 @@ impl<'a> Replication<'a> {
             let Some(standby) = facts(&self.views[link]).filter(streams) else {
                 return false;
             };
+
             match self.sender(standby) {
                 Some(sender) if sender == writer => return true,
                 Some(sender) => link = sender,
                 None => return self.follows_by_timeline(link, standby, own),
             }
         }
+
         false
     }
 
@@ -171,10 +175,12 @@ impl<'a> Replication<'a> {
         writer: &DatabaseFacts,
     ) -> bool {
         let is_fenced = |at: usize| self.role(at) == NodeRole::Fenced;
+
         // Patroni begins timelines in a fenced region too, so their numbers prove nothing there.
         if self.op.patroni.is_some() && self.in_region(self.region(server)).any(is_fenced) {
             return false;
         }
+
         // Without `pg_monitor` a standby reports no sender, and only the timeline of its last
         // checkpoint.
         let may_be_later =
@@ -191,6 +197,7 @@ impl<'a> Replication<'a> {
                 description,
             })
         };
+
         // The probe itself has failed, so the server may be in any state.
         let is_unmeasured = |at: usize| {
             matches!(
@@ -216,11 +223,13 @@ impl<'a> Replication<'a> {
                 ),
             };
         };
+
         let remote = || {
             self.servers()
                 .filter(move |at| self.region(*at) != self.region(writer))
         };
         let findings = remote().map(|server| self.protection_by(server, writer, positions));
+
         // The later a reason is declared, the closer its server is to protecting the database.
         match findings.min_by_key(|finding| finding.reason.map(std::cmp::Reverse)) {
             Some(best) if best.reason.is_some() && remote().any(is_unmeasured) => None,
@@ -250,6 +259,7 @@ impl<'a> Replication<'a> {
                 format!("the writer in {source} has no standby in another region: {name} {state}");
             return unprotected(Unprotected::NoStandby, description);
         };
+
         if self.has_diverged(positions, server, writer) {
             let description = format!(
                 "the standby in {name} may have other data, because the writer's log went \
@@ -257,16 +267,19 @@ impl<'a> Replication<'a> {
             );
             return unprotected(Unprotected::Diverged, description);
         }
+
         if !self.follows(server, writer) {
             let description =
                 format!("the standby in {name} does not stream from the writer in {source}");
             return unprotected(Unprotected::NotStreaming, description);
         }
+
         if standby.replays_late {
             let description =
                 format!("the replay of the standby in {name} is paused, delayed or filtered");
             return unprotected(Unprotected::Delayed, description);
         }
+
         let bounds = self.op.maximum_lag;
         let log = positions
             .of(&self.op.cluster)
@@ -300,6 +313,7 @@ impl<'a> Replication<'a> {
                 description,
             };
         };
+
         unprotected(
             Unprotected::Lagging,
             format!("the standby in {name} is behind by more than {exceeded}"),
@@ -420,6 +434,7 @@ mod tests {
             .protection(&Positions::default(), false);
             assert_eq!(found.map(|it| it.reason), expected, "{regions}: {views:#?}");
         }
+
         assert_eq!(
             Replication {
                 op: &op("ab"),

@@ -85,6 +85,7 @@ impl Oversight {
             region: region.to_owned(),
             promotion,
         };
+
         // Only a standby that is connected directly can confirm commits.
         let needs_direct = waiting.is_some() && engine.awaits_standbys(cluster);
         let follows =
@@ -93,12 +94,15 @@ impl Oversight {
         if detached.is_empty() {
             return Some(AfterPromotion::Follows(returned));
         }
+
         let has = |role| detached.iter().any(|at| round.role(*at) == role);
+
         // A stopped server cannot be fenced. The rejoin starts it as a standby, which meets the
         // obligation.
         let counts_as_back = |at: &usize| even_if_stopped && round.role(*at) == NodeRole::Refuses;
         let mut running = round.in_region(region).filter(|at| !counts_as_back(at));
         let unfenced = running.find_map(|at| engine.fence_owed(cluster, &round.op.nodes[at]));
+
         // While an obligation is open, a standby is probably the neighbour of a writer that is
         // still down.
         let has_returned = has(NodeRole::Fenced)

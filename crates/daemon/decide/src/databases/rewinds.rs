@@ -40,6 +40,7 @@ impl Oversight {
         let (Op::Rejoin(op), Outcome::Applied { outputs, .. }) = (call.op.inner(), outcome) else {
             return;
         };
+
         let each = outputs
             .get(REBUILT)
             .into_iter()
@@ -75,6 +76,7 @@ impl Oversight {
             {
                 rewinds.settle(&database.scope.op.addresses(), &server, &source, now.wall);
             }
+
             self.share_rewinds(positions, storage, &cluster);
         }
     }
@@ -123,6 +125,7 @@ impl Oversight {
             source,
         });
         self.settle_rebuilt(positions, storage, now);
+
         // The reply waits for the next write, which must have the record.
         self.rewinds
             .take_changes()

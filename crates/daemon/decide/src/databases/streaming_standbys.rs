@@ -32,12 +32,14 @@ impl Oversight {
         let Some(database) = self.databases.get(cluster) else {
             return;
         };
+
         let mut writers = database
             .having(NodeRole::Writer)
             .chain(database.having(NodeRole::Stuck));
         let (Some(writer), None) = (writers.next(), writers.next()) else {
             return;
         };
+
         let writer = address(database, writer);
         let before = self
             .followers
@@ -73,6 +75,7 @@ impl Oversight {
         let Some(database) = self.databases.get(cluster) else {
             return WriterClues::default();
         };
+
         let known = self.followers.get(cluster);
         let servers = || 0..database.scope.op.nodes.len();
         let writer = match known {
@@ -86,9 +89,11 @@ impl Oversight {
                 }
             }
         };
+
         let Some(writer) = writer else {
             return WriterClues::default();
         };
+
         let region = database.region_of(writer);
         let in_region = servers()
             .filter(|at| database.region_of(*at) == region)

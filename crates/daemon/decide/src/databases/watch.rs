@@ -61,6 +61,7 @@ impl Oversight {
         let Some(database) = self.databases.get_mut(name) else {
             return;
         };
+
         // A blind site would wrongly record all servers as unreachable.
         if senses.self_check.blind().is_some() || self.called.contains(name) {
             return;
@@ -68,14 +69,17 @@ impl Oversight {
         let Some(news) = database.take_round(round, now.mono) else {
             return;
         };
+
         self.role_changes += u64::from(news.changed);
         self.probed.insert(name.to_owned());
         if news.changed {
             engine.retry_restorations(name);
         }
+
         for server in news.returned {
             engine.retry_fences(name, &database.scope.op.nodes[server]);
         }
+
         self.note_followers(name);
         if let Some(sites) = sites {
             self.compare_with_sites(config, sites, name, now.mono);
@@ -105,6 +109,7 @@ impl Oversight {
             .databases
             .get(cluster)
             .and_then(|database| database.scope.op.nodes.get(server));
+
         // A `reader` stage leaves a fence owed before any promotion.
         let is_replaced = node
             .zip(self.history.last(situation.engine, cluster))
@@ -129,10 +134,12 @@ impl Oversight {
         let Some(((server, _), database)) = restores.zip(self.databases.get(&op.cluster)) else {
             return;
         };
+
         let nodes = &database.scope.op.nodes;
         let Some(writer) = database.replication().only_writer().map(|at| &nodes[at]) else {
             return;
         };
+
         let is_in_region = op
             .nodes
             .iter()
@@ -181,6 +188,7 @@ impl Oversight {
         let last = self.history.last(situation.engine, &op.cluster);
         let round = database.replication();
         let mut stranded = round.stranded();
+
         // Before any move, the operator may have set standbys up in ways that the probes cannot
         // follow. No standby should follow a writer that the last promotion has replaced.
         let has_moved = last.map_or(op.sentinels.is_some(), |last| {
@@ -234,6 +242,7 @@ impl Oversight {
         {
             return Duration::ZERO;
         }
+
         let is_moving = || {
             engine
                 .holder(&scope.op.cluster)
@@ -243,6 +252,7 @@ impl Oversight {
                     .iter()
                     .any(|workflow| triggers.holds_down(setup, engine, *workflow))
         };
+
         // The time in which a server may restart, and in which a trigger would notice that it has
         // not.
         let cluster = &setup.config.clusters[scope.id];
@@ -293,6 +303,7 @@ impl Oversight {
         let Some(database) = self.databases.get_mut(cluster) else {
             return (events, false);
         };
+
         let mut report = |what, description| {
             events.push(Event::Database {
                 cluster: cluster.to_owned(),
@@ -300,6 +311,7 @@ impl Oversight {
                 description,
             });
         };
+
         history.keep(engine, cluster);
         let last = history.last(engine, cluster).cloned();
         let restorable = if assessment.may_restore {
@@ -312,6 +324,7 @@ impl Oversight {
         let Some(last) = last else {
             return (events, false);
         };
+
         if is_superseded {
             history.supersede(engine, cluster);
             report(
@@ -319,6 +332,7 @@ impl Oversight {
                 describe::superseded(database, &last),
             );
         }
+
         let mut fences = Vec::new();
         for server in database.take_restorable(&last, assessment, now.mono) {
             let owed = database.restoring_fence(&last, server);
@@ -338,6 +352,7 @@ impl Oversight {
                 );
             }
         }
+
         (events, !fences.is_empty())
     }
 
@@ -379,6 +394,7 @@ impl Oversight {
             );
             self.notified.set(&notified_key(cluster, *kind), None);
         }
+
         outputs
     }
 
@@ -406,13 +422,16 @@ impl Oversight {
         {
             storage.set_local(key, value.as_ref());
         }
+
         if storage.decides() {
             outputs.extend(self.report_losses(now));
             outputs.extend(self.resolve_notified(now));
         }
+
         for (key, value) in self.take_changes() {
             storage.remember(&key, value.as_ref());
         }
+
         outputs
     }
 
@@ -431,6 +450,7 @@ impl Oversight {
         if situation.is_crashing(cluster) {
             assessment.problems.push(Problem::CrashingWriter);
         }
+
         let has_moved = self.history.stored(cluster).is_some();
         let is_alerting = database.alerts.is_present(AlertKind::DivergedStandbys);
         assessment
@@ -462,6 +482,7 @@ impl Oversight {
         if !assessment.conclusive {
             return None;
         }
+
         let grace = |kind| match grace.iter().find(|(of, _)| *of == kind) {
             // Operators must be notified of an undone fence, however soon it is restored.
             Some((_, grace)) if !(restores && kind == AlertKind::SeveralWriters) => *grace,
@@ -486,6 +507,7 @@ impl Oversight {
         if !is_present || self.notified.get(&key).is_some() {
             return false;
         }
+
         // The question of an open execution has already said that nobody can write.
         let holder = engine
             .holder(cluster)
@@ -513,6 +535,7 @@ impl Situation<'_> {
         if config.mode == Mode::Observe {
             return Vec::new();
         }
+
         let writer = self.writer_of(database.scope.id);
         let routes = database.scope.services.iter().flat_map(|service| {
             let mut regions: Vec<RegionId> = self
@@ -521,6 +544,7 @@ impl Situation<'_> {
                 .into_iter()
                 .flat_map(|choice| choice.regions())
                 .collect();
+
             // A policy may answer with standby regions on purpose, as long as it includes the
             // writer's.
             if config.services[*service].switched_by == SwitchedBy::Health
@@ -528,6 +552,7 @@ impl Situation<'_> {
             {
                 regions.clear();
             }
+
             regions.into_iter().map(|region| Route {
                 service: config.services.name(*service).to_string(),
                 region: config.regions.name(region).to_string(),

@@ -38,6 +38,7 @@ impl ChannelHealth {
         let (Op::Notify(op), Act::Apply) = (&call.op, call.act) else {
             return;
         };
+
         let why = || Err(outcome.kind_and_text().1.to_owned());
         match outcome {
             Outcome::Applied { .. } => self.note(&op.channel, ChannelTest::Message, Ok(())),

@@ -45,6 +45,7 @@ impl Notices {
                 without_incidents
                     .retain(|name| !matches!(config.channels[name], Channel::Pagerduty { .. }));
                 let asked = self.pending_of(id).any(|(_, it)| it.under_way);
+
                 // A workflow that notifies has chosen its messages. Only the incidents that it has
                 // opened must be resolved.
                 let notified = view
@@ -80,6 +81,7 @@ impl Notices {
                     for subject in attempted {
                         told.entry(subject).or_default();
                     }
+
                     if !concerns_people {
                         told.insert(
                             OVER.to_owned(),
@@ -91,6 +93,7 @@ impl Notices {
                             .clone(),
                         );
                     }
+
                     let told = told.clone();
                     storage.remember(format!("{KEY}{id}"), Some(&told));
                 }
@@ -115,6 +118,7 @@ impl Notices {
         let Some(pending) = self.pending.get_mut(&which) else {
             return;
         };
+
         let taken = matches!(outcome, Outcome::Applied { .. });
         let is_message = self
             .messages
@@ -130,9 +134,11 @@ impl Notices {
             };
             return;
         }
+
         for other in std::mem::take(&mut pending.merged) {
             self.note_sent(setup, storage, &(other, about.clone(), op.channel.clone()));
         }
+
         self.note_sent(setup, storage, &which);
     }
 
@@ -145,9 +151,11 @@ impl Notices {
         if self.pending.remove(which).is_none() {
             return;
         }
+
         let channels = self.audience(setup, execution);
         let message = (execution.clone(), about.clone());
         let told = self.delivered.entry(execution.clone()).or_default();
+
         // The stage's earlier questions are sent again if they return. Their keys stay, to resolve
         // their incidents.
         let asking = stage_of_question(about);
@@ -157,6 +165,7 @@ impl Notices {
         {
             channels.remove(channel);
         }
+
         told.entry(about.clone())
             .or_default()
             .insert(channel.clone());
@@ -172,6 +181,7 @@ impl Notices {
             }
             return;
         }
+
         let traced = setup.config.traces.is_none() || told.contains_key(TRACE);
         if traced && told.get(OVER).is_some_and(|told| channels.is_subset(told)) {
             // No more messages about this execution will follow.
@@ -197,6 +207,7 @@ impl Notices {
         let collector = situation.setup.config.traces.is_some();
         let mut traces: Vec<(String, String)> = Vec::new();
         let mut wanted: Vec<(String, String, (String, bool))> = Vec::new();
+
         // Only the leader reports on executions and stored announcements. Any site reports what
         // only it knows.
         let leads = situation.storage.decides();
@@ -217,6 +228,7 @@ impl Notices {
             };
             wanted.extend(view.decisions.iter().map(ask));
         }
+
         let reported = &self.messages;
         let own = reported
             .iter()
@@ -242,6 +254,7 @@ impl Notices {
             );
             wanted.push((STATE.to_owned(), about, (why.clone(), false)));
         }
+
         for execution in told
             .into_iter()
             .filter(|told| told != STATE || disarmed.is_none())
@@ -258,7 +271,9 @@ impl Notices {
                         let site = &situation.setup.config.site.name;
                         traces.push((execution.clone(), spans(&view, site).to_string()));
                     }
+
                     let settled = view.state != State::Failed;
+
                     // The message about a promotion says what it has lost.
                     if view.state == State::Succeeded
                         && view
@@ -271,6 +286,7 @@ impl Notices {
                             format!("From {} to {}", view.deactivate, view.activate),
                         );
                     }
+
                     wanted.push((execution, OVER.to_owned(), (end(&view), settled)));
                 }
                 Some(_) => {}
@@ -280,6 +296,7 @@ impl Notices {
                 }
             }
         }
+
         let stands: BTreeSet<(&str, &str)> = wanted
             .iter()
             .map(|(of, about, _)| (of.as_str(), about.as_str()))
@@ -291,14 +308,17 @@ impl Notices {
         for (execution, spans) in &traces {
             self.want(execution, TRACE, COLLECTOR, (spans, true), now.mono);
         }
+
         for (execution, about, (text, settled)) in &wanted {
             for channel in self.audience(situation.setup, execution) {
                 self.want(execution, about, &channel, (text, *settled), now.mono);
             }
         }
+
         for ((execution, ..), pending) in &mut self.pending {
             pending.routine = routine.get(execution).cloned();
         }
+
         obsolete
     }
 
@@ -388,6 +408,7 @@ fn subject(decision: &Decision) -> String {
             )
         }
     };
+
     format!(
         "{stage}{QUESTION}{:08x}",
         stable_hash(identity.as_bytes()) >> 32
@@ -429,6 +450,7 @@ fn question(view: &ExecutionView, decision: &Decision, console: Option<&str>) ->
     );
     text += &cause(view);
     let link = console.map(|console| link(console, &view.id, decision));
+
     // Each command has a line of its own, so that it can be copied.
     for line in std::iter::once(&view.headline)
         .chain(&link)
@@ -438,6 +460,7 @@ fn question(view: &ExecutionView, decision: &Decision, console: Option<&str>) ->
         text.push('\n');
         text.push_str(line);
     }
+
     text
 }
 
@@ -467,6 +490,7 @@ fn link(console: &str, execution: &ExecutionId, decision: &Decision) -> String {
             format!("%{byte:02X}")
         }
     };
+
     let execution: String = execution.0.bytes().map(encoded).collect();
     let question = decision
         .question
@@ -513,6 +537,7 @@ mod tests {
             (Some(OVER.to_owned()), vec![question.clone()])
         );
         assert_eq!(incidents(OVER, true, Some(&sent)), (None, vec![question]));
+
         // An alert is raised and resolved under one key.
         assert_eq!(incidents("raised", false, None), (None, vec![]));
     }
@@ -530,6 +555,7 @@ mod tests {
                 declined_question: None,
             })
         };
+
         let asked = about("asking: 23s ago fra was 57480 bytes ahead. Promote?");
         assert_eq!(
             asked,
@@ -561,6 +587,7 @@ mod tests {
                 declined_question: None,
             })
         };
+
         let loss = |amount| Hazard::Loss {
             at_least: Some(amount),
         };

@@ -108,6 +108,7 @@ impl Impediments {
         if now < self.next_review {
             return (Vec::new(), false);
         }
+
         let mut notices = Vec::new();
         let before = self.open();
         self.next_review = now + REVIEW_EVERY;
@@ -146,6 +147,7 @@ impl Impediments {
             };
             self.present.insert(impediment, state);
         }
+
         let is_starting = now.since(*self.first_review.get_or_insert(now)) < NOTIFY_AFTER;
         for (ended, state) in earlier {
             match state {
@@ -156,6 +158,7 @@ impl Impediments {
                 }
             }
         }
+
         (notices, before != self.open())
     }
 }
@@ -256,6 +259,7 @@ impl Situation<'_> {
             self.describe_doubted_dials()
                 .map(|why| (Impediment::Outdated, why)),
         );
+
         // One site's doubt is harmless while the others agree, and only the leader knows whether
         // they do.
         if self.storage.decides() && config.mode == Mode::Act {
@@ -271,6 +275,7 @@ impl Situation<'_> {
                 {
                     continue;
                 }
+
                 let why = if own.unknown_since().is_some() {
                     own.why()
                 } else {
@@ -281,6 +286,7 @@ impl Situation<'_> {
                     why.to_string(),
                 ));
             }
+
             let heartbeats = config.groups.ids().filter_map(|id| {
                 let why = self.heartbeat_trouble(id)?;
                 Some((
@@ -300,6 +306,7 @@ impl Situation<'_> {
                     .filter_map(|id| self.failing_rejoin(id, now)),
             );
         }
+
         all
     }
 
@@ -330,6 +337,7 @@ impl Situation<'_> {
 
     fn failing_rejoin(&self, id: &ExecutionId, now: Now) -> Option<(Impediment, String)> {
         self.engine.plan(id).filter(|plan| plan.only_rejoins())?;
+
         // A question has its own message.
         let view = self
             .engine

@@ -35,6 +35,7 @@ impl Notices {
         for ((.., channel), _) in self.pending.iter().filter(|(_, it)| it.under_way) {
             *taken.entry(channel).or_default() += 1;
         }
+
         self.pending
             .iter()
             .filter(|(_, it)| !it.under_way)
@@ -72,6 +73,7 @@ impl Notices {
             pace.is_limited =
                 pace.is_limited && self.pending.keys().any(|(.., channel)| channel == name);
         }
+
         let mut due = Vec::from_iter(self.queue().filter(|(_, _, at, _)| *at <= now));
         due.sort_by_key(|((_, about, _), it, ..)| {
             (!about.contains(QUESTION), it.settled, it.routine.is_some())
@@ -88,6 +90,7 @@ impl Notices {
             } else {
                 None
             };
+
             let sent = sent.entry(channel).or_default();
             if routine.is_none() || !successes.contains_key(channel) {
                 if *sent >= free {
@@ -96,6 +99,7 @@ impl Notices {
                 *sent += 1;
                 chosen.push((which.clone(), routine.is_some()));
             }
+
             if let Some(way) = routine {
                 successes
                     .entry(channel.clone())
@@ -103,6 +107,7 @@ impl Notices {
                     .push((execution.clone(), way));
             }
         }
+
         let each = chosen.into_iter().map(|(which, merges)| {
             let text = if merges {
                 successes
@@ -130,6 +135,7 @@ impl Notices {
                 .or_default()
                 .push(ExecutionId(id.clone()).workflow().unwrap_or(id).to_owned());
         }
+
         let lines = ways
             .iter()
             .map(|(way, names)| format!("\n{way}: {}", listed(names)));
@@ -156,6 +162,7 @@ impl Notices {
             } => None,
             _ => return false,
         };
+
         let pace = self.paces.entry(channel.to_owned()).or_default();
         pace.paused_until = pace
             .paused_until

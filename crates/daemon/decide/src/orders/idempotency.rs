@@ -132,11 +132,13 @@ fn displaced(answers: &BTreeMap<String, Answered>, limit: usize, now: Timestamp)
     if !expired.is_empty() || answers.len() < limit {
         return expired;
     }
+
     let mut by_owner: BTreeMap<&str, Vec<(Timestamp, &String)>> = BTreeMap::new();
     for (key, answered) in answers {
         let owner = key.rsplit_once('/').map_or("", |(owner, _)| owner);
         by_owner.entry(owner).or_default().push((answered.at, key));
     }
+
     let busiest = by_owner
         .into_values()
         .max_by_key(Vec::len)

@@ -143,6 +143,7 @@ impl Planner<'_> {
                     reach.services.add(config.services.name(service));
                     reach.regions.add(config.regions.name(region));
                 }
+
                 // The leader's configuration may have a target that this site lacks.
                 Ok(if reach == RequestReach::NOTHING {
                     RequestReach::EVERYTHING
@@ -220,17 +221,20 @@ impl Planner<'_> {
     ) -> Result<RequestReach, String> {
         let plan = self.plan(workflow, activate, deactivate, parameters)?;
         let mut reach = RequestReach::of_workflow(&plan.workflow);
+
         // The choice of the target depends on health, which may change before the order is carried
         // out.
         if activate.is_none() {
             reach.regions = Scope::All;
         }
+
         for region in plan
             .uses()
             .chain([plan.activate.as_str(), plan.deactivate.as_str()])
         {
             reach.regions.add(region);
         }
+
         for stage in plan.all_stages() {
             if let Op::Dial(dial) = stage.op.inner() {
                 dial.services()
@@ -248,6 +252,7 @@ impl Planner<'_> {
         for cluster in changes.added_databases {
             self.situation.add_database_to(&mut reach, cluster);
         }
+
         reach.replaced = changes.replaced;
         Ok(reach)
     }
@@ -269,6 +274,7 @@ impl<'a> Situation<'a> {
         else {
             return None;
         };
+
         let current = self
             .traffic
             .override_of(self.setup.config.regions.id(region)?)?;
@@ -356,6 +362,7 @@ impl<'a> Situation<'a> {
                 }
             }
         }
+
         reach
     }
 
@@ -378,6 +385,7 @@ impl<'a> Situation<'a> {
                 );
             }
         }
+
         warnings
     }
 }

@@ -76,6 +76,7 @@ impl Planner<'_> {
             | OrderKind::ResetUpdates { .. }
             | OrderKind::ShareKeys { .. } => return None,
         }
+
         let mut forecast = Forecast {
             setup: Arc::clone(self.situation.setup),
             refusal: None,
@@ -96,6 +97,7 @@ impl Planner<'_> {
             }
             Err(why) => forecast.refusal = Some(why),
         }
+
         Some(forecast)
     }
 
@@ -119,6 +121,7 @@ impl Planner<'_> {
             } => Some(self.plan(workflow, activate.as_deref(), deactivate, parameters)?),
             _ => None,
         };
+
         let objections = plan.as_ref().map_or_else(
             || situation.against_order(&order.what, now),
             |plan| situation.against_start(plan, Initiator::Inquiry, now),
@@ -146,6 +149,7 @@ impl Planner<'_> {
                 });
             }
         }
+
         let mut traffic = self.situation.traffic.clone();
         forecast.notes = match &plan {
             Some(plan) => situation.run_on(
@@ -183,6 +187,7 @@ impl Planner<'_> {
                 now,
             ));
         }
+
         let choices = |id| {
             Some((
                 id,
@@ -192,6 +197,7 @@ impl Planner<'_> {
                 ],
             ))
         };
+
         moved.picks.extend(&moved.portions);
         moved.picks.extend(&moved.addresses);
         forecast.choices = moved.picks.iter().filter_map(choices).collect();
@@ -214,6 +220,7 @@ impl Answers {
         {
             return Ok(true);
         }
+
         situation
             .storage
             .needs_leader(situation.engine, &request.order, claim.as_ref())?;
@@ -341,6 +348,7 @@ impl Situation<'_> {
             }
             _ => {}
         }
+
         Some(notes)
     }
 
@@ -362,6 +370,7 @@ impl Situation<'_> {
                 }
             }
         }
+
         if let Some(what) = evacuation.region_order(now.wall) {
             notes.extend(
                 self.against(&what, now)
@@ -370,6 +379,7 @@ impl Situation<'_> {
             );
             self.apply_to(traffic, &evacuation.signed(what), now);
         }
+
         notes.extend(self.disconnected_sites());
         notes
     }
@@ -392,6 +402,7 @@ impl Situation<'_> {
             }
             Subject::Obligation(_) => return None,
         };
+
         let plan = self.engine.plan(id)?;
         let view = self.engine.execution(&id.0, now)?;
         let others = self.engine.missing_approvals(of).saturating_sub(1);
@@ -427,6 +438,7 @@ impl Situation<'_> {
         {
             notes.push("the execution also waits for another decision".to_owned());
         }
+
         let is_settled = |it: &&StageView| {
             if it.name == stage {
                 matches!(verb, OrderVerb::Skip | OrderVerb::Applied)
@@ -434,6 +446,7 @@ impl Situation<'_> {
                 it.ended.is_some()
             }
         };
+
         let remaining: Vec<&str> = view
             .stages
             .iter()
@@ -443,6 +456,7 @@ impl Situation<'_> {
         if !remaining.is_empty() && !matches!(view.state, State::Failing | State::Cancelling) {
             notes.extend(self.run_on(traffic, plan, &remaining, now));
         }
+
         Some(notes)
     }
 
@@ -472,6 +486,7 @@ impl Situation<'_> {
         notes.extend(self.warn_of_stranding(plan, now));
         for stage in stages() {
             let Op::Dial(dial) = &stage.op else { continue };
+
             // The flag of an approval does not override this check of the stage. Clients do follow
             // a new writer.
             if let Some((_, why)) = self.worsens(dial)
@@ -484,9 +499,11 @@ impl Situation<'_> {
                 ));
                 return notes;
             }
+
             dial.services()
                 .for_each(|service| self.dial_copy(traffic, service, &dial.shares, now));
         }
+
         notes.push(format!(
             "the answers assume that these stages run and succeed: {}",
             listed(remaining)

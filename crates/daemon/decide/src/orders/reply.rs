@@ -105,6 +105,7 @@ impl Replies {
                 }),
             );
         }
+
         for (recipient, accepted, ticket) in self.take_unwritten() {
             let reply = storage.reply_if_written(setup, updates, &accepted, ticket, now.mono);
             self.add(
@@ -112,6 +113,7 @@ impl Replies {
                 reply.map_or(Pending::Write(accepted, ticket), Pending::Nothing),
             );
         }
+
         let mut due = Vec::new();
         for (recipient, reply) in self.take_ready() {
             match (recipient, storage.sites_mut()) {
@@ -132,6 +134,7 @@ impl Replies {
                 (Recipient::Site { .. }, None) => {}
             }
         }
+
         due
     }
 }

@@ -75,6 +75,7 @@ impl Situation<'_> {
         {
             return Err(RefusedKind::Unavailable.because(&closed.why));
         }
+
         for Objection { why, kind } in objections {
             match kind {
                 Obstacle::Owed(id) => {
@@ -95,6 +96,7 @@ impl Situation<'_> {
                 _ => {}
             }
         }
+
         match (refused.join("\n"), allowed == *what) {
             (refused, _) if refused.is_empty() => Ok(noted),
             // The order that reverts a drill has no flags.
@@ -124,6 +126,7 @@ impl Situation<'_> {
         else {
             return None;
         };
+
         let config = &self.setup.config;
         let service = config.services.id(name)?;
         let gets_clients = |region: &str| shares.get(region).is_some_and(|share| *share > 0);
@@ -134,12 +137,14 @@ impl Situation<'_> {
                 .zip(self.traffic.choice(service))
                 .is_some_and(|(id, choice)| choice.has(id))
         };
+
         let gains = |region: &str| {
             config
                 .regions
                 .id(region)
                 .is_some_and(|id| self.gaining(service, shares).contains(&id))
         };
+
         // `gaining` does not see clients that a location sends to the source region.
         let (id, plan) = self.engine.unapproved_dials(name).find(|(_, plan)| {
             gains(&plan.activate)
@@ -212,6 +217,7 @@ impl Situation<'_> {
             | OrderKind::ResetUpdates { .. }
             | OrderKind::ShareKeys { .. } => Vec::new(),
         };
+
         objections.dedup();
         objections
     }
@@ -222,6 +228,7 @@ impl Situation<'_> {
         let Some(region) = config.regions.id(name) else {
             return Vec::new();
         };
+
         let emptied = self
             .traffic
             .would_empty(config, &self.setup.audiences, region);
@@ -261,6 +268,7 @@ impl Situation<'_> {
         if config.services[service].switched_by == SwitchedBy::Health {
             return Vec::new();
         }
+
         self.gaining(service, shares)
             .into_iter()
             .flat_map(|region| self.against_gain(service, region, now))
@@ -338,6 +346,7 @@ impl Situation<'_> {
                 .map_or(0.0, |(_, share)| *share);
             f64::from(share) / whole > before + f64::EPSILON
         };
+
         let shares = shares
             .iter()
             .filter_map(|(name, share)| Some((config.regions.id(name)?, *share)));
@@ -354,11 +363,13 @@ impl Situation<'_> {
         let config = &self.setup.config;
         let plan = stages.plan;
         let mut objections = Vec::new();
+
         // A region that has returned is usually unfit until this very plan has run, and the plan
         // moves nothing there.
         if plan.only_rejoins() || self.setup.return_trigger_of(plan).is_some() {
             return objections;
         }
+
         let promoted = config
             .clusters
             .ids()
@@ -374,6 +385,7 @@ impl Situation<'_> {
             let Some(region) = config.regions.id(name) else {
                 continue;
             };
+
             let here = promoted
                 .iter()
                 .filter(|(_, there)| *there == name)
@@ -384,6 +396,7 @@ impl Situation<'_> {
             objections
                 .extend(unfit.or_else(|| judge.against_services(stages, region, &promotions)));
         }
+
         objections.extend(self.dialled_to_standbys(stages));
         let wrong = plan
             .contradictions(config)
@@ -422,6 +435,7 @@ impl Situation<'_> {
         {
             return None;
         }
+
         let ends = Ends {
             activate: target,
             deactivate: config.regions.id(&plan.deactivate)?,
@@ -480,6 +494,7 @@ impl Situation<'_> {
                 others.filter(|id| stages.promoted(config.clusters.name(*id)) != Some(name));
             objections.extend(others.filter_map(|cluster| self.standby(cluster, region)));
         }
+
         objections
     }
 
@@ -489,6 +504,7 @@ impl Situation<'_> {
         let (Subject::Execution(id) | Subject::Stage { execution: id, .. }) = of else {
             return Vec::new();
         };
+
         let plan = if matches!(verb, OrderVerb::Approve | OrderVerb::Skip) {
             self.engine.plan(id)
         } else {
@@ -497,6 +513,7 @@ impl Situation<'_> {
         let Some((plan, view)) = plan.zip(self.engine.execution(&id.0, now)) else {
             return Vec::new();
         };
+
         let asks = view
             .decisions
             .iter()
@@ -508,12 +525,14 @@ impl Situation<'_> {
                 .map(|stage| stage.name.clone())
                 .collect()
         };
+
         let skipped = named(|stage| stage.state == StageState::Skipped);
         let mut stages = Stages {
             plan,
             skipped,
             over: named(|stage| stage.ended.is_some()),
         };
+
         // The engine applies a skip without a stage to the only stage that waits.
         let mut waiting = view
             .decisions
@@ -526,6 +545,7 @@ impl Situation<'_> {
                 _ => None,
             },
         };
+
         match (verb, stage) {
             (OrderVerb::Skip, Some(stage)) => {
                 let before = self.dialled_to_standbys(&stages);
@@ -582,6 +602,7 @@ impl Situation<'_> {
                 kind: Obstacle::Owed(id),
             });
         }
+
         let ordered = if eligibility.drained || eligibility.held {
             self.traffic.override_of(region)
         } else {
@@ -590,6 +611,7 @@ impl Situation<'_> {
         if ordered.is_none() && self.repair(region, promotions).is_some() {
             return None;
         }
+
         let place = service.and_then(|service| self.senses.places.get(&(service, region)));
         let details = match (ordered, place) {
             (Some(verb), _) => verb.to_string(),

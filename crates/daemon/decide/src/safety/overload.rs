@@ -25,6 +25,7 @@ impl Situation<'_> {
         if !self.traffic.answered(config).contains(region) || self.load(region, now) == Some(0.0) {
             return None;
         }
+
         // The load of a region that was drained a moment ago has not arrived anywhere yet.
         let is_draining = |id: RegionId| {
             let is_drained = self
@@ -33,6 +34,7 @@ impl Situation<'_> {
                 .is_some_and(|order| order.kind == OverrideKind::Drain);
             is_drained && self.load(id, now).is_some()
         };
+
         let is_leaving = |id: &RegionId| *id == region || is_draining(*id);
         let gone: Vec<RegionId> = config.regions.ids().filter(is_leaving).collect();
         let flows = Routes::new(self.setup, self.traffic, now).flows(&gone, Departure::Drain);
@@ -51,6 +53,7 @@ impl Situation<'_> {
                 forecast.verdict()
             )));
         }
+
         targets
             .first()
             .and_then(|_| self.against_unknown_load(targets.iter().copied().chain([region]), now))
@@ -70,6 +73,7 @@ impl Situation<'_> {
         let Some((leaving, own)) = self.load(from, now).zip(self.load(to, now)) else {
             return self.against_unknown_load([from, to].into_iter(), now);
         };
+
         let mut remaining: Option<&BTreeMap<String, u32>> = None;
         let mut scale: u32 = 100;
         for stage in &plan.stages {
@@ -79,6 +83,7 @@ impl Situation<'_> {
                 _ => {}
             }
         }
+
         let remaining = remaining
             .and_then(|shares| shares.get(&plan.deactivate))
             .copied()

@@ -39,6 +39,7 @@ impl Situation<'_> {
                 format!("site {site} runs a release without `promote_with`: upgrade or stop it");
             objections.push(Objection::new(Obstacle::Closed, why));
         }
+
         let gate = match (self.gate(), initiator) {
             (Gate::Elsewhere(_), Initiator::Inquiry) if self.has_leader() => Gate::Open,
             (gate, _) => gate,
@@ -53,6 +54,7 @@ impl Situation<'_> {
                 objections.push(Objection::new(kind, refusal.to_string()));
             }
         }
+
         objections
     }
 
@@ -70,6 +72,7 @@ impl Situation<'_> {
         {
             return narrowed.ends(workflow, wish, may);
         }
+
         let config = &self.setup.config;
         let eligibility = |region: RegionId| self.agreement().fitness(region);
         let healthy = |region: RegionId| {
@@ -99,6 +102,7 @@ impl Situation<'_> {
                     .into_iter()
                     .any(|it| self.is_behind(it, region))
         };
+
         let ends = workflow.ends(config, wish, &|region| healthy(region) && is_best(region));
         let ends = ends
             .or_else(|_| workflow.ends(config, wish, &|region| serves(region) && is_best(region)));
@@ -124,6 +128,7 @@ impl Situation<'_> {
         let Some(group) = self.servers(cluster) else {
             return false;
         };
+
         let views = self.senses.groups[group]
             .round
             .iter()
@@ -140,6 +145,7 @@ impl Situation<'_> {
         {
             return false;
         }
+
         let standbys = answers.filter(|(member, it)| {
             let has_diverged = self
                 .positions

@@ -180,6 +180,7 @@ impl<'a> Agreement<'a> {
                 .iter()
                 .any(|it| self.outside.unfenced.contains(&(*it, region)));
         }
+
         Some(self.consensus(region).map_or(own, |it| Eligibility {
             known: Some(it.health),
             unmeasured: false,
@@ -197,6 +198,7 @@ impl<'a> Agreement<'a> {
         if !has_address {
             return Some(own);
         }
+
         let place = self.senses.places.get(&(service, region));
         Some(Eligibility {
             known: Some(health).max(place.and_then(|place| place.known_health())),

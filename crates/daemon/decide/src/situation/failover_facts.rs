@@ -43,6 +43,7 @@ impl<'a> Situation<'a> {
                 let Cause::Flip { region, health, .. } = cause else {
                     return None;
                 };
+
                 // Thousands of executions may wait while their region stays down.
                 let (scope, region) = self
                     .setup
@@ -133,6 +134,7 @@ impl<'a> Situation<'a> {
         if !state.known().is_some_and(|known| known.why.replies) {
             return Vec::new();
         }
+
         let failure = self.failure(config.layers_in(None, region), state, None);
         let all = self.promotions(config.clusters.ids()).into_iter();
         let lacked = all.filter(|it| {
@@ -163,6 +165,7 @@ impl<'a> Situation<'a> {
         if !self.agreement().health(target).is_bad() {
             return None;
         }
+
         let promoted = workflow.stages.iter().filter_map(|stage| match stage.spec {
             Spec::Database {
                 cluster,
@@ -192,6 +195,7 @@ impl<'a> Situation<'a> {
         }) {
             return Some(Repair::Application(None));
         }
+
         let agreed = self
             .agreement()
             .consensus(target)
@@ -243,6 +247,7 @@ impl<'a> Situation<'a> {
                 loss: lost_at.and_then(|_| loss(cluster)),
             }
         };
+
         clusters.map(promotion).collect()
     }
 
@@ -270,6 +275,7 @@ impl<'a> Situation<'a> {
                     .may_end_with(config, promotions))
             .then(|| place.why())
         };
+
         ServiceHealth {
             name: config.services.name(service),
             works_in_source: !self.is_lost(service, ends.deactivate),

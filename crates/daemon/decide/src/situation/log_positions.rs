@@ -89,6 +89,7 @@ impl Positions {
             let name = key.strip_prefix(KEY)?;
             let mut known = Known::deserialize(value).ok()?;
             known.log.resume_watch();
+
             // An earlier release has stored positions in the configuration that it served.
             if let Some(servers) = setup.former_servers.get(name).or(current.get(name))
                 && !known.log.has_addresses()
@@ -98,6 +99,7 @@ impl Positions {
                     known.rewinds.assume(servers);
                 }
             }
+
             Some((name.to_owned(), known))
         });
         Self {
@@ -115,6 +117,7 @@ impl Positions {
         ) {
             return;
         }
+
         let name: &str = config.clusters.name(group.cluster);
         let servers = addresses(group);
         let arranged = |mut log: WriterLog| {
@@ -129,6 +132,7 @@ impl Positions {
             }) => (Some(arranged(log)), rewinds, durability),
             None => Default::default(),
         };
+
         let Some(log) = WriterLog::hear(log, round, now).map(arranged) else {
             return;
         };
@@ -136,6 +140,7 @@ impl Positions {
             rewinds.hear(&servers, round, now.wall);
             durability.hear(round);
         }
+
         self.known.insert(
             name.to_owned(),
             Known {
@@ -198,6 +203,7 @@ impl Positions {
         let Some(own) = self.of(&op.cluster) else {
             return;
         };
+
         let servers = op.addresses();
         let mut logs = [own, op.writer_log.as_deref().unwrap_or(own)].map(WriterLog::clone);
         logs.iter_mut().for_each(|log| log.arrange(&servers));
@@ -212,6 +218,7 @@ impl Positions {
         {
             log.set_rewound();
         }
+
         op.writer_log = Some(Box::new(log));
     }
 

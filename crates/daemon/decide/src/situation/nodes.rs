@@ -73,6 +73,7 @@ impl Nodes {
         {
             return None;
         }
+
         let name = config.clusters.name(group.cluster).to_string();
         let database = self.databases.entry(name.clone()).or_default();
         let before = (database.nodes.clone(), database.nobody_since);
@@ -93,6 +94,7 @@ impl Nodes {
                 .and_modify(|known| *known = role.max(*known))
                 .or_insert(role);
         }
+
         for (region, role) in roles {
             let region = config.regions.name(region).to_string();
             let place = (name.clone(), region.clone());
@@ -109,6 +111,7 @@ impl Nodes {
                 },
                 _ => drop(self.doubtful.remove(&place)),
             }
+
             let node = SeenNode {
                 role,
                 since: since.wall,
@@ -122,8 +125,10 @@ impl Nodes {
                 },
                 None => node,
             };
+
             database.nodes.insert(region, node);
         }
+
         let members: Vec<_> = group
             .members
             .iter()

@@ -33,6 +33,7 @@ impl Situation<'_> {
         if services.is_empty() {
             return None;
         }
+
         let config = &self.setup.config;
         let services = services.iter().map(|id| {
             let audience = &self.setup.audiences[id.position()];
@@ -94,5 +95,6 @@ pub(crate) fn report_changes(
             }
         });
     }
+
     events
 }

@@ -35,6 +35,7 @@ impl Situation<'_> {
         let name = |region: RegionId| config.regions.name(region).to_string();
         let served = config.services.iter().skip(of_files).map(|(id, service)| {
             let choice = self.traffic.choice(id);
+
             // With the addresses that the names of load balancers have.
             let filled = choice.map_or(service, |_| {
                 aliases.given(self.setup, self.traffic, id).service
@@ -98,6 +99,7 @@ impl Situation<'_> {
             .known
             .filter(|health| health.is_bad());
         let is_out = self.traffic.out_of(service).any(|out| out == region);
+
         // Each start and each interrupted watch would otherwise change the status of all objects.
         let counts = |it: &Shortcoming| is_out || !matches!(it, Shortcoming::Remembered(_));
         Some(
@@ -157,5 +159,6 @@ pub(crate) fn apply_readiness(
             .filter(|region| !has_records(service, **region));
         found.extend(empty.map(|region| ((id, *region), Shortcoming::NoAddress)));
     }
+
     traffic.set_shortcomings(found);
 }

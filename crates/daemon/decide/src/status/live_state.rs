@@ -139,6 +139,7 @@ impl Situation<'_> {
                 put(StateKey::Override(name), json!(order));
             }
         }
+
         let regions = self
             .senses
             .regions
@@ -157,6 +158,7 @@ impl Situation<'_> {
                 json!(if known.health.serves() { known } else { &found }),
             );
         }
+
         for (&(service, region), place) in &self.senses.places {
             if let Some(known) = place.known() {
                 put(
@@ -165,8 +167,10 @@ impl Situation<'_> {
                 );
             }
         }
+
         for id in config.services.ids() {
             let mut memory = self.traffic.memory(config, id);
+
             // A simulation counts its tokens from the beginning, and its workflows must be able to
             // replace the dial.
             memory
@@ -177,6 +181,7 @@ impl Situation<'_> {
                 put(StateKey::Service(config.services.name(id)), json!(memory));
             }
         }
+
         self.traffic
             .drains()
             .iter()
@@ -193,6 +198,7 @@ impl Situation<'_> {
         if let Some(off) = self.off {
             put(StateKey::Automation, json!(off));
         }
+
         state
     }
 }

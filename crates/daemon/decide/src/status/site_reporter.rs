@@ -109,6 +109,7 @@ impl SiteReporter<'_> {
                         .consensus(*region)
                         .is_some_and(|it| it.health.serves()))
         };
+
         let missed: Vec<RegionId> = regions.ids().filter(is_missed).collect();
         let misses_writer = |cluster| {
             self.oversight
@@ -189,6 +190,7 @@ impl SiteReporter<'_> {
             let (state, description) =
                 self.triggers
                     .describe_own_triggers(self.situation, position, Mono::default());
+
             // The time that is left would make each report a new one.
             let description = if state == "holding"
                 && !self.triggers.watches_of(position).is_empty()
@@ -198,6 +200,7 @@ impl SiteReporter<'_> {
             } else {
                 description
             };
+
             (workflow.name.clone(), (state, description))
         })
         .collect()

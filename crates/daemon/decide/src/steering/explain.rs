@@ -25,6 +25,7 @@ impl Balancer {
         if steered.peek().is_none() {
             return Vec::new();
         }
+
         let views = config.regions.names().map(|region| SteeringView {
             keep: self.spill().keep(region).fraction(),
             frozen: self.spill().is_frozen(region),
@@ -45,6 +46,7 @@ impl Balancer {
                 .iter()
                 .for_each(|region| views[region.position()].readmissions += 1);
         }
+
         views
     }
 
@@ -71,6 +73,7 @@ impl Balancer {
         {
             return;
         }
+
         for (region, reason) in service.regions.iter().zip(reasons) {
             if let Some(end) = steer.returns.ramp_ends(*region, &service.steering) {
                 let left = rounded_up_span(
@@ -117,6 +120,7 @@ impl Balancer {
             }
             _ => "its load is not known".to_owned(),
         };
+
         match self.sources.get(&**config.regions.name(region)) {
             Some(site) => format!("{load}; the site {site} sets its keep"),
             None => load,
@@ -131,6 +135,7 @@ impl Situation<'_> {
         let Pick::Ranked(parts) = &self.traffic.choice(id)?.outcome(class)?.pick else {
             return None;
         };
+
         let rank = rank_of(client);
         let position = parts.iter().position(|(end, _)| rank < end.ranks())?;
         let start = position

@@ -90,6 +90,7 @@ impl<'a> Routes<'a> {
                 shape.hash(&mut hasher);
             }
         }
+
         (
             service.switched_by == SwitchedBy::Health,
             service.steering.spill,
@@ -104,6 +105,7 @@ impl<'a> Routes<'a> {
             )
                 .hash(&mut hasher);
         }
+
         hasher.finish()
     }
 
@@ -132,6 +134,7 @@ impl<'a> Routes<'a> {
                 pools.push(pool);
             }
         }
+
         pools
     }
 
@@ -154,6 +157,7 @@ impl<'a> Routes<'a> {
                 || scene.steer.readmitted.contains(region)
                 || (is_member && !is_degraded)
         };
+
         let each = self.trees(id).iter().zip(0..).filter_map(|(tree, class)| {
             let outcome = choice.outcome(class)?;
             let is_free = matches!(outcome.rule, Rule::Policy { dialled: false, .. });
@@ -188,6 +192,7 @@ impl<'a> Routes<'a> {
             let Some(chosen) = self.traffic.choice(id) else {
                 continue;
             };
+
             let readmitted: Vec<_> = present
                 .steer
                 .readmitted
@@ -199,10 +204,12 @@ impl<'a> Routes<'a> {
                 readmitted: &readmitted,
                 ..present.steer
             };
+
             // The ramps end when a region with clients leaves.
             if gone.iter().any(|region| chosen.has(*region)) {
                 steer.returns = Steer::NONE.returns;
             }
+
             // All of the regions are out of service, except for `serving`.
             let assume = |serving: Option<RegionId>| {
                 let mut eligibility = present.eligibility.clone();
@@ -228,8 +235,10 @@ impl<'a> Routes<'a> {
                     };
                     members.insert(region, member);
                 }
+
                 (eligibility, members)
             };
+
             let (eligibility, members) = assume(None);
             let assumed = Scene {
                 eligibility: &eligibility,
@@ -242,6 +251,7 @@ impl<'a> Routes<'a> {
             let after = after.as_ref().unwrap_or(chosen);
             let classes = self.trees(id).len();
             let mut all_moves = moves(chosen, after, gone, classes);
+
             // A region that has just left the answers still has the clients that it would get if it
             // served.
             let has_left =
@@ -261,6 +271,7 @@ impl<'a> Routes<'a> {
                     all_moves.extend(moves(&before, after, &[from], classes));
                 }
             }
+
             let is_left = |region: &RegionId| !gone.contains(region) && eligibility[*region].fit();
             let targets: Vec<RegionId> = match (service.switched_by, departure) {
                 (SwitchedBy::Workflow, Departure::Loss) => {
@@ -280,6 +291,7 @@ impl<'a> Routes<'a> {
                     targets => cases.extend(targets.iter().map(|to| Shares::from([(*to, 1.0)]))),
                 }
             }
+
             let mut narrow = |region: RegionId, reach: &BTreeSet<RegionId>| {
                 let known = outlets.entry(region).or_insert_with(|| reach.clone());
                 known.retain(|other| *other != region && reach.contains(other));
@@ -291,10 +303,12 @@ impl<'a> Routes<'a> {
                     .into_iter()
                     .for_each(|region| narrow(region, &reach));
             }
+
             targets
                 .into_iter()
                 .for_each(|region| narrow(region, &BTreeSet::new()));
         }
+
         cases
             .into_iter()
             .map(|(from, cases)| (from, ranges(&cases, &outlets)))
@@ -319,6 +333,7 @@ fn moves(
         let (Some(before), Some(mut gains)) = (before, after) else {
             continue;
         };
+
         let leaving: f64 = gone.iter().filter_map(|region| before.get(region)).sum();
         gains.retain(|region, share| {
             *share = (*share - before.get(region).unwrap_or(&0.0)) / leaving;
@@ -330,6 +345,7 @@ fn moves(
                 .map(|from| (*from, gains.clone())),
         );
     }
+
     moves
 }
 
@@ -358,5 +374,6 @@ fn ranges(cases: &[Shares], outlets: &BTreeMap<RegionId, BTreeSet<RegionId>>) ->
             outlets: outlets.get(&to).cloned().unwrap_or_default(),
         }
     };
+
     targets.into_iter().map(|to| (to, flow(to))).collect()
 }

@@ -59,6 +59,7 @@ impl LossForecast {
         load: &dyn Fn(RegionId) -> Option<f64>,
     ) -> Self {
         let lost_load: Option<f64> = flows.keys().map(|region| load(*region)).sum();
+
         // The sum of the flows into a region, each weighted by `weight` of its source.
         let inflow = |to: RegionId, weight: &dyn Fn(RegionId) -> Option<f64>| {
             let mut inflows = flows
@@ -72,6 +73,7 @@ impl LossForecast {
                 })
             })
         };
+
         let after = |to: RegionId| {
             let own = load(to)?;
             let Range { low, high } = inflow(to, &load)?;
@@ -80,6 +82,7 @@ impl LossForecast {
                 high: own + high,
             })
         };
+
         let capacity = |region: RegionId| config.regions[region].capacity.map(f64::from);
         let fraction = |from: RegionId| match lost_load {
             Some(all) if all > 0.0 => Some(load(from)? / all),
@@ -107,7 +110,9 @@ impl LossForecast {
                 shortfall: after(to).zip(capacity(to)).map(excess),
             }
         };
+
         let destinations: Vec<Destination> = outlets.iter().map(destination).collect();
+
         // Destinations may count on the same room, so the total is checked too.
         let all: BTreeSet<RegionId> = outlets
             .iter()

@@ -53,11 +53,13 @@ impl Balancer {
         else {
             return;
         };
+
         let loads = self
             .stored
             .before_loss
             .of(&plan.deactivate)
             .unwrap_or(&present);
+
         // A source without load has more likely lost its clients already than never had any.
         let Some((from, to)) = loads
             .get(&plan.deactivate)
@@ -66,6 +68,7 @@ impl Balancer {
         else {
             return;
         };
+
         let others = situation
             .other_sources(plan)
             .into_iter()
@@ -151,6 +154,7 @@ impl Balancer {
                     .collect::<Vec<_>>(),
             )
         };
+
         for (id, name) in config.regions.ids().zip(config.regions.names()) {
             let keep = self.spill().keep(name);
             if keep != before.keep(name) {
@@ -166,6 +170,7 @@ impl Balancer {
                 });
             }
         }
+
         Some(events)
     }
 }
@@ -220,6 +225,7 @@ impl Situation<'_> {
                     && dial.shares.get(name).is_none_or(|share| *share == 0)
             }));
         }
+
         sources
     }
 }

@@ -54,10 +54,12 @@ impl Balancer {
         if is_changed {
             self.losses = (traffic.revision(), OnceLock::new());
         }
+
         let has_loads = config.regions.values().any(|region| region.load.is_some());
         if !has_loads && self.stored == Stored::default() && self.reports.is_empty() {
             return None;
         }
+
         let before = self.stored.clone();
         self.note_loads(inputs);
         let mut gone = if is_changed && traffic.spills() {
@@ -79,7 +81,9 @@ impl Balancer {
             }
             self.next_round = Some(now + round_span(inputs));
         }
+
         self.follow_peers(inputs);
+
         // A forced region keeps its clients, so its keep has no effect.
         let is_forced = |name: &str| {
             config
@@ -88,12 +92,14 @@ impl Balancer {
                 .and_then(|id| traffic.eligibility_of(id))
                 .is_some_and(|it| it.forced)
         };
+
         self.stored
             .spill
             .forget(|name| is_forced(name) || !traffic.spills());
         for report in &mut self.reports {
             report.keeps = self.stored.spill.part(&report.regions);
         }
+
         (self.stored != before).then_some(Rebalanced {
             before: before.spill,
             gone,
@@ -136,6 +142,7 @@ impl Balancer {
                 .filter(|id| !self.answered.contains(*id))
                 .collect();
         }
+
         if states.values().any(|state| *state == OutageState::Brief) {
             let gone = states
                 .keys()
@@ -143,6 +150,7 @@ impl Balancer {
                 .collect();
             self.stored.before_outage = Some(BeforeOutage { gone, ..earlier });
         }
+
         forgiven
     }
 
@@ -163,6 +171,7 @@ impl Balancer {
         if is_blind || self.has_no_rounds {
             return;
         }
+
         for pool in self.pools(inputs) {
             let loads = pool
                 .iter()
@@ -182,6 +191,7 @@ impl Balancer {
                         .map(|region| (region.clone(), site.to_owned())),
                 );
             }
+
             self.reports.push(report);
         }
     }
@@ -204,6 +214,7 @@ impl Balancer {
                 Vec::new()
             }
         };
+
         self.pools
             .get_or_insert_with(|| (traffic.layout(), find()))
             .1
@@ -229,14 +240,17 @@ impl Balancer {
             if config.regions[id].load.is_none() {
                 continue;
             }
+
             // Before its first probe, a region may have failed while no daemon ran.
             let is_working = eligibility.fit()
                 && (!eligibility.unmeasured || config.regions[id].layers.is_empty());
             if is_working && let Some(reading) = readings.fresh(config, id, now) {
                 self.peaks.note(name, reading.value, now);
             }
+
             out.extend((!eligibility.fit()).then_some(name));
         }
+
         self.stored.before_loss.update(&out, &mut self.peaks, now);
     }
 
@@ -275,6 +289,7 @@ impl Balancer {
                     .for_each(|(to, flow)| *gains.entry(*to).or_default() += load * flow.likely);
             }
         }
+
         let member = |id: &RegionId| {
             let region = &config.regions[*id];
             let gain = gains.get(id).copied().unwrap_or_default();
@@ -287,6 +302,7 @@ impl Balancer {
                     .map(|reading| at_least(*id, reading.value) + gain),
             })
         };
+
         let spill = &mut self.stored.spill;
         let is_pooled = |id: RegionId| pools.iter().any(|pool| pool.contains(&id));
         spill.expire(|name| config.regions.id(name).is_some_and(is_pooled), now);

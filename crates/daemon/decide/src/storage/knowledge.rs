@@ -104,6 +104,7 @@ impl Storage {
         if !setup.config.store.shares_keys() {
             return Err(unshared());
         }
+
         self.sites_mut().ok_or_else(unshared)?.roll_without(site)?;
         let what = format!("key rollovers continue without {site} until it has the newest keys");
         let (what, event) = self.record_waiver(what, order, now);

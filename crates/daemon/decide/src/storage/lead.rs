@@ -91,6 +91,7 @@ impl Storage {
             let fill = sites.continue_fill(setup, rng, now);
             if stands { fill } else { None }
         };
+
         let own = sites.take_own(report, updates.served.head, now);
         Some(SharedWork { write, own, stands })
     }

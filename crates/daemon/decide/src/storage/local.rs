@@ -47,6 +47,7 @@ impl Storage {
                 .state
                 .extend(updates.next_write(self.outbox.writes_until(), None));
         }
+
         Some(write)
     }
 

@@ -31,6 +31,7 @@ impl Storage {
                 .choose_copy(setup, site, order, now)?;
             return Ok(Some(Pending::Leader(key)));
         }
+
         let needs_leader = self.needs_leader(engine, order, claim)?;
         let sites = if needs_leader { self.sites_mut() } else { None };
         Ok(sites.map(|sites| Pending::Leader(sites.hand_over(order, claim, now))))
@@ -139,6 +140,7 @@ impl Storage {
                 &Vec::from_iter(config.sites.iter().map(String::as_str)),
             )));
         }
+
         if self.is_shared() || site == config.site.name {
             Ok(())
         } else {

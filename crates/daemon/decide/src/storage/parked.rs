@@ -91,6 +91,7 @@ pub(crate) fn dials_in_force(
             }),
         );
     }
+
     dials
 }
 
@@ -117,6 +118,7 @@ pub(crate) fn park(
         if let Some(known) = senses.regions[region].known() {
             park(StateKey::Region(name), serde_json::to_value(known));
         }
+
         if let Some(region_override) = traffic.override_of(region) {
             park(
                 StateKey::Override(name),
@@ -124,6 +126,7 @@ pub(crate) fn park(
             );
         }
     }
+
     for (key, known) in senses
         .scopes
         .known(old)
@@ -131,6 +134,7 @@ pub(crate) fn park(
     {
         park(StateKey::Region(&key), serde_json::to_value(known));
     }
+
     for (&(service, region), state) in &senses.places {
         let place = place_name(old, service, region);
         let stays = !is_unknown_to(new, StateKey::Place(&place));
@@ -138,6 +142,7 @@ pub(crate) fn park(
             park(StateKey::Place(&place), serde_json::to_value(known));
         }
     }
+
     for service in old
         .services
         .ids()

@@ -52,6 +52,7 @@ impl Retention {
         if now.mono.since(*self.swept.get_or_insert(now.mono)) < SWEEP_EVERY {
             return;
         }
+
         self.swept = Some(now.mono);
         let dials = local_dials(parked);
         let local = parked.keys().filter(|key| match StateKey::parse(key) {
@@ -81,6 +82,7 @@ impl Retention {
                 }
             }
         }
+
         if self.unused != before {
             storage.put_local(KEY, &self.unused);
         }

@@ -51,6 +51,7 @@ impl Storage {
             let caveats = self.revocations.caveats(api, &record.target);
             message.extend(caveats.iter().map(|it| format!("\nwarning: {it}")));
         }
+
         (
             Pending::Sites(Accepted::stored(message), ticket, now.mono + OTHERS_WAIT),
             event,
@@ -75,6 +76,7 @@ impl Storage {
         if let Some(sites) = &mut self.sites {
             sites.note_access_changed();
         }
+
         Event::Sites { what, description }
     }
 
@@ -85,7 +87,9 @@ impl Storage {
         let Some(sites) = &self.sites else {
             return Vec::new();
         };
+
         let mut found = Vec::from_iter(sites.records_beyond(&self.revocations));
+
         // The order matters only to readers of the log.
         found.sort_by_key(|(_, record)| record.at);
         let events = found
@@ -95,6 +99,7 @@ impl Storage {
         if let Some(sites) = &mut self.sites {
             sites.offer_revocations(&self.revocations);
         }
+
         events
     }
 
@@ -135,6 +140,7 @@ impl Storage {
             };
             missing.push_str(&format!("\nnot applied at {site}: {why}"));
         }
+
         let kind = if applied.len() == 1 && !missing.is_empty() {
             AcceptedKind::Local
         } else {

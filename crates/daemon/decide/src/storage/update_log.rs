@@ -89,8 +89,10 @@ impl Transaction {
             if self.values.len() + more > room.values || octets > room.octets {
                 return false;
             }
+
             self.octets = octets;
         }
+
         self.values.extend(values);
         true
     }
@@ -154,6 +156,7 @@ impl UpdateLog {
                 .err()
                 .map(|why| format!("the stored value `{key}` cannot be read ({why})")));
         }
+
         let mut headless = Vec::new();
         for (apex, head) in heads {
             let zone = zones.entry(apex.clone()).or_insert_with(|| stored(&apex));
@@ -171,14 +174,17 @@ impl UpdateLog {
                 let own = read_set(&own[SETS.len()..], lookup(&own));
                 zone.set(&key.0, key.1, own.ok().and_then(|(_, _, updated)| updated));
             }
+
             listed
                 .into_iter()
                 .for_each(|((name, rtype), updated)| zone.set(&name, rtype, updated));
         }
+
         for (apex, zone) in zones {
             let is_gone = zone.size().sets == 0 && headless.contains(&apex);
             self.stored.set(&apex, (!is_gone).then_some(zone));
         }
+
         self.newest = self.stored.clone();
         unreadable
     }
@@ -261,6 +267,7 @@ impl UpdateLog {
             {
                 break;
             }
+
             let own_sets: &[_] = if after.format == Format::KeyPerSet {
                 sets
             } else {
@@ -279,6 +286,7 @@ impl UpdateLog {
             if !transaction.add(values) {
                 break;
             }
+
             let is_listed = !keys.is_empty();
             writing.listed.insert(
                 apex.clone(),
@@ -288,11 +296,13 @@ impl UpdateLog {
                 },
             );
             writing.commits += 1;
+
             // Listed sets are moved from the stored version, which this one must become first.
             if is_listed {
                 break;
             }
         }
+
         self.writing = Some(writing);
         transaction.values
     }
@@ -308,6 +318,7 @@ impl UpdateLog {
         let Some((listed, stored)) = self.listed.get(apex).zip(self.stored.get(apex)) else {
             return true;
         };
+
         let listed = writing
             .listed
             .entry(apex.to_vec())
@@ -318,6 +329,7 @@ impl UpdateLog {
             }
             listed.moved += 1;
         }
+
         true
     }
 
@@ -328,6 +340,7 @@ impl UpdateLog {
         for Commit { apex, after, .. } in self.queue.drain(..commits) {
             self.stored.set(&apex, Some(after));
         }
+
         self.durable += commits as u64;
         if self.queue.is_empty() {
             self.newest = self.stored.clone();

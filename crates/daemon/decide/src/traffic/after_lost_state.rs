@@ -19,6 +19,7 @@ impl TrafficEditor<'_> {
         if !arming.forgot_dials {
             return;
         }
+
         let seen: BTreeMap<_, _> = nodes
             .probed()
             .map(|(name, it)| (name.as_str(), it))
@@ -50,6 +51,7 @@ impl TrafficEditor<'_> {
             let Some(writer) = nodes.only_writer(self.setup, database) else {
                 continue;
             };
+
             let elsewhere = self
                 .traffic
                 .choice(service)
@@ -59,6 +61,7 @@ impl TrafficEditor<'_> {
             if known || !elsewhere || !served_there {
                 continue;
             }
+
             let region = config.regions.name(writer).to_string();
             let shares = BTreeMap::from([(region.clone(), 100)]);
             let dial = Dial {
@@ -82,8 +85,10 @@ impl TrafficEditor<'_> {
                     )
                 }
             };
+
             lines.push(description);
         }
+
         lines
     }
 }
@@ -101,6 +106,7 @@ impl Nodes {
         if writers.next().is_some() {
             return None;
         }
+
         setup.config.regions.id(region)
     }
 }
@@ -109,6 +115,7 @@ impl Nodes {
 fn moved_together(setup: &Setup) -> Vec<(ServiceId, ClusterId)> {
     let each = setup.workflows.iter().flat_map(|workflow| {
         let clusters = workflow.clusters();
+
         // With more than one cluster it is unclear which one the clients follow.
         let cluster = if clusters.len() == 1 {
             clusters.first().copied()

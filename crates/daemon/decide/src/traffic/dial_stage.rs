@@ -29,6 +29,7 @@ impl TrafficEditor<'_> {
         if let Some(undone) = &op.undoes {
             return self.undo_dial(call, op, undone, now);
         }
+
         let key = call.idempotency_key();
         let services: Vec<&str> = op.services().collect();
         let are = if services.len() > 1 { "are" } else { "is" };
@@ -42,13 +43,16 @@ impl TrafficEditor<'_> {
                 .and_then(|id| self.traffic.dial(id));
             dial.is_some_and(|dial| dial.by == key && dial.shares == op.shares)
         };
+
         if op.services().all(dialled) {
             return applied(format!("{services} {are} dialled"));
         }
+
         let retry = |reason: String| Outcome::not_applied(reason, RetryAdvice::Backoff);
         if call.act == Act::Observe {
             return retry(format!("{services} {are} dialled to other shares"));
         }
+
         if !op.even_if_unfit
             && let Some((service, why)) = harm
         {
@@ -67,6 +71,7 @@ impl TrafficEditor<'_> {
                 command(&dial, "…", now.wall)
             ));
         }
+
         let dial = Dial {
             shares: op.shares.clone(),
             token: call.token,

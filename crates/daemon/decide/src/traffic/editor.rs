@@ -56,6 +56,7 @@ impl TrafficEditor<'_> {
         for service in self.traffic.end_cooldown(&name) {
             self.keep_service(service);
         }
+
         self.writers.end_cooldown(self.storage, &name);
         had_cooldown
     }
@@ -63,6 +64,7 @@ impl TrafficEditor<'_> {
     /// Sets the shares of services, unless a guard refuses that for any of them.
     pub(crate) fn dial(&mut self, op: &DialOp, dial: Dial, now: Now) -> Result<(), DialRefused> {
         let config = &*self.setup.config;
+
         // All are checked before the first one is changed.
         let services: Vec<ServiceId> = op
             .services()
@@ -83,6 +85,7 @@ impl TrafficEditor<'_> {
             if op.is_routine {
                 self.traffic.mark_routine(id, now.wall);
             }
+
             self.keep_service(id);
             self.events.push(Event::Dialled {
                 service: config.services.name(id).to_string(),
@@ -91,6 +94,7 @@ impl TrafficEditor<'_> {
                 reason: dial.reason.clone(),
             });
         }
+
         Ok(())
     }
 
@@ -104,6 +108,7 @@ impl TrafficEditor<'_> {
         {
             return;
         }
+
         let config = &*self.setup.config;
         let clock = |region| {
             clock_of(
@@ -112,6 +117,7 @@ impl TrafficEditor<'_> {
                 now,
             )
         };
+
         for (region, region_override) in self.traffic.expire(clock) {
             let region = self.setup.config.regions.name(region).to_string();
             self.storage.remove_local(StateKey::Override(&region));
@@ -122,6 +128,7 @@ impl TrafficEditor<'_> {
                 reason: format!("expired: {}", region_override.reason),
             });
         }
+
         let clock = |service| {
             clock_of(
                 self.storage.sites(),
@@ -129,6 +136,7 @@ impl TrafficEditor<'_> {
                 now,
             )
         };
+
         for (service, dial) in self.traffic.end_dials(clock) {
             self.keep_service(service);
             let service = self.setup.config.services.name(service).to_string();
@@ -139,12 +147,14 @@ impl TrafficEditor<'_> {
                 reason,
             });
         }
+
         let clock = |target: &DrainTarget| {
             clock_of(self.storage.sites(), StateKey::Drain(target.as_str()), now)
         };
         for (target, reason) in self.traffic.expired_drains(clock) {
             self.release_part(target, None, format!("expired: {reason}"), false);
         }
+
         let clock = || clock_of(self.storage.sites(), StateKey::Automation, now);
         if let Some(off) = self.off.take_if(|off| off.expires.is_over(clock())) {
             self.storage.remove_local(StateKey::Automation);
@@ -181,10 +191,12 @@ impl TrafficEditor<'_> {
             else {
                 continue;
             };
+
             if !is_unusable(config, service, dial) {
                 self.traffic
                     .take_over(config, service, Some(dial.clone()), left.clone());
             }
+
             let stored = dials
                 .get(config.services.name(service))
                 .map(|stored| (&stored.dial, &stored.names));
@@ -235,10 +247,12 @@ impl TrafficEditor<'_> {
                 .collect();
             listed(&each)
         };
+
         let mut message = format!("{region} is released");
         if let Some(region_override) = region_override {
             message.push_str(&format!("; it was: {region_override}"));
         }
+
         let (follow, dialled): (Vec<_>, Vec<_>) = held
             .iter()
             .partition(|id| self.setup.config.services[**id].switched_by == SwitchedBy::Health);
@@ -251,6 +265,7 @@ impl TrafficEditor<'_> {
         if was_left {
             message.push_str("; workflows may move back to it automatically");
         }
+
         message
     }
 
@@ -334,11 +349,13 @@ pub(crate) fn may_dial(
             return Err(unfit(why));
         }
     }
+
     if shares.values().all(|share| *share == 0) {
         return Err(unfit(format!(
             "`{service}` would have no region: give at least one region a share above 0"
         )));
     }
+
     match traffic.newer_dial(id, token) {
         Some(newer) => Err(DialRefused::overtaken(newer)),
         None => Ok(id),

@@ -50,6 +50,7 @@ impl Situation<'_> {
         let Some(partition) = Partition::find(self) else {
             return BTreeMap::new();
         };
+
         let may_fail_names = has_site_to_fall_back_on(&self.setup.config, partition.home);
 
         let mut isolated = BTreeMap::new();
@@ -62,6 +63,7 @@ impl Situation<'_> {
             };
             isolated.extend(isolation.map(|isolation| (id, isolation)));
         }
+
         isolated
     }
 
@@ -170,6 +172,7 @@ impl<'a> Partition<'a> {
         } else {
             has_lost_database && self.silent_regions(service).is_some()
         };
+
         is_isolated.then_some(isolation)
     }
 
@@ -177,6 +180,7 @@ impl<'a> Partition<'a> {
         if self.lost.is_empty() {
             return None;
         }
+
         let mut silent = self.silent_regions(service)?;
 
         // Unlike the time of the last response, that of a region's flip is known after a restart
@@ -217,6 +221,7 @@ impl<'a> Partition<'a> {
                 }
             }
         }
+
         (!silent.is_empty()).then_some(silent)
     }
 
@@ -278,6 +283,7 @@ fn lost_databases(situation: Situation<'_>, home: RegionId) -> BTreeSet<ClusterI
         let CheckKind::Cluster(cluster) = check.kind else {
             return None;
         };
+
         let has_failed = check.region == Some(home)
             && check.layer == Layer::Quorum
             && situation.senses.checks[id].verdict() == Verdict::Fail;
@@ -344,6 +350,7 @@ fn contact(situation: Situation<'_>, region: RegionId) -> Contact {
     if members.is_empty() || members.iter().any(|contact| !contact.is_silent) {
         return Contact::Responds;
     }
+
     Contact::MembersSilent(
         members
             .iter()

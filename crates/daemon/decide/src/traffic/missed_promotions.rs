@@ -67,6 +67,7 @@ impl MissedPromotions {
                 );
             }
         }
+
         all
     }
 
@@ -113,6 +114,7 @@ impl Situation<'_> {
         if !matches!(self.storage.knowledge(), Some(Knowledge::Older(_))) {
             return Vec::new();
         }
+
         let config = &self.setup.config;
         let switched = config
             .services

@@ -21,6 +21,7 @@ impl Situation<'_> {
             );
             return Err(RefusedKind::Invalid.because(why));
         }
+
         if places_of(&self.setup.config, target).next().is_none() {
             return Err(RefusedKind::NotFound.because(match target.place() {
                 Some((service, region)) => {
@@ -29,6 +30,7 @@ impl Situation<'_> {
                 None => format!("no pool has the address {target}"),
             }));
         }
+
         self.sites
             .map_or(Ok(()), |sites| sites.check_all_read_part_drains())
     }
@@ -67,6 +69,7 @@ impl TrafficEditor<'_> {
         if is_ordered {
             self.traffic.release_target(&self.setup.config, &target);
         }
+
         self.events.push(Event::PartReleased {
             target,
             owner,

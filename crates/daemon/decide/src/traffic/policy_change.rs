@@ -94,6 +94,7 @@ impl Homes {
         if std::mem::replace(&mut self.is_reviewed, true) {
             return false;
         }
+
         let config = &*setup.config;
         for (id, service) in config.services.iter() {
             if service.switched_by == SwitchedBy::Health {
@@ -102,6 +103,7 @@ impl Homes {
                 }
                 continue;
             }
+
             let to = Home::of(setup.audiences[id.position()].trees(), &config.regions);
             let stored = self.of(config, id).cloned();
             let stored = stored.or_else(|| {
@@ -130,8 +132,10 @@ impl Homes {
                     refused: None,
                 },
             };
+
             self.store(config, id, Some(&entry), storage);
         }
+
         true
     }
 
@@ -150,6 +154,7 @@ impl Homes {
                         },
                     ))
                 };
+
                 match shared_entry(view, id) {
                     Some(of_leader) if of_leader.home == *to => return moved(),
                     _ if refusal.is_some() => return None,
@@ -168,6 +173,7 @@ impl Homes {
                     _ if awaits_leader(view, id, from) => return None,
                     _ => {}
                 }
+
                 let gaining: Vec<_> = to
                     .gains(from)
                     .filter_map(|name| config.regions.id(name))
@@ -178,6 +184,7 @@ impl Homes {
                 let Some(objection) = objections.next() else {
                     return moved();
                 };
+
                 let refused = Some(RefusedMove {
                     to: to.clone(),
                     why: objection.why,
@@ -225,6 +232,7 @@ impl Homes {
         let Some(sites) = storage.leader_mut() else {
             return;
         };
+
         while sites.outbox().state().len() < HOMES_PER_WRITE {
             if self.shared_in.replace(epoch) != Some(epoch) {
                 self.unshared.extend(self.by_name.keys().cloned());
@@ -262,11 +270,13 @@ impl Homes {
             if self.by_name.get(&name) == entry {
                 continue;
             }
+
             storage.set_local(StateKey::Home(&name), entry);
             match entry {
                 Some(entry) => self.by_name.insert(name.clone(), entry.clone()),
                 None => self.by_name.remove(&name),
             };
+
             self.unshared.insert(name);
         }
     }
@@ -279,6 +289,7 @@ impl Homes {
     ) -> BTreeMap<String, HomeCondition> {
         let config = &*view.setup.config;
         let mut conditions = BTreeMap::new();
+
         // Thousands of services may have the same databases and no checks of their own.
         let mut known = BTreeMap::new();
         for (id, service) in config.services.iter() {
@@ -287,6 +298,7 @@ impl Homes {
             let Some(stored) = is_free.then(|| self.of(config, id)).flatten() else {
                 continue;
             };
+
             let own = (!service.layers.is_empty() || !service.aliases.is_empty()).then_some(id);
             let (allowed, standbys) =
                 known
@@ -329,6 +341,7 @@ impl Homes {
                 );
             }
         }
+
         conditions
     }
 }

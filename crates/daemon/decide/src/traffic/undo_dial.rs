@@ -35,6 +35,7 @@ impl Situation<'_> {
                 left,
             });
         }
+
         // Without a dial, a service that only workflows switch is where its policy began.
         let regions = self
             .traffic
@@ -82,11 +83,14 @@ impl TrafficEditor<'_> {
                 listed(&services)
             ));
         }
+
         if call.act == Act::Observe {
             let reason = format!("the dial of {} is not restored yet", listed(&services));
             return Outcome::not_applied(reason, RetryAdvice::Backoff);
         }
+
         let before = |service: &str| undone.before.get(service).cloned().unwrap_or_default();
+
         // All are checked before the first one is changed.
         let against = ours
             .iter()
@@ -104,6 +108,7 @@ impl TrafficEditor<'_> {
                 shut: None,
             };
         }
+
         let mut details = Vec::new();
         for (service, id, dial) in ours {
             let Dialled {
@@ -149,12 +154,14 @@ impl TrafficEditor<'_> {
                     reason: format!("{service} was dialled meanwhile by {}", newer.by),
                 };
             }
+
             // The dial has ended the region's wait for failback, and dialling back would begin a
             // cooldown. Both are undone.
             let out = out.iter().filter_map(|name| config.regions.id(name));
             self.traffic.restore(id, out, left);
             self.keep_service(id);
         }
+
         applied(details.join("; "))
     }
 
@@ -164,6 +171,7 @@ impl TrafficEditor<'_> {
         if config.services[id].switched_by == SwitchedBy::Health {
             return None;
         }
+
         before
             .shares
             .iter()

@@ -31,6 +31,7 @@ impl Situation<'_> {
                 now,
             )
         };
+
         match &order.what {
             OrderKind::Override {
                 region,
@@ -40,6 +41,7 @@ impl Situation<'_> {
             } => {
                 let id = view.region(region)?;
                 expiry(*expires, now)?;
+
                 // A region has at most one override. If this one replaced the other, the other
                 // would not return when this one expires.
                 if let Some(other) = self
@@ -52,14 +54,17 @@ impl Situation<'_> {
                          `pointsman region release {region}`"
                     )));
                 }
+
                 pass()
             }
             OrderKind::Release { region } => {
                 let id = view.region(region)?;
                 let is_out = self.traffic.override_of(id).is_some()
                     || self.traffic.held_services(id).next().is_some();
+
                 // Another site may hold it.
                 let elsewhere = self.sites.is_some() && self.setup.config.sites.len() > 1;
+
                 // Runbooks end a failback with this order, although a routine move begins no
                 // cooldown.
                 let was_left = self.was_left_recently(id, now.wall);
@@ -75,12 +80,14 @@ impl Situation<'_> {
                         "{region} is drained only for {service}: add `--service {service}`"
                     )));
                 }
+
                 if !is_out && !elsewhere && !was_left {
                     return Err(RefusedKind::Conflict.because(format!(
                         "nothing to release: {region} has no override and no cooldown, and no \
                          service is waiting to fail back to it"
                     )));
                 }
+
                 pass()
             }
             OrderKind::DrainPart {
@@ -109,6 +116,7 @@ impl Situation<'_> {
                         return Err(RefusedKind::Invalid.because(stays_dialled(service)));
                     }
                 }
+
                 let reason = pass()?;
                 may_dial(
                     self.setup,
@@ -125,6 +133,7 @@ impl Situation<'_> {
                 if self.switched_by(service)? == SwitchedBy::Workflow {
                     return Err(RefusedKind::Invalid.because(stays_dialled(service)));
                 }
+
                 let dial = self
                     .setup
                     .config
@@ -194,11 +203,13 @@ pub(crate) fn expiry(expires: Timestamp, now: Now) -> Result<(), Refused> {
     if span.is_zero() {
         return Err(RefusedKind::Invalid.because("`--expires` must be in the future"));
     }
+
     if span > OVERRIDE_SPAN_MAX {
         return Err(RefusedKind::Invalid.because(format!(
             "`--expires` can be at most {}, so that a forgotten order ends",
             show_span(OVERRIDE_SPAN_MAX)
         )));
     }
+
     Ok(())
 }

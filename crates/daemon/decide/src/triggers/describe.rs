@@ -151,6 +151,7 @@ impl Triggers {
                 .to_owned(),
             );
         };
+
         let description: Vec<_> = watches
             .into_iter()
             .map(|(_, description)| description)
@@ -204,6 +205,7 @@ impl Situation<'_> {
                 format!("the workflow has already run for this health change of {region}")
             }
         };
+
         (state.as_str().to_owned(), description)
     }
 }

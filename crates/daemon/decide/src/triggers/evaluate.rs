@@ -91,6 +91,7 @@ impl Triggers {
             watch.behind = None;
             return true;
         };
+
         if let Some((last_forecast, at, may_start)) = watch.last_forecast
             && last_forecast == turn
             && (!is_due || watch.behind.is_some())
@@ -98,6 +99,7 @@ impl Triggers {
         {
             return may_start;
         }
+
         let (decision, ends) = if situation.is_open_question(&self.watches[position], turn) {
             self.decide(situation, &self.watches[position], now)
         } else if matches!(self.watches[position].state, TriggerState::Left { .. }) {
@@ -110,6 +112,7 @@ impl Triggers {
         } else {
             (MoveDecision::Move, None)
         };
+
         let watch = &mut self.watches[position];
         let asked = std::mem::take(&mut watch.asks);
         let had_arrived = std::mem::replace(
@@ -158,6 +161,7 @@ impl Triggers {
                     .block(format!("{question}{}", advice.unwrap_or_default()));
             }
         }
+
         watch.last_forecast = Some((turn, now.mono, may_start));
         may_start
     }
@@ -169,6 +173,7 @@ impl Triggers {
         now: Now,
     ) -> (MoveDecision<'a>, Option<Ends>) {
         let workflow = &situation.setup.workflows[watch.workflow];
+
         // Only the first recovery counts, or a flapping target would delay the failover for ever.
         let first = watch
             .target_recovered
@@ -205,6 +210,7 @@ impl Triggers {
             }
             _ => Mono::default(),
         };
+
         let is_over = !matches!(watch.state, TriggerState::Blocked { .. });
         if !is_over
             && (watch.notified_as.is_some()
@@ -212,6 +218,7 @@ impl Triggers {
         {
             return None;
         }
+
         let watch = &self.watches[position];
         let config = &situation.setup.config;
         let (state, description) = situation.describe_watch(watch, now.mono);
@@ -239,6 +246,7 @@ impl Triggers {
         } else {
             format!("{workflow} is no longer blocked: {description}")
         };
+
         let notice = Notice::new(&about, &state, &message, is_over).for_workflow(workflow);
         let watch = &mut self.watches[position];
         watch.notified_as = if is_over { None } else { Some(about) };
@@ -262,6 +270,7 @@ impl Triggers {
             // The leader starts the workflow, and reports what prevents it.
             return None;
         }
+
         // This turn is never due, so its blocker is shown at once.
         if self.watches[position].state.is_of_turn_0() {
             let region = setup.config.regions.name(trigger.region);
@@ -269,6 +278,7 @@ impl Triggers {
                 .state
                 .block(Blocker::NeverHealthy { region }.to_string());
         }
+
         let may_start = self.update_forecast(situation, position, due.is_some(), now);
         if may_start && self.watches[position].starting.is_none() {
             due
@@ -336,6 +346,7 @@ impl Triggers {
             if description.is_empty() && self.watches_of(watch.workflow).len() > 1 {
                 description = situation.describe_health(watch.trigger(setup).region);
             }
+
             let workflow = setup.workflows[watch.workflow].name.clone();
             outputs.push(
                 Event::Trigger {
@@ -346,6 +357,7 @@ impl Triggers {
                 .into(),
             );
         }
+
         outputs.extend(
             self.notify_blocked(situation, position, now)
                 .map(Output::Notice),
@@ -378,10 +390,12 @@ impl Triggers {
                 generation,
             });
         }
+
         let (decision, ends) = self.decide(planner.situation, watch, now);
         if let MoveDecision::Wait(why @ (Wait::Blocked(_) | Wait::Behind(_))) = decision {
             return Err(Refusal::Unfit(why.to_string()));
         }
+
         let plan = workflow.plan(
             &setup.config,
             ends.expect("a trigger without regions is blocked"),
@@ -393,6 +407,7 @@ impl Triggers {
         let is_busy = objections
             .first()
             .is_some_and(|first| first.kind == Obstacle::Busy);
+
         // The engine refuses a busy workflow itself, and may cancel the execution that is in the
         // way. That is harmful unless this one would start in its place.
         let would_start = matches!(
@@ -404,6 +419,7 @@ impl Triggers {
         {
             return Err(Refusal::Unfit(first.why));
         }
+
         let known = region
             .known()
             .expect("a region that has flipped has a known health");
@@ -413,6 +429,7 @@ impl Triggers {
         {
             return Err(Refusal::Unfit(why));
         }
+
         match decision {
             MoveDecision::Move => {}
             MoveDecision::Ask(question @ FailoverQuestion::Confirm { doubt, .. }) => {
@@ -428,6 +445,7 @@ impl Triggers {
             MoveDecision::Wait(why) => return Err(Refusal::Unfit(why.to_string())),
             MoveDecision::Stay(why) => return Err(Refusal::Unfit(why.to_string())),
         }
+
         planner.situation.add_incident(&mut plan);
         let cause = Cause::Flip {
             region: name.to_string(),

@@ -20,6 +20,7 @@ impl Triggers {
                 "the workflow is about to follow its database".to_owned(),
             ));
         }
+
         let promoter = watch
             .narrow(situation)
             .promoter_for(watch.workflow, trigger.region, from);
@@ -63,15 +64,18 @@ impl Triggers {
                 None
             };
         }
+
         if from
             .and_then(|from| situation.still_in(workflow, from))
             .is_some_and(|it| it.is_empty())
         {
             return None;
         }
+
         if self.followers.is_due(position) {
             return awaited();
         }
+
         let has_failed = engine.last_ended(name).is_some_and(|it| {
             matches!(it.state, State::Failed | State::Cancelled)
                 && situation.is_source(from, &it.deactivate)
@@ -141,6 +145,7 @@ impl Situation<'_> {
                         format!("{name} promotes `{cluster}`, and the workflow follows it")
                     });
                 }
+
                 let since = self.agreed(region).known()?.since;
                 let refused = self.engine.refused_promotion(cluster).filter(|it| {
                     it.started >= since && it.cause.is_automatic() && is_peer(&it.workflow)

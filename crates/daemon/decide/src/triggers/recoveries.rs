@@ -32,6 +32,7 @@ impl Triggers {
         if scopes.is_empty() {
             return outages.clear();
         }
+
         let config = &situation.setup.config;
         for (scope, region) in scopes
             .into_iter()

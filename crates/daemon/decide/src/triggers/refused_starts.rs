@@ -35,6 +35,7 @@ impl Triggers {
             }
             _ => return None,
         };
+
         let notice = Notice::new(
             &format!("{workflow}-schedule"),
             "refused",

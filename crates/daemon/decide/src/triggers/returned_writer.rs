@@ -159,6 +159,7 @@ impl Triggers {
                 is_awaited,
             }) => (returned, writer, unfenced, is_awaited),
         };
+
         let before = before.filter(|(promotion, _)| *promotion == returned.promotion);
         let (_, since) = *seen.insert(before.unwrap_or((returned.promotion, now.mono)));
         if planner
@@ -173,6 +174,7 @@ impl Triggers {
             {
                 return ReturnStep::Becomes(ReturnState::Started);
             }
+
             let run = OrderKind::Run {
                 workflow: workflow.name.clone(),
                 activate: Some(returned.region),
@@ -182,6 +184,7 @@ impl Triggers {
             };
             return ReturnStep::Becomes(ReturnState::Spent(command(&run, "rejoin", now.wall)));
         }
+
         // The leader starts the workflow, and reports what prevents it. While commits wait, a
         // hold-down is an outage.
         if (now.mono.since(since) < trigger.hold && !is_awaited)
@@ -189,11 +192,13 @@ impl Triggers {
         {
             return ReturnStep::Becomes(ReturnState::Holding);
         }
+
         if let Some(obligation) = unfenced {
             return ReturnStep::Becomes(ReturnState::Blocked(format!(
                 "one of its servers is not fenced yet (obligation {obligation})"
             )));
         }
+
         match planner.plan_return(workflow, trigger, &writer) {
             Ok(plan) => ReturnStep::Start(Box::new(plan), returned),
             Err(refusal) => ReturnStep::Becomes(ReturnState::Blocked(refusal.to_string())),
@@ -261,6 +266,7 @@ impl Triggers {
             }
             state => state,
         };
+
         let has_changed = state != watch.state;
         watch.state = state;
         if situation.storage.decides() {
@@ -278,6 +284,7 @@ impl Triggers {
             }
             outputs.extend(notify_blocked_return(&key, &mut watch, now.mono).map(Output::Notice));
         }
+
         self.returns.watches.insert(key, watch);
         outputs
     }
@@ -385,5 +392,6 @@ fn notify_blocked_return(key: &Key, watch: &mut Watch, now: Mono) -> Option<Noti
                 .for_workflow(workflow),
         );
     }
+
     None
 }

@@ -95,6 +95,7 @@ impl Triggers {
             self.followers = Followers::default();
             return work;
         }
+
         if self
             .followers
             .reviewed
@@ -102,6 +103,7 @@ impl Triggers {
         {
             return work;
         }
+
         let completed = std::mem::take(&mut self.followers.completed);
         self.followers = Followers {
             completed,
@@ -121,6 +123,7 @@ impl Triggers {
                 }
             }
         }
+
         for follower in due {
             let from = follower.ends.deactivate;
             let plan = match self.dependency(situation, follower.workflow, from, Some(from)) {
@@ -138,11 +141,13 @@ impl Triggers {
                 Some(Precedent::Stuck(why)) => Err(why),
                 None => planner.plan_follower(&follower, now),
             };
+
             match plan {
                 Ok((plan, cause)) => work.starts.push(((follower.workflow, from), plan, cause)),
                 Err(why) => self.followers.strand(&follower, &why),
             }
         }
+
         work
     }
 
@@ -172,6 +177,7 @@ impl Triggers {
             if engine.has_mark(&mark) {
                 continue;
             }
+
             is_complete = false;
             let has_tried = engine
                 .last_ended(name)
@@ -193,9 +199,11 @@ impl Triggers {
                 None => marks.push(mark),
             }
         }
+
         if is_complete {
             self.followers.completed.insert(cluster, generation);
         }
+
         Some(found)
     }
 
@@ -241,6 +249,7 @@ impl Planner<'_> {
                 follower.promotion.execution
             ));
         }
+
         let mut further = fleet[follower.workflow]
             .promoted
             .iter()
@@ -264,6 +273,7 @@ impl Planner<'_> {
         if !plan.ties.follows.contains_key(&**cluster) {
             return Err(format!("{} promotes another region", plan.workflow));
         }
+
         // Clients can write nowhere else, and the target's health may date from before the
         // promotion.
         let mut objections = self
@@ -274,6 +284,7 @@ impl Planner<'_> {
         {
             return Err(objection.why);
         }
+
         plan.start_once(follower.mark.clone());
         self.situation.add_incident(&mut plan);
         let why = format!(

@@ -89,9 +89,11 @@ impl Triggers {
                     }
                 }
             };
+
             outputs.extend(self.report_stall(situation, position, &mut outage, now));
             self.get_mut(position).outage = if is_lost { Some(outage) } else { None };
         }
+
         outputs
     }
 
@@ -106,6 +108,7 @@ impl Triggers {
         if outage.stalled.is_none() && !was_stalled {
             return None;
         }
+
         let watch = self.all()[position].clone();
         let (workflow, region) = watch.names(situation.setup);
         let name = trigger_name(workflow, region);
@@ -121,16 +124,19 @@ impl Triggers {
             }
             return None;
         };
+
         let reporter = if self.is_reported_by_leader(situation, &watch) {
             Some(situation.storage.epoch())
         } else {
             None
         };
         let age = now.mono.since(since.mono);
+
         // The leader has sent its notification once the trigger has been blocked for long enough.
         if !was_stalled || (reporter != outage.reporter && age < NOTIFY_BLOCKED_AFTER) {
             outage.reporter = if was_stalled { None } else { reporter };
         }
+
         // A trigger that ceases to be blocked is about to start.
         let is_starting = age < NOTIFY_BLOCKED_AFTER
             && (watch.starting.is_some() || self.is_held_down_again(situation, &watch, now));
@@ -144,6 +150,7 @@ impl Triggers {
         if was_stalled && !is_due {
             return None;
         }
+
         let StallView {
             workflow,
             region,
@@ -166,6 +173,7 @@ impl Triggers {
                 .into(),
             );
         }
+
         let message = format!("Clients may be sent to a lost region: {description}");
         Some(
             Notice::new(&incident, "stalled", &message, false)
@@ -195,6 +203,7 @@ impl Triggers {
                 .0
                 == "blocked"
         };
+
         let has_failed = situation
             .run_for_outage(workflow, region)
             .is_some_and(|view| view.state == State::Failed);
@@ -261,6 +270,7 @@ impl Triggers {
             }
             _ => "",
         };
+
         let mut why = self.stall_cause(situation, watch, now.mono) + remark;
         why.extend(
             situation
@@ -288,16 +298,19 @@ impl Triggers {
         {
             return why;
         }
+
         if let Some(why) = situation.storage.store_trouble()
             && situation.engine.has_open(&workflow.name)
         {
             return format!("its execution is paused, because the store fails: {why}");
         }
+
         if watch.starting.is_some()
             && let Some(why) = situation.storage.store_trouble()
         {
             return format!("its start cannot be stored: {why}");
         }
+
         if let Some(view) = situation.run_for_outage(workflow, trigger.region) {
             return format!(
                 "{} has ended ({}), and a trigger starts once per outage",
@@ -305,6 +318,7 @@ impl Triggers {
                 view.state.describe()
             );
         }
+
         let description = if situation.storage.decides() {
             situation.describe_watch(watch, now).1
         } else {
@@ -331,12 +345,14 @@ impl Situation<'_> {
             // An open execution reports its own problems, but only while some site runs it.
             return !self.has_leader() || self.storage.store_trouble().is_some();
         }
+
         let is_done = |view: &ExecutionView| {
             matches!(
                 view.state,
                 State::Succeeded | State::SucceededWithExceptions
             )
         };
+
         // The journal keeps a limited number of ended executions.
         match self.run_for_outage(workflow, region) {
             Some(view) => !is_done(view),
@@ -391,6 +407,7 @@ impl Situation<'_> {
             || self
                 .sites
                 .is_some_and(|sites| sites.leader_lacks(&workflow.name));
+
         // A dial needs no store, but it is refused where the database would have to move first.
         let switched = workflow.services().into_iter().filter(|service| {
             config.services[*service].switched_by == SwitchedBy::Workflow
@@ -410,6 +427,7 @@ impl Situation<'_> {
             () if is_closed => dial(),
             () => None,
         };
+
         let run = OrderKind::Run {
             workflow: workflow.name.clone(),
             activate: plan.map(|plan| plan.activate),

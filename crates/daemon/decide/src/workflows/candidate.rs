@@ -29,6 +29,7 @@ impl Situation<'_> {
         if op.role != DatabaseRole::Writer || op.patroni.is_some() {
             return;
         }
+
         // Plan and round list the servers in the order of the configuration.
         let own: Vec<usize> = (0..op.nodes.len())
             .filter(|at| op.nodes[*at].region == op.region)
@@ -73,6 +74,7 @@ impl Planner<'_> {
                         .is_empty()
             })
         };
+
         let others: BTreeSet<&String> = op
             .nodes
             .iter()
@@ -95,6 +97,7 @@ fn best(views: &[NodeView], own: &[usize]) -> Option<usize> {
         .map(|facts| facts.timeline)
         .max();
     let has_role = |facts: &DatabaseFacts| !facts.standby && Some(facts.timeline) == newest;
+
     // While a writer responds, every standby can catch up, and positions differ only because of
     // when each was probed.
     let log_is_final = !views.iter().filter_map(facts).any(has_role);
@@ -134,6 +137,7 @@ mod tests {
                 ..DatabaseFacts::default()
             })
         };
+
         let standby = |received, streaming| {
             view(DatabaseFacts {
                 standby: true,
@@ -143,6 +147,7 @@ mod tests {
                 ..DatabaseFacts::default()
             })
         };
+
         let late = || {
             view(DatabaseFacts {
                 standby: true,
@@ -151,6 +156,7 @@ mod tests {
                 ..DatabaseFacts::default()
             })
         };
+
         let marked = || {
             view(DatabaseFacts {
                 standby: true,
@@ -159,7 +165,9 @@ mod tests {
                 ..DatabaseFacts::default()
             })
         };
+
         let gone = || NodeView::Silent(String::new());
+
         // A server elsewhere, then the region's two → which is promoted.
         let table = [
             ([primary(2), standby(5, true), standby(7, true)], Some(1)),

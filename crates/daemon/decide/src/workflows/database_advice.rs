@@ -119,6 +119,7 @@ impl Planner<'_> {
                 None,
             )
         };
+
         let command = order
             .as_ref()
             .map(|order| command(order, kind.as_str(), now.wall));
@@ -146,6 +147,7 @@ impl Planner<'_> {
             .writer_of(database.scope.id)
             .map(|id| &**self.situation.setup.config.regions.name(id));
         let region = |server: usize| database.region_of(server);
+
         // Of several writers the promoted one stays, or else the one that was the writer before.
         let rank = |at: &usize| {
             (
@@ -154,6 +156,7 @@ impl Planner<'_> {
                 Reverse(*at),
             )
         };
+
         let (to, from, advice) = match problem {
             Problem::NoWriter | Problem::CrashingWriter => {
                 // A replaced server may have accepted writes last, between its return and its
@@ -162,6 +165,7 @@ impl Planner<'_> {
                     .iter()
                     .find(|at| database.probed()[**at].role != NodeRole::Standby);
                 let last_writer = successor.map(|at| region(*at)).or(last_writer);
+
                 // This site hands the leadership over if it still cannot reach that server during
                 // the move.
                 let answers_elsewhere = |at: &usize| {
@@ -175,6 +179,7 @@ impl Planner<'_> {
                         "No standby can take over: start or repair the last writer.".to_owned(),
                     );
                 };
+
                 (
                     to,
                     last_writer,
@@ -199,6 +204,7 @@ impl Planner<'_> {
                         }
                         None => format!("To keep only {} as the writer:", database.name_of(to)),
                     };
+
                 (to, other.map(region), advice)
             }
             Problem::ReplacedWriter(server) => {
@@ -214,6 +220,7 @@ impl Planner<'_> {
                     .max_by_key(rank)
                     .unwrap_or_default();
                 let advice = format!("To send them to {}:", region(to));
+
                 // A writer that may lack commits gets clients only through a promotion, which
                 // counts the loss.
                 let newest = database
@@ -239,6 +246,7 @@ impl Planner<'_> {
                         now,
                     )
                 };
+
                 let is_one = routes
                     .iter()
                     .all(|route| route.service == routes[0].service);
@@ -308,6 +316,7 @@ impl Planner<'_> {
                 };
             }
         };
+
         match self.move_to(database, problem, from, region(to), now) {
             Ok(order) => Remedy::order(advice, order),
             Err(first) => first,
@@ -376,12 +385,14 @@ impl Planner<'_> {
                 OrderKind::AutomationOn,
             ));
         }
+
         if self.situation.arming.disarmed().is_some() {
             return Err(Remedy::order(
                 "Role changes are disarmed. First arm them:".to_owned(),
                 OrderKind::Adopt,
             ));
         }
+
         let cluster = &database.scope.op.cluster;
         if let Some(holder) = self.situation.engine.holder(cluster) {
             if holder.is_for_return && holder.may_be_cancelled {
@@ -400,6 +411,7 @@ impl Planner<'_> {
             }
             return Err(self.situation.steer_open(holder.id, cluster, problem, now));
         }
+
         let quarantined = |id| {
             let advice = format!(
                 "{to} is quarantined until it is fenced. If it must become the writer, first:"
@@ -416,6 +428,7 @@ impl Planner<'_> {
         {
             return Err(cannot(refusal.why.clone()));
         }
+
         overriding_all(run(plan), objections).map_err(quarantined)
     }
 
@@ -496,11 +509,13 @@ impl Situation<'_> {
                 Reverse(*at),
             )
         };
+
         let standby = database
             .having(NodeRole::Standby)
             .filter(|at| !was_writer(at))
             .max_by_key(rank);
         let progress = |at: usize| database.probed()[at].progress;
+
         // Patroni begins timelines in each region, so that they cannot be compared.
         let primaries = if database.scope.op.is_managed() {
             Vec::new()
@@ -531,6 +546,7 @@ impl Situation<'_> {
                 NodeRole::Fenced | NodeRole::Standby
             )
         };
+
         // The role never moves within a region, so no server there may be down or a primary that
         // hangs.
         let own: Vec<usize> = (0..database.probed().len()).filter(was_writer).collect();
@@ -580,6 +596,7 @@ impl Situation<'_> {
                 "{id} is still running: see `pointsman workflow show {id}`."
             ));
         };
+
         let mut pending = view.moves.iter().filter(|each| each.done.is_none());
         let helps = pending.any(|each| match &each.what {
             Moved::Database(name) => name == cluster,
@@ -600,6 +617,7 @@ impl Situation<'_> {
             },
             _ => Subject::Execution(id.clone()),
         };
+
         let advice = match verb {
             OrderVerb::NotApplied => {
                 format!("Read `pointsman workflow show {id}`. If its call has had no effect:")
@@ -612,6 +630,7 @@ impl Situation<'_> {
                 )
             }
         };
+
         let question = if verb.answers_a_question() {
             decision.question.clone()
         } else {

@@ -49,6 +49,7 @@ impl Situation<'_> {
                 },
             )
         };
+
         let open = self.engine.whole_drills().filter_map(|(id, plan, until)| {
             let why = self.is_over(&plan.activate, until, now)?;
             let from = until.min(now);
@@ -96,6 +97,7 @@ impl Situation<'_> {
                 ));
             }
         }
+
         due
     }
 
@@ -123,6 +125,7 @@ impl Situation<'_> {
                 "a drill takes 1 to {DRILL_PERCENT_MAX} percent of the clients, not {percent}"
             ));
         }
+
         let services = dialled(plan);
         let [first, rest @ ..] = &services.iter().copied().collect::<Vec<_>>()[..] else {
             return Err(format!(
@@ -130,6 +133,7 @@ impl Situation<'_> {
                 plan.workflow
             ));
         };
+
         let from = self.region(&plan.deactivate)?;
         let refused: Vec<String> = services
             .iter()
@@ -138,6 +142,7 @@ impl Situation<'_> {
         if !refused.is_empty() {
             return Err(refused.join("\n"));
         }
+
         let mut shares = self.percentages(first, from, percent)?;
         for other in rest {
             if self.percentages(other, from, percent)? != shares {
@@ -147,6 +152,7 @@ impl Situation<'_> {
                 ));
             }
         }
+
         shares
             .entry(plan.deactivate.clone())
             .and_modify(|share| *share -= percent);
@@ -173,6 +179,7 @@ impl Situation<'_> {
             },
             on_failure: OnFailure::Abort,
         };
+
         let stage = |name: &str, needs: Vec<usize>, timeout: Duration, op: Op| {
             PlannedStage::new(name, needs, policy(timeout), op)
         };
@@ -222,6 +229,7 @@ impl Situation<'_> {
                 )
             });
         }
+
         self.conflicting_dial(id)
     }
 
@@ -253,6 +261,7 @@ impl Situation<'_> {
             ) => pick.shares(),
             _ => Vec::new(),
         };
+
         // Rounded up to 1, so that a region with a small weight keeps some clients.
         let whole = |share: f64| ((share * 100.0).round() as u32).max(1);
         if !shares
@@ -274,6 +283,7 @@ impl Situation<'_> {
                 config.regions.name(from)
             ));
         }
+
         Ok(shares
             .iter()
             .map(|(region, share)| (config.regions.name(*region).to_string(), whole(*share)))
@@ -288,6 +298,7 @@ impl Situation<'_> {
         if services[service].switched_by != SwitchedBy::Health {
             return None;
         }
+
         Some(format!(
             "`{}` is dialled by {}: release it first",
             services.name(service),
@@ -381,6 +392,7 @@ impl Planner<'_> {
         let Some(Drill::There { until }) = view.drill else {
             return Err(format!("`{drill}` was not a drill with `--whole`"));
         };
+
         let plan = self.plan(
             &view.workflow,
             Some(&view.deactivate),
@@ -426,6 +438,7 @@ impl TrafficEditor<'_> {
                 let Some(id) = self.setup.config.services.id(service) else {
                     continue;
                 };
+
                 let has_policy = self.setup.config.services[id].switched_by == SwitchedBy::Health;
                 let ours = self
                     .traffic

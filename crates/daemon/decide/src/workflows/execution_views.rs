@@ -53,6 +53,7 @@ impl Oversight {
             view.strands = alone
                 .and_then(|plan| situation.warn_of_stranding(plan, situation.traffic.stepped()?));
         }
+
         self.show_losses(views);
     }
 

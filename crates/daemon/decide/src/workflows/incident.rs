@@ -24,6 +24,7 @@ impl Situation<'_> {
                 .sites
                 .and_then(|sites| sites.failing_since(config, region))
                 .map_or(known, |at| at.min(known));
+
             // A silent writer makes its region fail only after a while. A longer silence was this
             // site's own.
             let writers = plan
@@ -41,6 +42,7 @@ impl Situation<'_> {
                 Some(self.traffic.choice(id)?.ttl)
             }
         };
+
         let longest = services().map(|id| config.services[id].ttl.max).max();
         let promotions = plan
             .stages

@@ -71,6 +71,7 @@ impl Situation<'_> {
         let mut targets: BTreeMap<ClusterId, RegionId> = BTreeMap::new();
         let mut ways = Vec::new();
         let mut stuck = Vec::new();
+
         // First the workflows that are meant for this way home, then those that a loss of the
         // region would start.
         let uses = self
@@ -92,6 +93,7 @@ impl Situation<'_> {
             let Some(moved) = staying.take(workflow) else {
                 continue;
             };
+
             let shared = || {
                 self.setup
                     .fleet
@@ -99,6 +101,7 @@ impl Situation<'_> {
                     .into_iter()
                     .flat_map(|it| it.shared.iter().copied())
             };
+
             let target = shared().find_map(|id| {
                 targets
                     .get(&id)
@@ -131,6 +134,7 @@ impl Situation<'_> {
                 }
             }
         }
+
         for (workflow, why) in stuck {
             let Some(left) = staying.take(workflow) else {
                 continue;
@@ -141,6 +145,7 @@ impl Situation<'_> {
                 why,
             });
         }
+
         for service in staying.services {
             let what = vec![self.setup.config.services.name(service).to_string()];
             ways.push(match self.way_by_dial(service, region, now) {
@@ -156,6 +161,7 @@ impl Situation<'_> {
                 },
             });
         }
+
         ways
     }
 
@@ -231,6 +237,7 @@ impl Situation<'_> {
         let config = &self.setup.config;
         let ends = self.ends(workflow, wish, &|_| true)?;
         let plan = workflow.plan(config, ends).map_err(|why| why.to_string())?;
+
         // The order is for later, so an execution that is in the way now or a closed gate is no
         // reason to omit it.
         let against = self
@@ -321,6 +328,7 @@ impl Situation<'_> {
                 Some(against) => why = against.why,
             }
         }
+
         Err(why)
     }
 }

@@ -33,15 +33,18 @@ impl Situation<'_> {
                 .is_some_and(|patroni| patroni.spans_regions),
             _ => false,
         };
+
         if !config.clusters.ids().any(|cluster| spans_regions(&cluster)) {
             return Vec::new();
         }
+
         let uses = self.setup.workflows.iter().zip(&config.workflows);
         let due = uses.filter_map(|(workflow, use_)| {
             // With more clusters the workflow would move writers that nothing has happened to.
             let [cluster] = Vec::from_iter(workflow.clusters())[..] else {
                 return None;
             };
+
             let mut triggers = use_
                 .when
                 .iter()
@@ -69,6 +72,7 @@ impl Situation<'_> {
         if from == to {
             return None;
         }
+
         // A later dial away from the writer is deliberate, and is respected.
         let stranded = workflow.services().into_iter().any(|service| {
             self.traffic.is_dialled_to(config, service, trigger.region)
@@ -84,6 +88,7 @@ impl Situation<'_> {
         {
             return None;
         }
+
         // An execution that has failed or was cancelled since is not repeated.
         if self
             .engine
@@ -92,6 +97,7 @@ impl Situation<'_> {
         {
             return None;
         }
+
         let what = OrderKind::Run {
             workflow: workflow.name.clone(),
             activate: Some(to.to_string()),

@@ -47,10 +47,12 @@ impl Planner<'_> {
                         .drill(&real_plan, *percent, Duration::ZERO)
                         .map_err(Refused::conflict)?
                 };
+
                 view.against_overload_by_drill(&plan, (!whole).then_some(*percent), now.mono)
             }
             _ => None,
         };
+
         view.pass(
             &order.what,
             objection.into_iter().collect(),
@@ -110,12 +112,14 @@ impl Planner<'_> {
                 .add_last_promotion(self.situation.engine, database);
             self.situation.choose_candidate(database);
         }
+
         self.balancer.add_capacity_needs(self.situation, &mut plan);
         let region = self.situation.setup.config.regions.id(&plan.deactivate);
 
         plan.note_health(
             region.map_or(Health::Unknown, |region| scoped.agreement().health(region)),
         );
+
         // An execution that starts despite an objection was overridden by an operator, so its dials
         // may proceed too.
         for stage in &mut plan.stages {
@@ -123,19 +127,23 @@ impl Planner<'_> {
                 dial.even_if_unfit = self.situation.worsens(dial).is_some();
             }
         }
+
         for undo in &mut plan.rollback {
             let Op::Dial(dial) = &mut undo.stage.op else {
                 continue;
             };
+
             let names: Vec<String> = dial.services().map(str::to_owned).collect();
             let Some(undone) = &mut dial.undoes else {
                 continue;
             };
+
             let before = names
                 .into_iter()
                 .filter_map(|name| Some((name.clone(), self.situation.dialled_at_present(&name)?)));
             undone.before = before.collect();
         }
+
         plan
     }
 }

@@ -50,6 +50,7 @@ impl Planner<'_> {
         if self.situation.postponed(workflow).is_some() {
             return None;
         }
+
         let mut plans = self.plans(workflow, use_);
         let mut alternatives = self.alternatives(workflow, use_);
         for plan in plans.iter_mut().flatten().chain(&mut alternatives) {
@@ -65,6 +66,7 @@ impl Planner<'_> {
                 }
             }
         }
+
         let targets = self
             .situation
             .targets(workflow, use_, plans.as_deref().unwrap_or_default());
@@ -92,6 +94,7 @@ impl Planner<'_> {
                 .filter_map(|fit| workflow.ends(config, wish, &|it| it == fit).ok());
             all.extend(each.filter(|ends| Some(*ends) != first));
         }
+
         all.into_iter()
             .filter_map(|ends| Some(self.informed(workflow.plan(config, ends).ok()?)))
             .collect()
@@ -199,6 +202,7 @@ impl Situation<'_> {
         if !use_.when.is_empty() {
             return use_.when.iter().map(Wish::of).collect();
         }
+
         if !use_.returns.is_empty() {
             let each = use_.returns.iter().flat_map(|trigger| {
                 let writers = trigger.other_regions(&self.setup.config).into_iter();
@@ -209,6 +213,7 @@ impl Situation<'_> {
             });
             return each.collect();
         }
+
         let regions = self
             .setup
             .config
@@ -244,6 +249,7 @@ impl Situation<'_> {
                 targets.extend(ends.map(|ends| config.regions.name(ends.activate).to_string()));
             }
         }
+
         targets
     }
 
@@ -274,6 +280,7 @@ impl Situation<'_> {
         let Some(sites) = self.sites else {
             return Vec::new();
         };
+
         let cut_off = sites
             .trouble()
             .map(|why| ReadinessFinding::stops(format!("the shared store cannot be used: {why}")));

@@ -24,12 +24,14 @@ impl Planner<'_> {
         if config.mode != Mode::Act || !self.situation.storage.decides() {
             return Vec::new();
         }
+
         let mut due = Vec::new();
         for (workflow, use_) in self.situation.setup.workflows.iter().zip(&config.workflows) {
             for scheduled in &use_.schedules {
                 let Some(at) = scheduled.when.next(after).filter(|at| *at <= now) else {
                     continue;
                 };
+
                 let is_in_time =
                     Duration::try_from(now.duration_since(at)).is_ok_and(|late| late <= LATE_MAX);
                 let has_writer = |id| {
@@ -53,6 +55,7 @@ impl Planner<'_> {
                 }
             }
         }
+
         due.extend(self.situation.drills_to_end(after, now));
         due.extend(self.situation.writers_to_follow(after, now));
         due

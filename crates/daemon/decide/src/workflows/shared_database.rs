@@ -56,6 +56,7 @@ impl<'a> Planner<'a> {
         else {
             return;
         };
+
         for (cluster, promotion) in self.promotions_for(
             workflow,
             Ends {
@@ -81,6 +82,7 @@ impl Situation<'_> {
         let Some(promoter) = promotion.execution.workflow().and_then(|it| fleet.get(it)) else {
             return false;
         };
+
         let mut others = fleet[workflow].services.difference(&promoter.services);
         others.any(|id| {
             config.services[*id].regions.contains(&region)

@@ -195,6 +195,7 @@ impl Target {
             }
             is_old |= !known.is_empty() && *valid_until <= now.mono;
         }
+
         let known = self
             .addresses
             .iter()
@@ -222,8 +223,10 @@ impl Target {
         } else if nothing {
             self.nothing_since.get_or_insert(now.mono);
         }
+
         let since = if nothing { self.nothing_since } else { None };
         let is_certain = since.is_some_and(|since| now.mono.since(since) >= GONE_AFTER);
+
         // A resolver that finds no name at all is probably broken, so its result is not trusted.
         let is_believed = since.is_some_and(|since| witness.is_none_or(|witness| witness > since));
         let state = match self.state {
@@ -235,6 +238,7 @@ impl Target {
             _ if is_old && (is_certain || !nothing) => AliasState::Stale,
             state => state,
         };
+
         if state != self.state || self.since.is_none() {
             self.state = state;
             self.since = Some(now.wall);
@@ -363,6 +367,7 @@ impl Aliases {
             if self.targets.contains_key(target) {
                 continue;
             }
+
             let known = match image.addresses(target) {
                 Some((addresses, ttl)) => {
                     let state = AliasState::Current;
@@ -387,11 +392,14 @@ impl Aliases {
                         if new.is_known() {
                             new.state = AliasState::Current;
                         }
+
                         new
                     }),
             };
+
             self.targets.insert(target.clone(), known);
         }
+
         let ids: Vec<ServiceId> = self.followers.keys().copied().collect();
         ids.into_iter().for_each(|id| self.fill(id));
     }
@@ -402,11 +410,13 @@ impl Aliases {
         let Some(follower) = self.followers.get_mut(&id) else {
             return;
         };
+
         let Follower { plain, filled, .. } = follower;
         for (region, (target, _)) in &plain.aliases {
             let Some(target) = self.targets.get(target) else {
                 continue;
             };
+
             let given = if target.is_known() {
                 plain.answers.get(region)
             } else {
@@ -420,6 +430,7 @@ impl Aliases {
                 .for_each(|address| records.add_address(*address));
             filled.answers.insert(*region, records);
         }
+
         self.changed.insert(id);
     }
 
@@ -430,6 +441,7 @@ impl Aliases {
             mut families,
             via,
         } = lookup;
+
         // An alias that points back to one of our own aliases would refresh its own addresses
         // indefinitely.
         let leads_back = |name: &&Name| {
@@ -445,6 +457,7 @@ impl Aliases {
             // A dynamic update has added addresses for the target during the lookup.
             return None;
         }
+
         if !self.targets.contains_key(&name) {
             self.ahead.retain(|(known, _)| known.target != name);
             self.ahead.push((
@@ -457,11 +470,13 @@ impl Aliases {
             ));
             return None;
         }
+
         let others = || {
             self.targets
                 .iter()
                 .filter(|(other, known)| **other != name && known.ask_at.is_some())
         };
+
         // Without another name to compare with, the resolver is trusted.
         let witness = others()
             .map(|(_, known)| known.found_at.unwrap_or_default())
@@ -500,6 +515,7 @@ impl Aliases {
         if nothing_since.is_some_and(|since| witness.is_some_and(|witness| witness <= since)) {
             self.ask_witness(&name, now.mono);
         }
+
         // The first lookup of a target is reported even if it finds nothing and so changes nothing.
         (changed || change.state != state || !asked && state == AliasState::Unresolved)
             .then_some(change)
@@ -604,6 +620,7 @@ impl Aliases {
                     choice,
                 };
             };
+
             let choice = Choice {
                 ttl: self.ttl(filled, chosen()),
                 ..chosen().clone()
@@ -614,6 +631,7 @@ impl Aliases {
                 choice: Cow::Owned(choice),
             };
         }
+
         let Follower {
             filled, audience, ..
         } = follower.expect("each ALIAS record has its service");
@@ -684,6 +702,7 @@ impl Aliases {
                 answers.entry(target).or_default().push(description);
             }
         }
+
         let view = |(target, answers): (&Name, Vec<String>)| {
             let known = self.targets.get(target)?;
             Some(AliasView {
@@ -695,6 +714,7 @@ impl Aliases {
                 answers,
             })
         };
+
         answers.into_iter().filter_map(view).collect()
     }
 

@@ -170,6 +170,7 @@ impl Publisher {
             let is_news = image.conflicts_digest(zone) != self.image.conflicts_digest(zone);
             events.extend(is_news.then(|| conflict_event(&image, zone)).flatten());
         }
+
         self.image = image;
         self.signed = signed;
         events
@@ -265,6 +266,7 @@ impl Publisher {
             is_outdated,
         } = *decided;
         let services = setup.config.services.len();
+
         // The services after those of the configuration answer for ALIAS records.
         let image = Arc::clone(&self.image);
         let all = services + image.aliases().len();
@@ -285,6 +287,7 @@ impl Publisher {
         if is_same && !self.zones.has_news() {
             return None;
         }
+
         let mut compiled = |id: ServiceId| {
             let Given {
                 service,
@@ -302,6 +305,7 @@ impl Publisher {
             };
             self.compiler.answers(service, audience, choice)
         };
+
         let next = self.generation.next();
         if recompile_all {
             self.answers = (0..all)
@@ -313,6 +317,7 @@ impl Publisher {
                 self.answers[id.position()] = compiled(id);
             }
         }
+
         self.unite(decided, &changed, recompile_all || signatures_changed);
         if next.0 > self.ceiling {
             self.ceiling = self.generation.0 + GENERATIONS_RESERVED;
@@ -322,12 +327,14 @@ impl Publisher {
             };
             storage.put_local(CEILING.to_owned(), &ceiling);
         }
+
         self.generation = next;
         let mut table = Table::new(next, image.withholding(&withheld), self.answers.clone())
             .with_dns_runtime(Arc::clone(&setup.dns_runtime))
             .with_viewers(setup.viewers.clone())
             .with_notes(traffic.notes());
         let answers = &self.answers;
+
         // Secondary servers know nothing of health. If a name vanished there because all its
         // regions are unfit, it would stay away long after they are back. They also get a constant
         // TTL, so that probes do not create new versions of the zone.
@@ -352,13 +359,16 @@ impl Publisher {
                     Answers::compile(service, audience, &all)
                 }
             };
+
             Some((answers, aliases.secondary_ttl(id, service)))
         };
+
         let (zones, events) = self.zones.settle(&image, &given, now, storage);
         if let Some(signed) = &mut self.signed {
             signed.renumber(&image, |zone| zones.moved_serial(zone));
             table = table.with_signatures(Arc::clone(signed), self.united.clone());
         }
+
         self.served = (image, withheld);
         table = table.with_zones(zones);
         let table = Arc::new(table);
@@ -392,6 +402,7 @@ impl Publisher {
                 .into_iter()
                 .for_each(|id| changed.insert(id));
         }
+
         changed
     }
 
@@ -407,6 +418,7 @@ impl Publisher {
             self.united = Vec::new();
             return;
         };
+
         let image = &self.image;
         let answers = &self.answers;
         let unions = &mut self.unions;
@@ -414,6 +426,7 @@ impl Publisher {
             let Given {
                 service, audience, ..
             } = decided.given(id);
+
             // Regions that are not served now are signed too, so that a flip needs no signing.
             if !service.aliases.is_empty() {
                 for region in service.regions.iter() {
@@ -422,8 +435,10 @@ impl Publisher {
                     unions.compile(image, signed, service, &alone);
                 }
             }
+
             unions.compile(image, signed, service, &answers[id.position()])
         };
+
         if recompile_all || self.united.len() != answers.len() {
             self.united = (0..answers.len())
                 .map(ServiceId::from_position)

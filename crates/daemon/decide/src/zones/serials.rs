@@ -225,6 +225,7 @@ impl ZoneKeeper {
             );
             self.zones_by_number.push(versioned);
         }
+
         self.due = (0..self.zones_by_number.len() as u16).collect();
         self.disagreeing.clear();
         self.keys = Arc::clone(&setup.tsig);
@@ -243,6 +244,7 @@ impl ZoneKeeper {
         let Some(old) = self.zones_by_number.get(usize::from(number)).cloned() else {
             return;
         };
+
         let change = image.changed_since(number, before, number);
         self.zones_by_number[usize::from(number)] = self.renewed(
             Some(old),
@@ -279,6 +281,7 @@ impl ZoneKeeper {
         let updates = image.updates_of(number);
         let is_vacant = image.is_vacant(zone.name.as_wire());
         let counter = counter(config, zone, updates);
+
         // A vacant zone has no version to continue from; the server that served it last knows its
         // count.
         let count = match counter {
@@ -297,12 +300,14 @@ impl ZoneKeeper {
             serials.reduce(Serial::newest).unwrap_or_default(),
         );
         let is_first_update = |old: &VersionedZone| by_update && old.count == Count::Elsewhere;
+
         // If the serial policy has changed, the zone's history for secondary servers starts again.
         let old = old.filter(|old| {
             old.has_version()
                 && old.policy == zone.serial
                 && (old.count == count || is_first_update(old))
         });
+
         // Secondary servers may have different records under a serial of the file.
         let is_unsure = old
             .as_ref()
@@ -310,6 +315,7 @@ impl ZoneKeeper {
         let is_new = old.is_none();
         let mut versioned = old.unwrap_or_else(|| {
             let state = ZoneState::new(zone.name.clone(), Arc::clone(&zone.transfer), soa.clone());
+
             // Another server may have published this serial with other records.
             let unknown = PublishedVersions {
                 serial: state.serial,
@@ -322,6 +328,7 @@ impl ZoneKeeper {
             if count == Count::Here {
                 published = published.resumed_by(self.epoch);
             }
+
             published.ceiling = updates.map_or(published.ceiling, |updates| {
                 published.ceiling.newest(updates.serial)
             });
@@ -358,6 +365,7 @@ impl ZoneKeeper {
                 updates: None,
             },
         };
+
         let change = if is_unsure {
             ZoneDifference::Whole
         } else {
@@ -442,6 +450,7 @@ impl ZoneKeeper {
             let Some(versioned) = self.zones_by_number.get_mut(usize::from(number)) else {
                 continue;
             };
+
             let key = key(&versioned.state.name);
             let shared = self.shared.get(&key).copied();
             let before = versioned.published;
@@ -450,6 +459,7 @@ impl ZoneKeeper {
             events.extend(event);
             if has_changed {
                 self.moved = true;
+
                 // Until a count is sealed only its ceiling is relied on, so most updates need no
                 // second write.
                 let is_needed = versioned.count != Count::Here
@@ -466,10 +476,12 @@ impl ZoneKeeper {
                     self.kept.insert(key, versioned.published);
                 }
             }
+
             if versioned.state.moved != (versioned.state.serial != versioned.image_serial) {
                 Arc::make_mut(&mut versioned.state).moved ^= true;
                 self.moved = true;
             }
+
             self.due
                 .extend(versioned.follows_services().then_some(number));
             if versioned.count == Count::Together && !versioned.together.is_agreed {
@@ -478,6 +490,7 @@ impl ZoneKeeper {
                 self.disagreeing.remove(&number)
             };
         }
+
         if std::mem::take(&mut self.moved) {
             let list = self
                 .zones_by_number
@@ -486,6 +499,7 @@ impl ZoneKeeper {
                 .collect();
             self.published = Arc::new(Zones::new(list, Arc::clone(&self.keys)));
         }
+
         (Arc::clone(&self.published), events)
     }
 
@@ -515,6 +529,7 @@ impl ZoneKeeper {
             if zone.transfer.allow.is_empty() {
                 return None;
             }
+
             let versioned = self
                 .zones_by_number
                 .iter()
@@ -572,9 +587,11 @@ fn withheld(config: &Config, zone: &ZoneFile, counter: Count, storeless: bool) -
                    set `unsigned: true` to transfer it unsigned to a server that signs it";
         return Some(why.to_owned());
     }
+
     if zone.serial == SerialPolicy::Keep {
         return None;
     }
+
     match counter {
         Count::Elsewhere => {
             let primary = zone.primary.as_deref().unwrap_or_default();

@@ -36,6 +36,7 @@ pub fn execution_commands(execution: &ExecutionView, now: Timestamp) -> Vec<Stri
     if execution.state != State::Running || !execution.decisions.is_empty() {
         return Vec::new();
     }
+
     let steer = |verb| OrderKind::Steer {
         of: Subject::Execution(execution.id.clone()),
         verb,

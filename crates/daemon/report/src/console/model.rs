@@ -143,6 +143,7 @@ fn route(capture: &mut Capture) -> (Vec<Routing>, Vec<RegionRow>) {
             row.configured += 1;
             row.services += usize::from(choice.is_some_and(|choice| choice.has(*region)));
         }
+
         let usual = choice.map(|_| view::answers(config, choice, UNKNOWN));
         let elsewhere = view::elsewhere(config, choice, UNKNOWN);
         let answers = usual

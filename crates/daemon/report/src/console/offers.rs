@@ -156,6 +156,7 @@ pub(super) fn decision_offers(daemon: &Daemon, view: &ExecutionView) -> Vec<Offe
             }
         }
     }
+
     offers
 }
 
@@ -278,6 +279,7 @@ pub(super) fn problem_offers(
                 .filter_map(|service| exit_offer(daemon, service, &group.region, now)),
         );
     }
+
     // One workflow may move several of the services.
     offers.dedup_by(|one, other| one.what == other.what);
     let is_stalled = |name: &String| {
@@ -287,6 +289,7 @@ pub(super) fn problem_offers(
             .take(RUNS_MAX)
             .any(|stall| stall.workflow == *name)
     };
+
     let waiting = setup
         .workflows
         .iter()
@@ -309,6 +312,7 @@ pub(super) fn problem_offers(
             ..it.on(Occasion::Decision(workflow::Subject::Obligation(owed.id)))
         }));
     }
+
     offers
 }
 
@@ -347,6 +351,7 @@ pub fn service_offers(daemon: &Daemon, view: &ServiceView, now: Now) -> Vec<Offe
     let Some(id) = daemon.setup().config.services.id(&view.name) else {
         return Vec::new();
     };
+
     let answered = || {
         view.answers
             .iter()

@@ -83,7 +83,9 @@ pub(super) fn timeline(capture: &Capture) -> Vec<Happening> {
             regions: vec![region.clone()],
         }));
     }
+
     timeline.extend(capture.executions.iter().flat_map(start_and_end));
+
     // Of entries with the same time, the one that was added last comes first: an end before its
     // start.
     timeline.sort_by_key(|entry| entry.at);
@@ -100,6 +102,7 @@ fn flip(region: &RegionView) -> Option<Happening> {
         Health::Unknown => format!("the health of {name} became unknown"),
         health => format!("{name} became {health}"),
     };
+
     Some(Happening {
         at: region.since?,
         kind: HappeningKind::Flip,
@@ -121,6 +124,7 @@ fn start_and_end(row: &ExecutionRow) -> impl Iterator<Item = Happening> {
         detail,
         regions: vec![row.from.clone(), row.to.clone()],
     };
+
     let cause = match &row.cause {
         Cause::Flip { region, health, .. } => format!("{region} turned {health}"),
         Cause::Person(by) => by.to_string(),

@@ -33,6 +33,7 @@ pub(crate) fn judge(report: &Report) -> Vec<ObjectiveVerdict> {
     if execution.is_partial_drill() {
         return vec![drill(&[report], execution.state.is_over())];
     }
+
     let promotions = execution.incident.iter().flat_map(|it| &it.rpo);
     let losses = promotions.filter_map(|(stage, cluster, limit)| {
         let counts = Vec::from_iter(
@@ -64,6 +65,7 @@ fn recovery_time(report: &Report) -> Option<ObjectiveVerdict> {
             )
         });
     };
+
     // No client notices the approvals, the prescaling and the waits with which a planned move
     // begins.
     let starts = |agent| {
@@ -73,6 +75,7 @@ fn recovery_time(report: &Report) -> Option<ObjectiveVerdict> {
             .filter(move |it| it.agent == agent)
             .filter_map(|it| it.began)
     };
+
     let began = report
         .broke
         .or_else(|| starts("database").min().or(starts("dial").max()))?;
@@ -140,6 +143,7 @@ fn data_loss(
         StageState::Applied | StageState::Vouched => (None, "unknown: the loss was not measured"),
         _ => return None,
     };
+
     Some(judgement(
         "RPO",
         met,
@@ -201,6 +205,7 @@ impl Report {
         if self.execution.drill.is_none() {
             return self;
         }
+
         let mut moves = Vec::from_iter([&self].into_iter().chain(&other));
         moves.sort_by_key(|it| it.execution.started);
         let is_over = moves.iter().any(|it| {

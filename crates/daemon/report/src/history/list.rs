@@ -134,6 +134,7 @@ impl<'a> Listing<'a> {
             entry.topic,
             Topic::RegionFlip | Topic::Override | Topic::Release
         );
+
         // Times are shown in milliseconds, and a time that is copied from an entry must include
         // that entry.
         let at = entry.at.as_millisecond();

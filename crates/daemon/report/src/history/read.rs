@@ -54,6 +54,7 @@ impl Entries {
                 .executions(now)
                 .for_each(|view| entries.add_view(&view));
         }
+
         entries
     }
 
@@ -231,6 +232,7 @@ impl Entries {
         if self.executions.contains_key(id) {
             return;
         }
+
         let regions = vec![from.clone(), to.clone()];
         let services = services.into_iter().collect();
         self.executions.insert(
@@ -257,6 +259,7 @@ impl Entries {
         if !self.orders.insert((at.as_microsecond(), of.clone(), what)) {
             return;
         }
+
         let entry = Entry::new(at, Topic::Steer, format!("{what} {of}")).by(Some(by.who), by.why);
         match &of {
             Subject::Execution(execution) | Subject::Stage { execution, .. } => {

@@ -42,6 +42,7 @@ impl<'a> Causes<'a> {
             }
             _ => None,
         };
+
         if let Some(key) = key {
             self.newest.insert(key, entry);
         }

@@ -71,6 +71,7 @@ impl fmt::Display for Gap {
             }
             GapKind::StoreFailed => "the store accepted no writes",
         };
+
         write!(
             f,
             "no answers are recorded from {from} until {until}: {why}"
@@ -116,6 +117,7 @@ pub fn locate(heads: &[FrameHead], at: Timestamp, epoch: u64, is_current: bool) 
             is_repeated: false,
         };
     };
+
     let last = heads[nth];
     let next = heads.get(nth + 1);
     let next_epoch = next.map_or(epoch, |next| next.epoch);
@@ -128,6 +130,7 @@ pub fn locate(heads: &[FrameHead], at: Timestamp, epoch: u64, is_current: bool) 
         (_, 1) => Some(GapKind::Crashed),
         _ => Some(GapKind::OtherProcess),
     };
+
     // This process runs and has recorded nothing, so "not running until now" would be wrong.
     let kind = kind.map(|kind| {
         if next.is_none() && last.epoch != epoch {

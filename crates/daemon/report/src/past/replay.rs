@@ -43,13 +43,16 @@ pub fn replay(
         for number in &body.removed {
             definitions.remove(number);
         }
+
         definitions.extend(body.defined);
         decisions.extend(body.decisions);
         ttls.extend(body.ttls);
     }
+
     let Some((number, definition, mut caveats)) = find(&definitions, &question.name) else {
         return Ok(None);
     };
+
     let decision = decisions
         .iter()
         .rfind(|(_, numbers)| numbers.contains(number));
@@ -60,12 +63,14 @@ pub fn replay(
             definition.service
         ));
     };
+
     let class = question
         .client
         .and_then(|client| class_of(&client, definition, decision, setup));
     if question.client.is_some() && class.is_none() {
         caveats.push(Caveat::LocationUnknown);
     }
+
     let outcomes = outcomes(
         &Responder {
             site: &site,
@@ -106,6 +111,7 @@ fn find<'a>(
             caveats(definition, |other| other == name),
         ))
     };
+
     let name = Name::parse(asked).ok();
     let by_service = || {
         let (number, definition) = definitions.iter().find(|(_, it)| it.service == asked)?;
@@ -121,6 +127,7 @@ fn find<'a>(
             Some((number, definition, caveats))
         })
     };
+
     name.as_ref()
         .and_then(with_name)
         .or_else(by_service)
@@ -150,6 +157,7 @@ fn class_of(
     if decision.classes.is_empty() {
         return Some(UNKNOWN);
     }
+
     let map = definition.map?;
     let mut maps = Maps::default();
     let same = setup

@@ -29,6 +29,7 @@ impl Responder<'_> {
         if let Some(client) = &self.client {
             pick = for_client(&pick, client);
         }
+
         match pick {
             Pick::Nodata => vec![self.response(ResponseKind::Nodata, &[], 1.0)],
             Pick::Servfail => vec![self.response(ResponseKind::Servfail, &[], 1.0)],
@@ -76,6 +77,7 @@ impl Responder<'_> {
                 .collect();
             response.records.extend(new);
         }
+
         response
     }
 }

@@ -66,6 +66,7 @@ impl Strip {
                 .filter(|head| head.kind.is_whole())
                 .take(WHOLE_FRAMES_MAX)
         };
+
         let first = whole()
             .find(|head| head.at <= now - SPAN)
             .or_else(|| whole().last())?;
@@ -93,11 +94,13 @@ impl Strip {
             if frame.kind.is_whole() {
                 replay = Replay::default();
             }
+
             if !frame.body.is_empty() {
                 let body = serde_json::from_str(&frame.body)
                     .map_err(|why| format!("the answers of {} cannot be read: {why}", frame.at))?;
                 replay.apply(body, of);
             }
+
             let until = match frames.get(position + 1) {
                 Some(next) if next.kind != FrameKind::Start => next.at,
                 None if is_current => now,
@@ -116,6 +119,7 @@ impl Strip {
                 }
             }
         }
+
         Ok(strip)
     }
 
@@ -126,12 +130,14 @@ impl Strip {
                 periods: [period].into(),
             });
         };
+
         match lane.periods.back_mut() {
             Some(last) if last.state == period.state && last.until == period.from => {
                 last.until = period.until;
             }
             _ => lane.periods.push_back(period),
         }
+
         if lane.periods.len() > PERIODS_MAX
             && let Some(dropped) = lane.periods.pop_front()
         {
@@ -166,6 +172,7 @@ impl Replay {
                 for number in &body.removed {
                     self.answering.remove(number);
                 }
+
                 for (decision, numbers) in &body.decisions {
                     let answers =
                         position.is_some_and(|position| answered(decision).contains(&position));
@@ -193,6 +200,7 @@ impl Replay {
                             .collect(),
                     ));
                 }
+
                 if let Some((number, _)) = self.service
                     && let Some((decision, _)) = body
                         .decisions
@@ -235,6 +243,7 @@ impl Replay {
                 severity: health.severity,
             },
         };
+
         Some(vec![(ANSWERS, answers), ("Health", health)])
     }
 
@@ -267,6 +276,7 @@ impl Replay {
                 severity: used.iter().filter_map(|(_, state)| state.severity).min(),
             }
         };
+
         Some(
             std::iter::once((ANSWERS, answers))
                 .chain(lanes.into_values())

@@ -20,6 +20,7 @@ pub(super) fn problems(view: &DeclaredView, now: Timestamp) -> Vec<Problem> {
             problem(Warning, "GlobalService objects cannot be applied or saved").because(why),
         );
     }
+
     if !view.rejected.is_empty() {
         let detail = format!(
             "{}; `kubectl get globalservices -A` says why",
@@ -27,6 +28,7 @@ pub(super) fn problems(view: &DeclaredView, now: Timestamp) -> Vec<Problem> {
         );
         found.push(problem(Notice, "GlobalService objects are rejected").because(detail));
     }
+
     if !view.disagreeing.is_empty() {
         let detail = format!(
             "{}; the previous spec is served until they agree",
@@ -35,6 +37,7 @@ pub(super) fn problems(view: &DeclaredView, now: Timestamp) -> Vec<Problem> {
         found
             .push(problem(Notice, "GlobalService objects differ between clusters").because(detail));
     }
+
     found
 }
 

@@ -127,6 +127,7 @@ impl Entry for SiteView {
         if !self.connected && (self.here || self.away_since.is_some()) {
             return Some(Severity::Critical);
         }
+
         let is_odd = !self.connected
             || !(self.serving || self.is_witness)
             || self.blind.is_some()

@@ -16,6 +16,7 @@ pub(super) fn evacuations(status: &Status) -> impl Iterator<Item = Problem> {
             }
             _ => return None,
         };
+
         let problem = Problem::new(
             ProblemKind::Evacuation,
             severity,

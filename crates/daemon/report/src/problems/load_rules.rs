@@ -26,6 +26,7 @@ pub(super) fn steered(region: &RegionView) -> Option<Problem> {
     let name = &region.name;
     let steering = region.steering.as_ref()?;
     let parts = steering.describe();
+
     // A ramp is part of a normal return.
     let severity = if steering.readmissions > 0 || steering.keep < 1.0 {
         Severity::Warning
@@ -47,6 +48,7 @@ pub(super) fn steered(region: &RegionView) -> Option<Problem> {
     } else {
         None
     };
+
     (!parts.is_empty()).then(|| problem.because(load.unwrap_or_default()))
 }
 

@@ -15,6 +15,7 @@ pub(super) fn pools(pools: &[PoolView]) -> Vec<Problem> {
     for pool in pools {
         regions.entry(&pool.region).or_default().push(pool);
     }
+
     let mut found: Vec<_> = regions
         .iter()
         .filter_map(|(region, pools)| below_minimum(region, pools))
@@ -26,6 +27,7 @@ pub(super) fn pools(pools: &[PoolView]) -> Vec<Problem> {
                 .filter_map(|(region, pools)| addresses(region, pools, state)),
         );
     }
+
     found
 }
 
@@ -53,6 +55,7 @@ fn below_minimum(region: &str, pools: &[&PoolView]) -> Option<Problem> {
             listed(&Vec::from_iter(short.iter().map(|pool| &pool.name))),
         ),
     };
+
     let about = Subject::Region(region.to_owned());
     Some(Problem::new(ProblemKind::PoolMinimum, Severity::Critical, about, summary).because(detail))
 }
@@ -60,6 +63,7 @@ fn below_minimum(region: &str, pools: &[&PoolView]) -> Option<Problem> {
 fn addresses(region: &str, pools: &[&PoolView], state: AddressState) -> Option<Problem> {
     let all = || pools.iter().flat_map(|pool| pool.in_state(state));
     let first = all().next()?;
+
     // Several pools can have the same address.
     let addresses: BTreeSet<_> = all().map(|it| it.address).collect();
     let (who, has, detail) = match addresses.len() {
@@ -70,6 +74,7 @@ fn addresses(region: &str, pools: &[&PoolView], state: AddressState) -> Option<P
             listed(&Vec::from_iter(addresses.iter().map(ToString::to_string))),
         ),
     };
+
     let summary = match state {
         AddressState::Failed => format!("{who} in {region} {has} failed"),
         _ => format!("the health of {who} in {region} is unknown"),
@@ -109,6 +114,7 @@ pub(super) fn drain(view: &PartDrainView, now: Timestamp) -> Problem {
             format!("{target} is drained"),
         ),
     };
+
     let problem = Problem::new(ProblemKind::PartDrain, Severity::Warning, about, summary).because(
         format!("drain by {owner} until {}: {reason}", moment(*expires)),
     );

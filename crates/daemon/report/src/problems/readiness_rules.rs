@@ -11,6 +11,7 @@ use super::problem::{Problem, ProblemKind as Kind, Subject};
 
 pub(super) fn workflow(ready: &Readiness) -> Option<Problem> {
     let name = &ready.workflow;
+
     // The cause of a failed rehearsal, such as a lost region, usually is a more urgent problem of
     // its own.
     let (severity, why) = if ready.is_ready() {
@@ -31,6 +32,7 @@ pub(super) fn workflow(ready: &Readiness) -> Option<Problem> {
             ),
         )
     };
+
     Some(
         Problem::new(
             Kind::NotReady,
@@ -63,6 +65,7 @@ pub(super) fn site_faults(faults: &[SiteFault]) -> Vec<Problem> {
             ),
         }
     }
+
     found.extend(channels.into_iter().map(|(channel, (sites, why))| {
         let summary = format!("{} cannot notify the channel `{channel}`", listed(&sites));
         Problem {

@@ -62,6 +62,7 @@ impl<'a> Regions<'a> {
     fn condition(&self, name: &str, place: Option<&Place>, part: Option<&PartView>) -> Condition {
         let region = self.0.get(name);
         let pool = part.filter(|part| part.pool.is_some());
+
         // A region without checks has the health that the service's own checks and its pool report.
         let measured = region
             .filter(|region| (place.is_none() && pool.is_none()) || !region.checks.is_empty());
@@ -156,6 +157,7 @@ impl Routing {
             .iter()
             .map(|other| other.answers.as_slice());
         let answers = std::iter::once(service.answers.as_slice()).chain(elsewhere);
+
         // Before the first conclusion, a view has no reasons.
         let answers = if service.regions.is_empty() {
             Vec::new()
@@ -191,6 +193,7 @@ impl Routing {
                 if targets.iter().any(|target| target.region == *region) {
                     continue;
                 }
+
                 let share = if position == 0 && answer.len() > 1 && whole > 0 {
                     *share
                 } else {
@@ -209,6 +212,7 @@ impl Routing {
                 });
             }
         }
+
         let own = places
             .iter()
             .any(|place| place.health != Health::Healthy)
@@ -322,6 +326,7 @@ mod tests {
                 Condition::UnhealthyRegion
             );
         }
+
         assert_eq!(condition(&[&["fine"], &[]], &[]), Condition::NoAnswer);
         assert_eq!(
             condition(&[&["drained", "degraded"]], &[]),

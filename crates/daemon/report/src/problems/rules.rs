@@ -54,6 +54,7 @@ pub fn problems(
     ] {
         found.extend(status.regions.iter().filter_map(rule));
     }
+
     found.extend(pool_rules::pools(&status.pools));
     found.extend(
         status
@@ -111,6 +112,7 @@ fn health(region: &RegionView, now: Timestamp) -> Option<Problem> {
         }
         (health, Some(since)) => format!("{name} has been {health} for {}", ago(since, now)),
     };
+
     Some(
         Problem::new(
             Kind::RegionHealth,
@@ -141,6 +143,7 @@ fn duty(region: &RegionView, status: &Status) -> Option<Problem> {
             )]
         }
     };
+
     let summary = format!("{name} is {}", region.duty.as_str());
     let problem = Problem::new(
         Kind::RegionDuty,
@@ -163,6 +166,7 @@ fn this_site(status: &Status) -> Vec<Problem> {
     if !status.serving && status.mode != Mode::Observe {
         found.push(problem(Warning, "this site does not serve DNS yet").affecting_clients(true));
     }
+
     for ListenerFault {
         listener,
         is_down,
@@ -179,6 +183,7 @@ fn this_site(status: &Status) -> Vec<Problem> {
         };
         found.push(fault.because(why).affecting_clients(*is_down));
     }
+
     if let Some(why) = &status.blind {
         let blind = problem(
             Critical,
@@ -186,6 +191,7 @@ fn this_site(status: &Status) -> Vec<Problem> {
         );
         found.push(blind.because(format!("{why}; answers are held, and no workflow starts")));
     }
+
     if let Some(reload) = &status.unconfirmed_reload {
         let owner = &reload.owner;
         let left = ago(status.at, reload.until);
@@ -197,6 +203,7 @@ fn this_site(status: &Status) -> Vec<Problem> {
         let commands = ["--confirm", "--roll-back"].map(|flag| format!("pointsman reload {flag}"));
         found.push(problem(Warning, &summary).waiting_for(commands));
     }
+
     found
 }
 
@@ -231,17 +238,20 @@ fn store(status: &Status) -> Vec<Problem> {
                 .affecting_clients(true)
         });
     }
+
     if let Some(why) = &status.disk_trouble {
         found.push(problem(Warning, "this site cannot write to its state directory").because(why));
     }
     if status.store_behind.is_some() {
         found.push(problem(Critical, "etcd has lost shared state"));
     }
+
     if status.store_usage.is_some_and(is_nearly_full) {
         found.push(
             problem(Critical, "etcd is close to its quota").because("compact and defragment it"),
         );
     }
+
     if let Some(since) = status.state_new_since {
         let summary = format!(
             "the state directory was created {} ago",
@@ -252,10 +262,12 @@ fn store(status: &Status) -> Vec<Problem> {
                 .because("earlier dials, overrides and executions are unknown"),
         );
     }
+
     if let Some(why) = &status.disarmed {
         let disarmed = problem(Critical, "no database can fail over").because(why);
         found.push(disarmed.waiting_for([suggested(&OrderKind::Adopt, status.at)]));
     }
+
     found
 }
 
@@ -275,6 +287,7 @@ fn databases(status: &Status) -> Vec<Problem> {
             AlertKind::IdleSlots => "has unused replication slots",
             AlertKind::Other => "has an alert",
         };
+
         let about = Subject::Cluster(alert.cluster.clone());
         let summary = format!("`{}` {what}", alert.cluster);
         let is_risk = matches!(
@@ -320,6 +333,7 @@ fn databases(status: &Status) -> Vec<Problem> {
 
 fn workflows(status: &Status) -> Vec<Problem> {
     let mut found = Vec::new();
+
     // A site without workflows is not meant to act, so its mode alone is no problem.
     let because = &status.automation.because;
     let is_by_design = status.workflows.is_empty()
@@ -333,6 +347,7 @@ fn workflows(status: &Status) -> Vec<Problem> {
         );
         found.push(problem.because(because.join("; ")));
     }
+
     for stall in &status.stalls {
         let summary = format!(
             "{} is lost, and {} has not failed over",
@@ -350,6 +365,7 @@ fn workflows(status: &Status) -> Vec<Problem> {
                 .waiting_for([stall.command.clone()]),
         );
     }
+
     found.extend(
         status
             .readiness
@@ -365,6 +381,7 @@ fn workflows(status: &Status) -> Vec<Problem> {
         let Some(severity) = view.severity() else {
             continue;
         };
+
         let summary = match severity {
             Critical => format!("the trigger of {} is blocked", view.name),
             Warning | Notice => format!("{} waits to start", view.name),
@@ -373,6 +390,7 @@ fn workflows(status: &Status) -> Vec<Problem> {
         found
             .push(Problem::new(Kind::Trigger, severity, about, summary).because(&view.description));
     }
+
     found
 }
 
@@ -389,6 +407,7 @@ fn not_loaded(status: &Status) -> Vec<Problem> {
         let summary = format!("{what} on disk was not applied (reload failed {since} ago)");
         found.push(problem(about, summary).because(&reload.why));
     }
+
     for zone in &status.zones {
         let about = || Subject::Zone(zone.name.clone());
         for why in &zone.update_problems {
@@ -396,6 +415,7 @@ fn not_loaded(status: &Status) -> Vec<Problem> {
                 problem(about(), format!("updates of {} are not served", zone.name)).because(why),
             );
         }
+
         if let Some(why) = &zone.refused {
             let summary = format!("{} {}", zone.name, in_place_of_refused(zone.vacant));
             found.push(
@@ -405,10 +425,12 @@ fn not_loaded(status: &Status) -> Vec<Problem> {
             );
         }
     }
+
     if let Some(why) = status.geo.as_ref().and_then(|geo| geo.trouble.as_ref()) {
         let summary = "geo databases: newer files cannot be loaded".to_owned();
         found.push(problem(Subject::Daemon, summary).because(why.trim_end()));
     }
+
     found
 }
 
@@ -492,6 +514,7 @@ fn cluster(group: &GroupView) -> Option<Problem> {
         Some(Standing::Unknown) => "cannot be measured".to_owned(),
         Some(standing) => format!("is {}", standing.as_str().replace('_', "-")),
     };
+
     let about = Subject::Cluster(cluster_of(group).to_owned());
     let summary = format!("`{}` {state}", group.name);
     Some(Problem::new(Kind::Cluster, group.severity()?, about, summary).because(&group.reason))
@@ -608,6 +631,7 @@ fn is_recovery(view: &ExecutionView, status: &Status) -> bool {
     let has_begun = |it: &workflow::Move| {
         matches!(it.what, workflow::Moved::Database(_)) && (it.shut.is_some() || it.done.is_some())
     };
+
     // An execution without moves may recover something with programs of its own.
     let is_unfinished = view.moves.is_empty() || view.moves.iter().any(|it| it.done.is_none());
     is_unfinished && (status.regions.iter().any(is_lost) || view.moves.iter().any(has_begun))
@@ -640,6 +664,7 @@ fn obligation(owed: &ObligationView, status: &Status) -> Option<Problem> {
     } else {
         return None;
     };
+
     let problem = Problem::new(
         Kind::Obligation,
         Warning,
@@ -653,6 +678,7 @@ fn obligation(owed: &ObligationView, status: &Status) -> Option<Problem> {
     if !owed.waits_for_operator {
         return Some(problem.because("`pointsman workflow list` shows its last result"));
     }
+
     let of = workflow::Subject::Obligation(id);
     let verb = OrderVerb::Applied;
     let resolve = suggested(

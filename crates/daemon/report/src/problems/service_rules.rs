@@ -35,6 +35,7 @@ pub(super) fn services(services: &[Routing], stranded: &[Stranded]) -> Vec<Probl
             _ => add(None),
         }
     }
+
     let problems = groups
         .into_iter()
         .filter_map(|((condition, region), names)| {
@@ -67,6 +68,7 @@ fn with_outlooks<'a>(
         if services.is_empty() {
             continue;
         }
+
         parts.push(if names.len() == 1 {
             group.outlook.clone()
         } else {
@@ -74,12 +76,14 @@ fn with_outlooks<'a>(
         });
         problem.commands.extend_from_slice(&group.commands);
     }
+
     if !parts.is_empty() {
         parts.extend(
             (!others.is_empty()).then(|| format!("Others: {}", listed(&Vec::from_iter(others)))),
         );
         problem.detail = parts.join(". ");
     }
+
     Problem {
         needs_operator: !problem.commands.is_empty(),
         ..problem
@@ -109,6 +113,7 @@ fn group(condition: Condition, region: Option<&str>, names: &[&str]) -> Option<P
             )
         }
     };
+
     let summary = match (condition, region) {
         (Condition::UnhealthyRegion, Some(region)) => {
             format!("{who} {sends} clients to the unhealthy region {region}")
@@ -122,6 +127,7 @@ fn group(condition: Condition, region: Option<&str>, names: &[&str]) -> Option<P
         (Condition::NoAnswer, None) => format!("{who} {has} no region to send clients to"),
         (_, None) => format!("{who} {has} service checks that do not pass"),
     };
+
     let severity = condition.severity()?;
     let problem = Problem::new(ProblemKind::Services, severity, about, summary).because(detail);
     Some(problem.affecting_clients(severity == Severity::Critical))

@@ -32,6 +32,7 @@ pub fn merged(problems: Vec<Problem>) -> Vec<Problem> {
             None => groups.push(vec![problem]),
         }
     }
+
     groups
         .into_iter()
         .flat_map(|group| {

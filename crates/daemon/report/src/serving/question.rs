@@ -36,6 +36,7 @@ impl<'a> Question<'a> {
             ),
             None => (text, None),
         };
+
         match path.trim_end_matches('/').split('/').collect::<Vec<_>>()[..] {
             [service, region] => Some(Self {
                 service,

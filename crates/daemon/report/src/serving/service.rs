@@ -142,6 +142,7 @@ impl ShownService {
                 address,
             );
         }
+
         Ok(own)
     }
 
@@ -200,6 +201,7 @@ impl ShownRegion {
             }
             before += fraction;
         }
+
         0
     }
 
@@ -307,6 +309,7 @@ fn addresses(
             })
             .collect();
     };
+
     let mut answered = choice.addresses.members(pool).peekable();
     let each = pool.members.iter().map(|member| ShownAddress {
         address: member.address,

@@ -30,6 +30,7 @@ impl Sites {
         let Some(key) = subject(&order.what) else {
             return;
         };
+
         let service = if let StateKey::Dial(service) = key {
             setup.config.services.id(service)
         } else {
@@ -68,6 +69,7 @@ impl Sites {
         orders
             .unwritten
             .retain(|(round, _)| !outbox.has_written(*round));
+
         // Nobody reads the answers to a site that is gone.
         let is_unread = |key: &str, _: &String| matches!(Key::parse(key), Key::Answer(site) if !peers.reports.contains_key(site));
         take_where(&mut orders.mail, is_unread)
@@ -118,6 +120,7 @@ impl Sites {
         if !self.outbox.has_written(ticket.round) {
             return None;
         }
+
         let written = self.head().map_or(0, |head| head.write);
         self.orders
             .patience
@@ -152,16 +155,20 @@ impl Sites {
                 None => have.push(site.as_str()),
             }
         }
+
         if !late.is_empty() && now < until {
             return None;
         }
+
         let away: Vec<&str> = self.peers.away.keys().map(String::as_str).collect();
         if self.peers.reports.len() + away.len() < 2 {
             return Some(description.to_owned());
         }
+
         for (sites, why) in [(late, "has not applied it yet"), (away, "is disconnected")] {
             remarks.extend(sites.into_iter().map(|site| format!("{site} {why}")));
         }
+
         remarks.insert(0, format!("{description}\nin force at {}", have.join(", ")));
         Some(remarks.join("; "))
     }

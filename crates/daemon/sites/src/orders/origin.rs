@@ -42,6 +42,7 @@ impl Sites {
         if self.leads() {
             return Ok(false);
         }
+
         if matches!(
             order.what,
             OrderKind::DrainSite { .. } | OrderKind::ReleaseSite { .. }
@@ -52,9 +53,11 @@ impl Sites {
                  sites, so nothing was done: upgrade {leader}"
             )));
         }
+
         if let OrderKind::DrainPart { .. } = order.what {
             self.check_all_read_part_drains()?;
         }
+
         match (self.cut_off(), self.alone()) {
             _ if order.what == OrderKind::StartEmpty || order.what.is_about_access() => Ok(false),
             (Some(_), _) if may_be_owed(&order.what) => Ok(false),
@@ -100,6 +103,7 @@ impl Sites {
                 .extend(ticket.is_owed.then_some((ticket.round, handed)));
             return None;
         }
+
         let why = match self.alone() {
             Some(why) => format!("the shared store cannot be reached ({why})"),
             None if self.cut_off().is_some() => {
@@ -107,6 +111,7 @@ impl Sites {
             }
             None => "no leader has answered".to_owned(),
         };
+
         self.orders.owe(handed);
         self.ask_for_owed(now);
         Some((
@@ -147,6 +152,7 @@ impl Sites {
         let Some((handed, _)) = self.orders.asking.remove(&key) else {
             return Vec::new();
         };
+
         let unreadable = || {
             Err(Refused::outcome_unknown(
                 "the leader's answer cannot be read",
@@ -156,6 +162,7 @@ impl Sites {
         if handed.alone_since.is_none() {
             return vec![SitesChange::Reply(key, reply)];
         }
+
         self.orders.owed.retain(|owed| *owed != handed);
         let refusal = reply.err().map(|refused| refused.message);
         vec![
@@ -206,6 +213,7 @@ impl Sites {
         {
             return Some(Ok(accepted.clone()));
         }
+
         let lost = format!(
             "this site has lost leadership ({})",
             ended.map_or("", |(.., why)| why)
@@ -213,6 +221,7 @@ impl Sites {
         if !ticket.is_owed {
             return Some(Err(Refused::outcome_unknown(&lost)));
         }
+
         let only_here = |why: &str| accepted.clone().only_at(&self.name, why);
         match failure {
             Some(why) => Some(Ok(only_here(&lost).not_stored(why))),
@@ -241,6 +250,7 @@ fn check_approver(engine: &Engine, order: &Order) -> Result<(), Refused> {
     else {
         return Ok(());
     };
+
     let by = By {
         who: order.owner.clone(),
         why: order.reason.clone(),
@@ -261,12 +271,14 @@ pub fn clock_of(sites: Option<&Sites>, subject: StateKey<'_>, now: Now) -> Now {
     let Some(sites) = sites.filter(|sites| !sites.orders.owes(subject)) else {
         return now;
     };
+
     let stamp: Option<OrderStamp> = sites.current().get(StateKey::Ordered(&subject.to_string()));
     let dial = if let StateKey::Dial(service) = subject {
         sites.dials.get(service)
     } else {
         None
     };
+
     // A workflow may have set the dial since.
     let token = dial
         .and_then(|stored| stored.dial.as_ref())
@@ -296,6 +308,7 @@ impl Sites {
     /// Hands an order to the leader. Returns its key.
     fn ask(&mut self, handed: Handed, now: Mono) -> String {
         self.orders.asked += 1;
+
         // The leader takes waiting orders in the order of their keys.
         let key = format!(
             "orders/{}/{}-{:012}",

@@ -81,6 +81,7 @@ impl Sites {
         let Some(own) = self.copy.version() else {
             return false;
         };
+
         let used = self
             .copies(config)
             .into_values()
@@ -163,6 +164,7 @@ impl Sites {
             ),
             Verdict::Diverged => format!("the copies have diverged; {choose}"),
         };
+
         format!(
             "etcd has lost shared state (it was restored, wiped or replaced), so each site answers \
              from its own copy; {state}"
@@ -174,6 +176,7 @@ impl Sites {
         if self.recovery.is_none() && self.is_disputed(config, || self.copy.version()) {
             self.compare_with(self.copy.clone(), now.mono);
         }
+
         let recovery = self.recovery.as_ref()?;
         let store = recovery.store.version();
         let own = self.copy.version();
@@ -191,6 +194,7 @@ impl Sites {
                 is_new && !is_disputed,
             ),
         };
+
         Some(StoreReview {
             is_taken,
             is_over,
@@ -215,6 +219,7 @@ impl Sites {
         let Some(recovery) = &mut self.recovery else {
             return false;
         };
+
         let is_first = recovery.alarm.is_none();
         if is_first || has_new_copy {
             let choice = recovery
@@ -239,6 +244,7 @@ impl Sites {
                 notified,
             });
         }
+
         self.update_alarm(setup);
         is_first
     }
@@ -260,6 +266,7 @@ impl Sites {
         let Some(Recovery { fill, alarm, .. }) = self.recovery.take() else {
             return changes;
         };
+
         let writer = self.leader.as_deref().unwrap_or("another site");
         let description = format!(
             "The shared state is restored from the copy of {writer}, and workflows can run again."
@@ -276,6 +283,7 @@ impl Sites {
             };
             changes.push(SitesChange::Reply(ANSWER.to_owned(), answer));
         }
+
         if alarm.is_some_and(|alarm| alarm.notified || fill.is_some()) {
             changes.push(SitesChange::Notice {
                 incident: INCIDENT.to_owned(),
@@ -291,6 +299,7 @@ impl Sites {
                 chosen_by,
             });
         }
+
         self.ask_for_owed(now);
         changes
     }
@@ -302,6 +311,7 @@ impl Sites {
         if self.recovery.is_none() {
             return changes;
         }
+
         let is_first = self.copies(&setup.config).keys().next() == Some(&self.name.as_str());
         let Some(Recovery {
             alarm: Some(alarm),
@@ -312,6 +322,7 @@ impl Sites {
         else {
             return changes;
         };
+
         if is_first && !alarm.notified && now.mono.since(*since) >= NOTIFY_AFTER {
             alarm.notified = true;
             let message = format!("No failover can start: {}.", alarm.text);
@@ -322,12 +333,14 @@ impl Sites {
                 is_settled: false,
             });
         }
+
         if store
             .get::<String>(StateKey::Filling)
             .is_some_and(|site| self.leader == Some(site))
         {
             alarm.chosen_at = now.mono;
         }
+
         let is_late = now.mono.since(alarm.chosen_at) >= CHOICE_LASTS;
         if let Some(Choice { site, .. }) = alarm.report.choice.take_if(|_| is_late) {
             let obstacle = match &self.leader {
@@ -339,12 +352,14 @@ impl Sites {
                     self.name
                 ),
             };
+
             let why = format!("{site} has not written its copy back; {obstacle}");
             changes.push(SitesChange::Reply(
                 ANSWER.to_owned(),
                 Err(RefusedKind::Unavailable.because(why)),
             ));
         }
+
         self.update_alarm(setup);
         changes
     }
@@ -364,6 +379,7 @@ impl Sites {
             return Err(RefusedKind::Unavailable
                 .because(format!("the shared store cannot be reached: {why}")));
         }
+
         let copies: Vec<String> = self
             .copies(&setup.config)
             .into_keys()
@@ -384,12 +400,14 @@ impl Sites {
                 listed(&copies)
             )));
         }
+
         if let Some(choice) = &alarm.report.choice {
             return Err(RefusedKind::Conflict.because(format!(
                 "{} has just chosen the copy of {}",
                 choice.owner, choice.site
             )));
         }
+
         let choice = Choice {
             site: site.to_owned(),
             owner: order.owner.clone(),
@@ -427,6 +445,7 @@ impl Sites {
                 SitesChange::Store(local_write(format!("{COPY}{key}"), Some(text)))
             })),
         }
+
         Some((self.copy.changes_to(store), local))
     }
 }

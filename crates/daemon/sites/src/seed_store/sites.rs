@@ -38,6 +38,7 @@ impl Sites {
             if self.assessment.start().is_some() && moves_writers {
                 fill.target.set(StateKey::Unverified, &Unverified::Empty);
             }
+
             fill
         });
         let recovery = self.recovery.as_mut()?;

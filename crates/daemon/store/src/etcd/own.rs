@@ -61,6 +61,7 @@ impl OwnKeys {
             self.sending.first()?;
             self.number += 1;
         }
+
         let mark = (format!("sent/{site}"), Some(self.mark(lease)));
         let key = format!("{prefix}{}", mark.0);
         Some(Transaction {
@@ -93,6 +94,7 @@ impl OwnKeys {
         } else {
             found.map_or(0, |mark| mark.revision)
         };
+
         // An earlier attempt may have succeeded although its answer was lost.
         if done.succeeded || found.is_some_and(|mark| mark.value == self.mark(lease).as_bytes()) {
             let sent = std::mem::take(&mut self.sending);

@@ -73,6 +73,7 @@ pub(super) async fn all(
         if page.revision == 0 {
             page.revision = found.header.map_or(0, |header| header.revision);
         }
+
         all.extend(found.pairs.iter().map(|pair| change(prefix, pair, true)));
         match found.pairs.last() {
             Some(last) if found.more => page.key = [last.key.as_slice(), &[0]].concat(),
@@ -90,6 +91,7 @@ pub(super) async fn continues(
     let Some(revision) = feed.position().map(u64::cast_signed) else {
         return Ok(false);
     };
+
     for (key, expected) in feed.witnesses() {
         let page = Page {
             key: format!("{prefix}{key}").into(),
@@ -117,6 +119,7 @@ pub(super) async fn continues(
             Err(why) => return Err(why),
         }
     }
+
     Ok(true)
 }
 

@@ -157,6 +157,7 @@ impl Session {
                 Ok(Err(why)) => Ended::Failed(why),
                 Err(_) => Ended::Failed(EtcdError::other("no etcd member with a quorum responds")),
             };
+
             let pause = match ended {
                 Ended::Closed { leaves } => return self.close(leaves).await,
                 Ended::Behind => {
@@ -174,10 +175,12 @@ impl Session {
                     {
                         self.lose(&why);
                     }
+
                     // A store that was reached counts as lost when the lease may have ended.
                     if self.feed.position().is_none() {
                         self.lose(&why);
                     }
+
                     RETRY_EVERY
                 }
                 Ended::Refused(why) => {
@@ -188,6 +191,7 @@ impl Session {
                     RETRY_REFUSED
                 }
             };
+
             let mut pause = std::pin::pin!(tokio::time::sleep(pause));
             loop {
                 tokio::select! {
@@ -287,6 +291,7 @@ impl Session {
     async fn begin(&mut self, client: &Client) -> Result<Streams, Ended> {
         let prefix = self.options.prefix.clone();
         let mut content = None;
+
         // This comes before the lease, which nothing renews while a large store is read over a slow
         // link.
         if !read::continues(client, &prefix, &self.feed).await? {
@@ -295,12 +300,14 @@ impl Session {
             content = Some(read::all(client, &prefix, &mut self.page_limit).await?);
             self.page_limit = read::PageLimit::NONE;
         }
+
         let sent = Clock.mono();
         if self.lease.is_some_and(|lease| sent >= lease.until) {
             return Err(Ended::Failed(EtcdError::other(
                 "the lease was not renewed in time",
             )));
         }
+
         if self.lease.is_none() {
             let id = client.grant(self.options.lease).await?;
             self.lease = Some(Lease {
@@ -308,6 +315,7 @@ impl Session {
                 until: sent + self.options.lease,
             });
         }
+
         let (keep, kept) = client.renew(self.lease_id()).await?;
         let claimed = self.claim(client).await?;
         if let Some((revision, content)) = content {
@@ -318,6 +326,7 @@ impl Session {
             let joined = self.feed.join(revision, content);
             self.notify(joined);
         }
+
         self.feed.claimed(claimed, self.lease_id());
         let from = self.feed.position().unwrap_or_default() + 1;
         let (watch, changes) = client.watch(&prefix, from.cast_signed()).await?;
@@ -353,6 +362,7 @@ impl Session {
         if !is_free {
             return Err(Ended::Refused(name_taken(site)));
         }
+
         let put = Put {
             key: key.clone().into(),
             value: instance.clone().into(),
@@ -389,11 +399,13 @@ impl Session {
             watch: _watch,
             sent,
         } = streams;
+
         // When the renewal was sent whose answer is awaited.
         let mut sent = Some(sent);
         let beat = self.options.lease / 4;
         let mut beats = tokio::time::interval(beat);
         beats.reset();
+
         // A member whose disk hangs, or that does not know yet that it is no longer etcd's leader,
         // still renews leases, but reports no changes. So a renewal counts only together with a
         // read that needs a majority.
@@ -474,6 +486,7 @@ impl Session {
                     None => requests.write_at = Clock.mono() + RETRY_EVERY,
                 }
             }
+
             if has_read
                 && let Some(lease) = &mut self.lease
                 && let Some(answer) = renewed.take()
@@ -482,6 +495,7 @@ impl Session {
                 has_read = false;
                 lease.until = sent + Duration::from_secs(answer.seconds.unsigned_abs());
             }
+
             self.lapse("the lease was not renewed in time");
             self.publish_leadership();
             if self.lease.is_none() {
@@ -513,6 +527,7 @@ impl Session {
                 requests.write.spawn(async move { (attempt, done.await) });
             }
         }
+
         if now >= requests.campaign_at
             && requests.campaign.is_empty()
             && let Some(campaign) = self.feed.campaign(self.stands)
@@ -532,6 +547,7 @@ impl Session {
                 otherwise: Vec::new(),
             }));
         }
+
         if now >= requests.upkeep_at && requests.upkeep.is_empty() {
             requests.upkeep_at = now + upkeep::interval(&self.options);
             let history = self.feed.position().zip(self.options.retain_history);
@@ -604,6 +620,7 @@ impl Session {
         if let (Err(why), true) = (&done, self.feed.unsent() == Some(attempt)) {
             self.notify(SharedEvent::Trouble(Some(why.to_string())));
         }
+
         let done = done?;
         let head = if done.succeeded {
             attempt.new_head()
@@ -613,6 +630,7 @@ impl Session {
         if let Some(deposed) = self.feed.answered(attempt, head) {
             self.notify(deposed);
         }
+
         Ok(())
     }
 }

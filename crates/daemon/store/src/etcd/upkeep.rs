@@ -31,6 +31,7 @@ impl History {
         {
             self.0.push_back((now, revision));
         }
+
         let old = self
             .0
             .iter()
@@ -70,6 +71,7 @@ pub(super) async fn inspect(
             "etcd's history could not be compacted: {why}"
         );
     }
+
     let status = client
         .status()
         .await
@@ -83,6 +85,7 @@ pub(super) async fn inspect(
     {
         return Err(alarm);
     }
+
     let first = client
         .page(Page {
             key: key.into(),

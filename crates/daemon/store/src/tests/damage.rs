@@ -64,6 +64,7 @@ fn a_changed_record_is_found() {
         error.to_string().contains("record 7 of the journal in"),
         "{error}"
     );
+
     // A writer can still open the store: only the records that a restart needs must be intact.
     assert!(Owner::open(&scratch).is_ok());
 }
@@ -151,6 +152,7 @@ fn random_damage_never_panics_and_never_goes_unnoticed_in_the_journal() {
                 }
             }
         }
+
         std::fs::write(scratch.join("pointsman.redb"), &bytes).unwrap();
         let read = Reader::open(&scratch)
             .and_then(|reader| reader.verify().and_then(|_| reader.records(0, 100)));

@@ -12,6 +12,7 @@ fn script(platter: &Platter) -> Vec<(u64, u64)> {
     let path = Path::new("platter");
     let mut stored = Vec::new();
     let opened = Owner::on(|notify| EmbeddedStore::open_on(platter.clone(), None, path, 6, notify));
+
     // A store that does not open because of a fault is opened again.
     let opened = opened.or_else(|_| {
         Owner::on(|notify| EmbeddedStore::open_on(platter.clone(), None, path, 6, notify))
@@ -47,6 +48,7 @@ fn script(platter: &Platter) -> Vec<(u64, u64)> {
         }
         panic!("batch {batch} was never stored");
     }
+
     stored
 }
 
@@ -80,9 +82,11 @@ fn check(platter: &Platter, stored: &[(u64, u64)], what: &str) {
         for (batch, first) in stored {
             assert_eq!(*first, batch * 2, "{what}: each was stored once, in order");
         }
+
         for record in owner.store.reader().records(0, 100).unwrap() {
             assert_eq!(record.body, record.index.to_string(), "{what}");
         }
+
         let last = owner
             .state
             .iter()
@@ -125,6 +129,7 @@ fn two_faults_anywhere() {
     let kinds = [Fault::Enospc, Fault::Short, Fault::Sync, Fault::Crash];
     for _ in 0..300 {
         let first = rng.u64(..operations);
+
         // The second fault often hits the recovery from the first.
         let second = first + 1 + rng.u64(..12);
         let faults = [
@@ -147,11 +152,13 @@ fn a_full_disk_is_reported_and_loses_nothing() {
     owner.append(numbered(0, 2)).unwrap();
     platter.set_full(true);
     let ticket = owner.store.append(numbered(2, 2)).unwrap();
+
     // Not even the repair can be written: the writer reports trouble, and keeps trying.
     let event = owner.events.recv_timeout(Duration::from_secs(20)).unwrap();
     let WriterEvent::Trouble { why } = event else {
         panic!("{event:?}")
     };
+
     assert!(why.contains("full") || why.contains("space"), "{why}");
     platter.set_full(false);
     let answer = loop {
@@ -162,6 +169,7 @@ fn a_full_disk_is_reported_and_loses_nothing() {
             other => panic!("{other:?}"),
         }
     };
+
     assert!(answer.is_err(), "nothing of it was ever written");
     assert!(
         owner.append(numbered(2, 2)).is_err(),
@@ -185,6 +193,7 @@ fn a_failed_sync_is_repaired_before_the_result_is_reported() {
         owner.append(numbered(0, 2)).unwrap();
         platter.operations()
     };
+
     // The last operation of the append is its sync.
     let platter = Platter::with(&[(before - 1, Fault::Sync)]);
     let mut owner = Owner::on(|notify| {

@@ -21,6 +21,7 @@ fn foreign(next: u64) -> Import {
             threads.to_vec(),
         )
     };
+
     let records = vec![
         record(3, &[Thread::Closes(1)]),
         record(4, &[Thread::Ends(2), Thread::Opens]),
@@ -144,6 +145,7 @@ fn a_power_cut_leaves_all_of_an_import_or_nothing() {
         assert!(imported || !acknowledged, "operation {operation}");
         outcomes.insert(imported);
     }
+
     assert_eq!(
         outcomes.len(),
         2,

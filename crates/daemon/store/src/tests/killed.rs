@@ -16,9 +16,11 @@ fn appends_until_it_is_killed() {
     let Ok(directory) = std::env::var(DIRECTORY) else {
         return;
     };
+
     let mut owner = Owner::open(Path::new(&directory)).unwrap();
     let mut next = owner.store.reader().head().unwrap().next;
     let mut out = std::io::stdout();
+
     // Limited, in case the parent does not kill it.
     for round in 0..100_000u64 {
         let count = 1 + round % 5;
@@ -67,6 +69,7 @@ fn every_acknowledged_record_survives_kill_9() {
             let Some((_, number)) = line.rsplit_once("stored ") else {
                 continue;
             };
+
             acknowledged = number.parse::<u64>().unwrap();
             seen += 1;
             if seen == enough {
@@ -75,6 +78,7 @@ fn every_acknowledged_record_survives_kill_9() {
                 break;
             }
         }
+
         drop(child);
         assert_eq!(seen, enough, "round {round}: the child ran");
 
@@ -92,6 +96,7 @@ fn every_acknowledged_record_survives_kill_9() {
         for record in reader.records(0, usize::MAX).unwrap() {
             assert_eq!(record.body, record.index.to_string(), "round {round}");
         }
+
         let state = reader.state().unwrap();
         assert_eq!(
             state,

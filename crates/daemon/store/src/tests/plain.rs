@@ -94,7 +94,9 @@ fn the_error_for_a_second_owner_names_the_first() {
             "{text}"
         );
     }
+
     drop(owner);
+
     // Readers share the store, and a writer waits while they read.
     let one = Reader::open(&scratch).unwrap();
     let other = Reader::open(&scratch).unwrap();
@@ -119,6 +121,7 @@ fn missing_and_invalid_stores_are_reported() {
     ] {
         assert!(error.to_string().contains("it is empty"), "{error}");
     }
+
     std::fs::write(scratch.join("pointsman.redb"), vec![b'x'; 100_000]).unwrap();
     for error in [
         Reader::open(&scratch).err().unwrap(),
@@ -127,6 +130,7 @@ fn missing_and_invalid_stores_are_reported() {
         assert!(matches!(error, StoreError::Unreadable { .. }), "{error}");
         assert!(error.to_string().contains("pointsman.redb"), "{error}");
     }
+
     let file = scratch.join("file");
     std::fs::write(&file, "").unwrap();
     assert!(matches!(
@@ -164,6 +168,7 @@ fn old_records_go_and_what_a_restart_needs_stays() {
         })
         .unwrap()
     };
+
     let mut owner = reopen();
     owner.append(threaded("kept", &[Thread::Opens])).unwrap();
     owner
@@ -172,12 +177,14 @@ fn old_records_go_and_what_a_restart_needs_stays() {
     for n in 0..60 {
         owner.append(numbered(n * 5, 5)).unwrap();
     }
+
     let head = owner.store.reader().head().unwrap();
     assert_eq!((head.next, head.pruned), (302, 252));
     let all = owner.store.reader().records(0, 1000).unwrap();
     assert_eq!(all.len(), 52);
     assert_eq!((all[0].index, all[1].index, all[2].index), (0, 1, 252));
     assert_eq!(owner.store.reader().verify().unwrap().records, 52);
+
     // A closed thread's old records are deleted at once.
     owner.append(threaded("paid", &[Thread::Ends(1)])).unwrap();
     let all = owner.store.reader().records(0, 1000).unwrap();
@@ -213,6 +220,7 @@ fn large_records_go_sooner() {
         })
         .unwrap()
     };
+
     let large = |n: u64| {
         let mut batch = Batch::default();
         batch.record(at(n as i64), "large", &"x".repeat(100_000));
@@ -226,8 +234,10 @@ fn large_records_go_sooner() {
     for n in 0..40 {
         owner.append(large(n)).unwrap();
     }
+
     assert_eq!(kept(&owner), 40);
     drop(owner);
+
     // Records that were written under a higher limit are pruned as well.
     let mut owner = reopen(1_000_000);
     owner.append(large(40)).unwrap();
@@ -235,6 +245,7 @@ fn large_records_go_sooner() {
     for n in 41..60 {
         owner.append(large(n)).unwrap();
     }
+
     assert_eq!(kept(&owner), 9);
     assert_eq!(owner.store.reader().verify().unwrap().records, 9);
 }
@@ -258,8 +269,10 @@ fn thousands_of_executions_are_written() {
                 .push(Thread::Opens);
             batch.put(format!("workflow.ran/w{n}/eu-west"), &n);
         }
+
         owner.append(batch).unwrap();
     }
+
     for first in (0..5000).step_by(1000) {
         let mut batch = Batch::default();
         for n in first..first + 1000 {
@@ -271,8 +284,10 @@ fn thousands_of_executions_are_written() {
                 .threads
                 .push(Thread::Continues(n as u64));
         }
+
         owner.append(batch).unwrap();
     }
+
     drop(owner);
     let owner = Owner::open(&scratch).unwrap();
     assert_eq!(owner.replay.len(), 10_000);

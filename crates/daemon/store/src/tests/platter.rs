@@ -83,6 +83,7 @@ impl Platter {
                 _ => {}
             }
         }
+
         let shown = durable.clone();
         Self(Arc::new(Mutex::new(Inner {
             durable,
@@ -129,6 +130,7 @@ impl Inner {
         if self.stopped {
             return Err(io::Error::other("the machine has stopped"));
         }
+
         let number = self.operations;
         self.operations += 1;
         let fault = self
@@ -140,6 +142,7 @@ impl Inner {
             self.stopped = true;
             return Err(io::Error::other("the machine has stopped"));
         }
+
         Ok(fault)
     }
 
@@ -163,6 +166,7 @@ impl StorageBackend for Platter {
         if inner.stopped {
             return Err(io::Error::other("the machine has stopped"));
         }
+
         let from = offset as usize;
         let bytes = inner
             .shown
@@ -206,9 +210,11 @@ impl StorageBackend for Platter {
             // As on Linux: the error is reported once, and the pages are clean from then on.
             return Err(io::Error::other("writeback failed"));
         }
+
         for change in &dirty {
             apply(&mut inner.durable, change);
         }
+
         Ok(())
     }
 }

@@ -83,6 +83,7 @@ proptest! {
             model.take(index, &threads);
             owner.append(threaded("x", &threads)).unwrap();
         }
+
         drop(owner);
         let owner = open();
         let read: Vec<(u64, bool)> = owner
@@ -110,6 +111,7 @@ fn only_the_newest_closed_threads_come_back() {
         }
         owner.append(batch).unwrap();
     }
+
     drop(owner);
     let owner = Owner::open(&scratch).unwrap();
     assert_eq!(owner.replay.len(), SETTLED_MAX);

@@ -46,6 +46,7 @@ pub fn pack(config: &Config, mut store: File) -> Result<Vec<u8>, String> {
     for name in FILES {
         add(&mut archive, &state.join(name), Path::new(name))?;
     }
+
     for (name, directory) in key_directories(config, state)?
         .into_iter()
         .filter(|(_, path)| path.exists())
@@ -57,6 +58,7 @@ pub fn pack(config: &Config, mut store: File) -> Result<Vec<u8>, String> {
             .transpose()?;
         add(&mut archive, &directory, &Path::new(KEYS).join(name))?;
     }
+
     archive
         .into_inner()
         .and_then(GzEncoder::finish)
@@ -73,6 +75,7 @@ fn add(archive: &mut Archive, path: &Path, name: &Path) -> Result<(), String> {
         let added = File::open(path).and_then(|mut file| archive.append_file(name, &mut file));
         return added.map_err(failed("read", path));
     }
+
     archive
         .append_dir(name, path)
         .map_err(failed("read", path))?;

@@ -30,6 +30,7 @@ impl<'a> Restoration<'a> {
         let state = config.state_directory();
         files::make_directory(state)?;
         let lock = files::lock_file(&state.join(LOCK))?;
+
         // A daemon that cannot read its store does not hold the lock.
         if lock.try_lock().is_err() || UnixStream::connect(&config.listen.control).is_ok() {
             return Err(format!(
@@ -37,6 +38,7 @@ impl<'a> Restoration<'a> {
                 state.display()
             ));
         }
+
         let restoration = Self {
             config,
             unpacked: state.join("restore.new"),
@@ -50,6 +52,7 @@ impl<'a> Restoration<'a> {
                 backup.display()
             ));
         }
+
         Ok(restoration)
     }
 
@@ -72,6 +75,7 @@ impl<'a> Restoration<'a> {
                     name.display()
                 )));
             }
+
             let kind = entry.header().entry_type();
             if kind.is_file() || kind.is_gnu_sparse() {
                 let mut content = Vec::new();
@@ -79,6 +83,7 @@ impl<'a> Restoration<'a> {
                 write(&self.unpacked.join(name), &content).map_err(io::Error::other)?;
             }
         }
+
         // The checksum is at the very end.
         io::copy(&mut archive.into_inner(), &mut io::sink()).map(drop)
     }
@@ -100,6 +105,7 @@ impl<'a> Restoration<'a> {
                 &aside.join(name),
             )?);
         }
+
         for name in FILES.into_iter().chain([STORE]) {
             let path = state.join(name);
             if path.exists() {
@@ -110,6 +116,7 @@ impl<'a> Restoration<'a> {
                 std::fs::rename(self.unpacked.join(name), &path).map_err(failed("write", &path))?;
             }
         }
+
         File::open(state)
             .and_then(|directory| directory.sync_all())
             .map_err(failed("write", state))?;
@@ -139,6 +146,7 @@ fn restore_keys(backup: &Path, target: &Path, aside: &Path) -> Result<Option<Str
     let Some(restored) = KeyDirectory::peek(backup)?.filter(|ring| !ring.keys.is_empty()) else {
         return Ok(Some(format!("the backup has no keys for {shown}")));
     };
+
     let present = KeyDirectory::peek_ring(target).filter(|ring| !ring.keys.is_empty());
     if let Some(present) = present.filter(|present| !restored.replaces(present)) {
         let is_lost = |file: &std::fs::DirEntry| {
@@ -152,11 +160,13 @@ fn restore_keys(backup: &Path, target: &Path, aside: &Path) -> Result<Option<Str
         return Ok((present != restored)
             .then(|| format!("the keys in {shown} are newer than the backup, and were kept")));
     }
+
     let _locked = KeyDirectory::lock(target)?;
     for file in KeyDirectory::files(target)? {
         copy(&file, aside)?;
         std::fs::remove_file(file.path()).map_err(failed("move", &file.path()))?;
     }
+
     KeyDirectory::files(backup)?
         .iter()
         .try_for_each(|file| copy(file, target))?;

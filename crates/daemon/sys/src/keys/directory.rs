@@ -83,6 +83,7 @@ impl KeyDirectory {
         if !path.exists() {
             return Ok(None);
         }
+
         files::check_directory(path)?;
         match (read_ring(path)?, any_key_file(path)?) {
             (Some(ring), _) => Ok(Some(ring)),
@@ -150,6 +151,7 @@ impl KeyDirectory {
             std::fs::remove_file(&file)
                 .map_err(|why| format!("cannot delete {}: {why}", file.display()))?;
         }
+
         Ok(())
     }
 
@@ -170,6 +172,7 @@ impl KeyDirectory {
         if read_ring(&self.path)?.is_none() {
             self.save(&KeyRing::new())?;
         }
+
         for _ in 0..DRAWS_MAX {
             let (key, document) =
                 SigningKey::generate(algorithm, role.flags(), &SystemRandom::new())
@@ -184,6 +187,7 @@ impl KeyDirectory {
                 return Ok(key.tag());
             }
         }
+
         Err("no new key got a free tag; does the system's random number generator work?".to_owned())
     }
 
@@ -226,19 +230,23 @@ impl KeyDirectory {
             if stems.contains(&stem) {
                 continue;
             }
+
             stems.push(stem);
             let (record, document) = foreign_key(&next, layout, stem, now)?;
             next.keys.push(record.clone());
             found.push((record, document));
         }
+
         // A key file without `keys.json` counts as a lost state, so the state is written first.
         if read_ring(&self.path)?.is_none() {
             self.save(&KeyRing::new())?;
         }
+
         for (record, document) in &found {
             let file = key_file(&self.path, record.algorithm, record.tag);
             files::write(&file, pem::write(document).as_bytes())?;
         }
+
         next.in_force = false;
         *ring = next;
         Ok(found.into_iter().map(|(record, _)| record).collect())
@@ -252,6 +260,7 @@ impl KeyDirectory {
         let Some(ring) = Self::peek(&self.path)?.filter(|ring| !ring.keys.is_empty()) else {
             return Ok(None);
         };
+
         let mut files = BTreeMap::new();
         for key in &ring.keys {
             let file = key_file(&self.path, key.algorithm, key.tag);
@@ -259,6 +268,7 @@ impl KeyDirectory {
             let text = text.map_err(|_| format!("{} is not text", file.display()))?;
             files.insert(key_name(key.algorithm, key.tag), text);
         }
+
         Ok(Some(KeyBundle { ring, files }))
     }
 
@@ -284,6 +294,7 @@ impl KeyDirectory {
         if read_ring(&self.path)?.is_none() {
             self.save(&KeyRing::new())?;
         }
+
         for key in &keys.ring.keys {
             let name = key_name(key.algorithm, key.tag);
             let text = keys
@@ -292,6 +303,7 @@ impl KeyDirectory {
                 .ok_or_else(|| format!("the other sites' {name} is missing"))?;
             files::write(&self.path.join(name), text.as_bytes())?;
         }
+
         self.save(&keys.ring)
     }
 
@@ -339,11 +351,13 @@ fn foreign_key(
             "{stem} is a zone-signing key; write `keys: ksk_zsk` to have two keys"
         ));
     }
+
     let key = SigningKey::from_pkcs8(foreign.algorithm, foreign.flags, foreign.key.reveal())
         .map_err(|why| format!("{stem}: {why}"))?;
     if ring.keys.iter().any(|other| other.tag == key.tag()) {
         return Err(format!("there is a key {} already", key.tag()));
     }
+
     // With two keys of one role in use, one of them would never be replaced by a rollover.
     let held = |other: &&KeyRecord| other.role == role && other.state().0 < KeyState::Retired;
     if let Some(other) = ring.keys.iter().find(held) {
@@ -353,6 +367,7 @@ fn foreign_key(
             other.tag
         ));
     }
+
     let mut record = KeyRecord::new(key.tag(), key.algorithm(), role, now);
     record.life.published = Some(now);
     record.life.ready = Some(now);
@@ -391,6 +406,7 @@ pub fn zone_keys(zone: &Name, dnssec: &Dnssec, ring: &KeyRing) -> Result<ZoneKey
     for record in ring.keys.iter().filter(|key| key.state().0.is_published()) {
         found.push(Arc::new(signing_key(&dnssec.directory, record)?));
     }
+
     let find = |record: &KeyRecord| found.iter().find(|key| key.tag() == record.tag).cloned();
     ring.zone_keys(zone, &dnssec.policy, find).map_err(|why| {
         format!(

@@ -21,6 +21,7 @@ pub(crate) fn make_directory(path: &Path) -> Result<(), String> {
     if path.is_dir() {
         return Ok(());
     }
+
     // The nearest existing directory determines the owner. The last ancestor of a relative path is
     // the empty one.
     let there = |above: &&Path| above.is_dir() || above.as_os_str().is_empty();
@@ -39,9 +40,11 @@ pub(crate) fn make_directory(path: &Path) -> Result<(), String> {
             Err(why) if why.kind() != std::io::ErrorKind::AlreadyExists => return Err(failed(why)),
             _ => {}
         }
+
         let directory = File::open(directory).map_err(failed)?;
         give_to_owner_of(around, &directory)?;
     }
+
     Ok(())
 }
 
@@ -52,6 +55,7 @@ pub(super) fn check_directory(path: &Path) -> Result<(), String> {
     if !metadata.is_dir() {
         return Err(format!("{} is not a directory", path.display()));
     }
+
     if metadata.mode() & 0o022 != 0 {
         let path = path.display();
         let mode = metadata.mode() & 0o777;
@@ -59,6 +63,7 @@ pub(super) fn check_directory(path: &Path) -> Result<(), String> {
             "others may write to {path} (mode {mode:04o}); run: chmod go-rwx {path}"
         ));
     }
+
     Ok(())
 }
 
@@ -73,6 +78,7 @@ pub(super) fn read_secret(path: &Path) -> Result<Vec<u8>, String> {
             "others may read the key {path} (mode {mode:04o}); run: chmod 600 {path}"
         ));
     }
+
     let us = rustix::process::geteuid().as_raw();
     let host = path
         .parent()
@@ -86,6 +92,7 @@ pub(super) fn read_secret(path: &Path) -> Result<Vec<u8>, String> {
             "the key {path} belongs to user {owner}; run: chown {expected} {path}"
         ));
     }
+
     read_all(file, path)
 }
 
@@ -120,6 +127,7 @@ fn read_all(file: File, path: &Path) -> Result<Vec<u8>, String> {
             path.display()
         ));
     }
+
     Ok(octets)
 }
 
@@ -156,6 +164,7 @@ pub(crate) fn lock_file(path: &Path) -> Result<File, String> {
     if let Some(home) = path.parent() {
         give_to_owner_of(home, &file)?;
     }
+
     Ok(file)
 }
 
@@ -164,6 +173,7 @@ fn give_to_owner_of(directory: &Path, file: &File) -> Result<(), String> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());
     }
+
     let failed = |why: std::io::Error| {
         format!(
             "cannot give a file in {} to its owner: {why}",

@@ -18,6 +18,7 @@ pub(super) fn write(key: &Pkcs8) -> String {
         text.push('\n');
         rest = after;
     }
+
     text.push_str("-----END PRIVATE KEY-----\n");
     text
 }
@@ -59,6 +60,7 @@ pub(super) fn read_foreign(private: &str, public: &str) -> Result<ForeignKey, St
         <[u8; 32]>::try_from(secret).ok()
     });
     let secret = secret.ok_or("the .private file has no valid `PrivateKey:`")?;
+
     // The record has the form "example. 3600 IN DNSKEY 257 3 13 base64 base64 ; comment". Comments
     // may also have lines of their own.
     let line = public
@@ -78,6 +80,7 @@ pub(super) fn read_foreign(private: &str, public: &str) -> Result<ForeignKey, St
             ));
         }
     };
+
     let public = decode(words.skip(2)).ok_or("the .key file has no valid public key")?;
     let none = "the public key has the wrong length";
     let key = match algorithm {

@@ -43,6 +43,7 @@ pub fn step_keys(
     if let Some(why) = policy_mismatch(&ring, policy) {
         return Err(why);
     }
+
     let mut made = Vec::new();
     while let Some(role) = ring.wants(policy, now) {
         made.push((
@@ -50,10 +51,12 @@ pub fn step_keys(
             role,
         ));
     }
+
     let turns = ring.step(policy, now);
     if ring != before {
         directory.save(&ring)?;
     }
+
     Ok(SteppedKeys { made, turns, ring })
 }
 
@@ -94,11 +97,14 @@ pub(crate) fn prepare_keys(
 ) -> Result<(Refused, Diagnostics), Diagnostics> {
     let mut keyless = Refused::new();
     let mut diagnostics = Diagnostics::default();
+
     // A daemon in `observe` mode serves nothing, so no change of keys could ever come into force.
     if config.sites.len() > 1 || config.mode == Mode::Observe {
         return Ok((keyless, diagnostics));
     }
+
     let known = Known::read(config).unwrap_or_else(|_| presumed(config));
+
     // All zones are checked before any key is made.
     for (zone, dnssec) in signed_zones(config) {
         if !awaited.contains(&zone.name)
@@ -110,13 +116,16 @@ pub(crate) fn prepare_keys(
                 .error(&dnssec.place, why);
         }
     }
+
     if !keyless.keys().all(|name| older.may_vacate(name)) {
         return Err(all_of(keyless));
     }
+
     for (zone, dnssec) in signed_zones(config) {
         if keyless.contains_key(&zone.name) || awaited.contains(&zone.name) {
             continue;
         }
+
         let was_signed =
             signed_before(older, &zone.name).is_some() || known.directory(&zone.name).is_some();
         let moved = KeyDirectory::lock(&dnssec.directory).and_then(|directory| {
@@ -162,10 +171,12 @@ pub(crate) fn prepare_keys(
             }
         }
     }
+
     if !keyless.keys().all(|name| older.may_vacate(name)) {
         diagnostics.extend(all_of(keyless));
         return Err(diagnostics);
     }
+
     let zones = signed_zones(config).filter_map(|(zone, dnssec)| {
         // A zone whose keys are lost keeps its entry, which is the only evidence that it had any.
         // One that never had keys gets no entry.
@@ -188,6 +199,7 @@ pub(crate) fn prepare_keys(
         )),
         Ok(()) => {}
     }
+
     Ok((keyless, diagnostics))
 }
 
@@ -244,12 +256,14 @@ fn still_there(
     else {
         return Ok(());
     };
+
     if peek_keys(&dnssec.directory)?.is_some() {
         return Ok(());
     }
     if peek_keys(old)?.is_some_and(|ring| is_free(&ring, &policy_of(served, &ring), now)) {
         return Ok(());
     }
+
     Err(lost(zone, &dnssec.directory))
 }
 
@@ -307,6 +321,7 @@ pub(crate) fn check_dropped(
     if config.mode == Mode::Observe {
         return;
     }
+
     let known =
         Known::read(config).unwrap_or_else(|why| {
             diagnostics.warn(&elsewhere(config.state_directory()), why).help(
@@ -316,6 +331,7 @@ pub(crate) fn check_dropped(
             presumed(config)
         });
     check_removed(config, older, &known, now, diagnostics);
+
     // A daemon that this process takes over from may still sign with keys whose files are gone.
     let takes_over = older.served().is_none() && Predecessor::is_there();
     for zone in config.zones.iter().filter(|zone| zone.dnssec.is_none()) {
@@ -353,6 +369,7 @@ pub(crate) fn check_dropped(
             ),
             Err(why) => why,
         };
+
         diagnostics.error(&zone.place, message).help(format!(
             "restore `dnssec:`, run `pointsman keys unsign {name}`, and remove `dnssec:` when \
              `pointsman keys status` says that the zone may go unsigned"
@@ -379,6 +396,7 @@ fn check_removed(
         if config.zones.iter().any(|zone| zone.name == name) {
             continue;
         }
+
         let policy = |ring: &KeyRing| policy_of(signed_before(older, &name), ring);
         let message = match peek_keys(directory) {
             Ok(None) => continue,
@@ -390,6 +408,7 @@ fn check_removed(
             ),
             Err(why) => why,
         };
+
         diagnostics
             .error(&elsewhere(directory), message)
             .help(format!(
@@ -468,10 +487,12 @@ pub(crate) fn load_keys(config: &Config, now: Timestamp) -> (Vec<Arc<ZoneKeys>>,
             }
             Err(why) => drop(diagnostics.error(&dnssec.place, why)),
         }
+
         if !diagnostics.is_empty() {
             keyless.insert(zone.name.clone(), diagnostics);
         }
     }
+
     (loaded, keyless)
 }
 
@@ -486,9 +507,11 @@ fn keys_of(
     else {
         return Ok(None);
     };
+
     if let Some(why) = policy_mismatch(&ring, &dnssec.policy) {
         return Err(why);
     }
+
     // Keys that were made before the first start are returned in the state that they will have
     // after it.
     if !many && !ring.keys.iter().any(|key| key.state().0.is_published()) {
@@ -498,6 +521,7 @@ fn keys_of(
     if !ring.keys.iter().any(|key| key.state().0.is_published()) {
         return Ok(None);
     }
+
     zone_keys(zone, dnssec, &ring).map(Some)
 }
 

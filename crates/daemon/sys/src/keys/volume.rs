@@ -47,6 +47,7 @@ fn restore(directory: &Path) -> io::Result<bool> {
     {
         return Ok(false);
     }
+
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
@@ -58,9 +59,11 @@ fn restore(directory: &Path) -> io::Result<bool> {
         }
         files.push(entry.path());
     }
+
     for file in files {
         fs::set_permissions(file, Permissions::from_mode(FILE_MODE))?;
     }
+
     // Last, so that the next start completes a repair that was interrupted.
     fs::set_permissions(directory, Permissions::from_mode(DIRECTORY_MODE))?;
     Ok(true)

@@ -76,6 +76,7 @@ impl<S: Subscriber> Layer<S> for Journal {
             Level::DEBUG => "6",
             Level::TRACE => "7",
         };
+
         let mut entry = Entry(Vec::new());
         entry.add("PRIORITY", priority);
         entry.add("SYSLOG_IDENTIFIER", &self.identifier);
@@ -84,6 +85,7 @@ impl<S: Subscriber> Layer<S> for Journal {
             entry.add("CODE_FILE", file);
             entry.add("CODE_LINE", &line.to_string());
         }
+
         event.record(&mut entry);
         self.outlet.submit(&entry.0);
     }

@@ -65,6 +65,7 @@ pub fn start(format: LogFormat) -> Result<(), String> {
         ),
         _ => Outlet::new(Stderr::new()),
     };
+
     let outlet = OUTLET.get_or_init(|| outlet);
     let lines = || Lines(Arc::clone(outlet));
     let layer = match format {
@@ -84,6 +85,7 @@ pub fn start(format: LogFormat) -> Result<(), String> {
             json.with_filter(filter()).boxed()
         }
     };
+
     tracing_subscriber::registry()
         .with(layer)
         .try_init()

@@ -72,6 +72,7 @@ impl Outlet {
         if rest.is_empty() {
             return;
         }
+
         if backlog.is_none() {
             let outlet = Arc::clone(self);
             let thread = std::thread::Builder::new()
@@ -79,6 +80,7 @@ impl Outlet {
                 .spawn(move || outlet.drain());
             *backlog = thread.ok().map(|_| Backlog::default());
         }
+
         if let Some(backlog) = &mut *backlog {
             backlog.push(rest);
         }
@@ -109,18 +111,21 @@ impl Outlet {
             let Some(record) = backlog.as_mut().and_then(Backlog::pop) else {
                 break backlog.take().map_or(0, |ended| ended.dropped);
             };
+
             drop(backlog);
             let mut rest = &record[..];
             while !rest.is_empty() {
                 rest = self.write_until_stall(rest);
             }
         };
+
         if dropped > 0 {
             warn!(
                 event = "log.dropped",
                 dropped, "{dropped} log lines were dropped, because the log was not read"
             );
         }
+
         self.emptied.notify_all();
     }
 
@@ -149,6 +154,7 @@ mod tests {
             if taken.is_none() {
                 std::thread::sleep(Duration::from_millis(1));
             }
+
             taken.map_or(0, |()| part.len())
         }
     }
@@ -169,6 +175,7 @@ mod tests {
             .map(|run| (run[0], run.len()))
             .collect();
         let (last, kept) = records.split_last().unwrap();
+
         // One more record fits if the thread has taken the first in time.
         assert!(
             (8..=9).contains(&kept.len()) && *last == (99, 1),

@@ -39,6 +39,7 @@ impl Sink for Stderr {
         {
             return 0;
         }
+
         let part = if self.is_file {
             line
         } else {

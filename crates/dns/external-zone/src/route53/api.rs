@@ -248,6 +248,7 @@ impl<'a> Api<'a> {
             _ if status < 500 => (String::new(), RetryAdvice::Never),
             _ => (String::new(), RetryAdvice::Backoff),
         };
+
         let parts = [&code, &message, &hint]
             .into_iter()
             .filter(|part| !part.is_empty());

@@ -73,6 +73,7 @@ pub(super) fn of_records(records: &Zone, present: &Sets) -> Result<Vec<Change>, 
                 other.rtype
             ));
         }
+
         for (set, rtype) in owner.sets().zip(&types) {
             let same = there.iter().find(|present| present.rtype == *rtype);
             if let Some(identifier) = same.and_then(|set| set.identifier.as_ref()) {
@@ -81,6 +82,7 @@ pub(super) fn of_records(records: &Zone, present: &Sets) -> Result<Vec<Change>, 
                      which `records` cannot replace: weighted ones can get other `weights`"
                 ));
             }
+
             let present = same.map(|set| set.xml.clone());
             changes.push(Change {
                 present,
@@ -89,6 +91,7 @@ pub(super) fn of_records(records: &Zone, present: &Sets) -> Result<Vec<Change>, 
             });
         }
     }
+
     Ok(changes)
 }
 
@@ -116,6 +119,7 @@ pub(super) fn of_weights(weights: &Weights, present: &Sets) -> Result<Vec<Change
                 "{name} has no weighted record set `{missing}`; it has {known}"
             ));
         }
+
         let mut sums: BTreeMap<&str, u32> = BTreeMap::new();
         for (set, identifier, now) in there {
             let wanted = weights.get(identifier);
@@ -130,6 +134,7 @@ pub(super) fn of_weights(weights: &Weights, present: &Sets) -> Result<Vec<Change
                 }
             }));
         }
+
         if let Some((rtype, _)) = sums.iter().find(|(_, sum)| **sum == 0) {
             return Err(format!(
                 "all record sets of {name} {rtype} would have weight 0, and Route 53 then answers \
@@ -137,6 +142,7 @@ pub(super) fn of_weights(weights: &Weights, present: &Sets) -> Result<Vec<Change
             ));
         }
     }
+
     Ok(changes)
 }
 
@@ -184,6 +190,7 @@ pub(super) fn check_size(changes: &[Change]) -> Result<(), String> {
             characters += times * (value.len() - entities.sum::<usize>());
         }
     }
+
     if records <= RECORDS_MAX && characters <= CHARACTERS_MAX {
         Ok(())
     } else {
@@ -236,6 +243,7 @@ mod tests {
             }])
             .is_ok()
         };
+
         assert!(fits(500, "192.0.2.1") && !fits(501, "192.0.2.1"));
         assert!(fits(100, &"&lt;".repeat(160)) && !fits(100, &"a".repeat(161)));
     }

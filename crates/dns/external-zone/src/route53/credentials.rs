@@ -95,6 +95,7 @@ mod tests {
                 token,
             ))
         };
+
         assert_eq!(
             keys("default"),
             Ok(("A1".to_owned(), "a/b+c=".to_owned(), None))

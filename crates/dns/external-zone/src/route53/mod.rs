@@ -45,6 +45,7 @@ pub(super) async fn apply(
             op.zone, op.region
         )));
     }
+
     fence.admit(call, op)?;
     let text = Fence::text(call);
     let changes = changes(&api, op, zone, current_fence.as_ref(), &text).await?;
@@ -103,6 +104,7 @@ async fn spread(
             }
         }
     }
+
     applied(done)
 }
 
@@ -137,6 +139,7 @@ pub(super) async fn ready(
         );
         return Err(not_applied(why, RetryAdvice::Never));
     }
+
     let current_fence = current_fence(&api, op).await?;
     let changes = changes(&api, op, zone, current_fence.as_ref(), "0.0 ready").await?;
     match api.change(&batch::refusable(&changes)).await {
@@ -190,12 +193,14 @@ async fn changes(
             op.zone, op.region
         )));
     }
+
     let mut present = Sets::new();
     for names in Vec::from_iter(names).chunks(NAMES_AT_ONCE) {
         let sets =
             futures_util::future::try_join_all(names.iter().map(|name| api.sets(name))).await?;
         present.extend(names.iter().cloned().zip(sets));
     }
+
     let mut changes = vec![Change::of_fence(&fence_name(op), current_fence, text)];
     changes.extend(batch::of_records(&records, &present).map_err(never)?);
     changes.extend(batch::of_weights(weights, &present).map_err(never)?);

@@ -112,6 +112,7 @@ pub(super) fn refusal(xml: &str) -> Option<(String, String)> {
             .filter_map(|node| node.text());
         found.map(str::trim).collect::<Vec<_>>().join("; ")
     };
+
     // A batch that is refused may come with a root of its own instead of a code.
     let code = Some(all("Code")).filter(|code| !code.is_empty());
     Some((
@@ -183,9 +184,11 @@ fn octal(text: &str) -> String {
                 (after[..end].to_owned(), &after[end..])
             }
         };
+
         out.push_str(&escaped);
         rest = left;
     }
+
     out + rest
 }
 
@@ -223,6 +226,7 @@ mod tests {
         let [weighted, simple] = &page.sets[..] else {
             panic!("{page:?}")
         };
+
         assert_eq!(
             (weighted.name.as_str(), weighted.identifier.as_deref()),
             (name("*.Example.org").as_str(), Some("eu"))
@@ -267,6 +271,7 @@ mod tests {
                 Some(("InvalidChangeBatch".to_owned(), "no".to_owned()))
             );
         }
+
         assert_eq!(refusal("<html><p>"), None);
     }
 }

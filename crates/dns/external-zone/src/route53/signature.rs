@@ -40,6 +40,7 @@ pub(super) fn sign(
     if let Some(token) = &keys.session_token {
         signed.push(("x-amz-security-token", token.reveal()));
     }
+
     let key_id = keys.access_key_id.reveal();
     let secret = &keys.secret_access_key;
     let authorization = Signer {
@@ -58,6 +59,7 @@ pub(super) fn sign(
     });
 
     let mut headers = HeaderMap::new();
+
     // The HTTP client adds `host` automatically.
     let sent = signed
         .into_iter()
@@ -70,6 +72,7 @@ pub(super) fn sign(
         value.set_sensitive(true);
         headers.insert(name, value);
     }
+
     Ok(headers)
 }
 
@@ -98,6 +101,7 @@ mod tests {
             assert_eq!(headers["x-amz-date"], "20150830T123600Z");
             headers[AUTHORIZATION].to_str().unwrap().to_owned()
         };
+
         let scope =
             "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20150830/us-east-1/route53/aws4_request";
         let name = escape("\\052.example.org.");

@@ -92,6 +92,7 @@ impl Frames {
                 "the receiver does not accept dnstap",
             ));
         }
+
         stream.write_all(&control(START))?;
         Ok(Self(stream))
     }
@@ -125,6 +126,7 @@ fn control(kind: u32) -> Vec<u8> {
         body.extend((CONTENT.len() as u32).to_be_bytes());
         body.extend(CONTENT);
     }
+
     [
         &0u32.to_be_bytes()[..],
         &(body.len() as u32).to_be_bytes(),
@@ -150,6 +152,7 @@ fn read_control(stream: &mut UnixStream) -> io::Result<u32> {
             "the receiver does not speak Frame Streams",
         ));
     }
+
     let mut fields = vec![0; length as usize - 4];
     stream.read_exact(&mut fields)?;
     Ok(kind)
@@ -173,6 +176,7 @@ fn encode(identity: &str, copied: &Copied) -> Vec<u8> {
         Transport::Https => 4,
         Transport::Quic => 7,
     };
+
     let message = Message {
         r#type: AUTH_RESPONSE,
         socket_family: Some(family),

@@ -95,6 +95,7 @@ impl Tap {
         if self.is_disconnected.load(Ordering::Relaxed) {
             return Counter::TapLost;
         }
+
         let query = query.to_vec();
         let answer = answer.to_vec();
         let copied = Copied {
@@ -144,6 +145,7 @@ impl Writer {
         if let Some((_, frames)) = self.frames.take() {
             frames.finish();
         }
+
         if let Some(path) = socket {
             match Frames::open(path) {
                 Ok(frames) => {
@@ -161,6 +163,7 @@ impl Writer {
                 Err(_) => {}
             }
         }
+
         self.is_disconnected
             .store(self.frames.is_none(), Ordering::Relaxed);
     }

@@ -23,6 +23,7 @@ fn answers_in_batches_and_skips_those_without_a_reply() {
         for n in 0..40u8 {
             client.send(&[round, n]).unwrap();
         }
+
         let mut seen = 0;
         while seen < 40 {
             let received = batch.receive(&server).unwrap();
@@ -36,12 +37,14 @@ fn answers_in_batches_and_skips_those_without_a_reply() {
             });
             assert_eq!(answered.send(&server), 0);
         }
+
         let mut buffer = [0; 16];
         for n in (0..40).filter(|n: &u8| !n.is_multiple_of(3)) {
             assert_eq!(client.recv(&mut buffer).unwrap(), 2);
             assert_eq!(buffer[..2], [round, n]);
         }
     }
+
     assert_eq!(
         batch.receive_waiting(&server).unwrap_err().kind(),
         io::ErrorKind::WouldBlock
@@ -76,6 +79,7 @@ fn replies_that_are_alike_go_out_as_one() {
     let port = server.local_addr().unwrap().port();
     let clients = [socket(), socket()];
     let mut batch = joining(&server, true);
+
     // (client, last octet of the server's address, length of the reply)
     let asked = [
         (0, 1, 9),
@@ -92,6 +96,7 @@ fn replies_that_are_alike_go_out_as_one() {
             .send_to(&[nth, len], (Ipv4Addr::new(127, 0, 0, to), port))
             .unwrap();
     }
+
     receive(&mut batch, &server, asked.len());
     let answered = batch.answer(|_, query, _, reply| {
         reply[0] = query[0];
@@ -145,6 +150,7 @@ fn over_ipv6_too_and_empty_ones_alone() {
     for nth in [0, 2, 4] {
         assert_eq!((client.recv(&mut buffer).unwrap(), buffer[0]), (1000, nth));
     }
+
     assert_eq!(
         (
             client.recv(&mut buffer).unwrap(),
@@ -162,6 +168,7 @@ fn where_segments_are_refused_nothing_is_lost() {
     let server = socket();
     let client = socket();
     client.connect(server.local_addr().unwrap()).unwrap();
+
     // The kernel cannot segment on a socket without checksums.
     set_option(&server, libc::SOL_SOCKET, libc::SO_NO_CHECK, 1).unwrap();
     let mut batch = joining(&server, false);
@@ -182,6 +189,7 @@ fn where_segments_are_refused_nothing_is_lost() {
             );
         }
     }
+
     assert!(is_empty(&client));
 }
 
@@ -207,6 +215,7 @@ fn a_full_queue_and_no_route_are_no_refusals() {
             "{code} {unsent_alone}"
         );
     }
+
     let mut pushed = Pushed::default();
     pushed.note(0b100, &io::Error::from_raw_os_error(libc::EPERM));
     assert_eq!((pushed.unsent, pushed.refused), (1, 0));
@@ -261,10 +270,12 @@ fn a_reply_that_cannot_be_sent_holds_up_nobody() {
     for n in 0..3 {
         client.send_to(&[n], server.local_addr().unwrap()).unwrap();
     }
+
     let mut batch = joining(&server, false);
     let mut received = 0;
     while received < 3 {
         received += batch.receive(&server).unwrap();
+
         // An IPv6 socket cannot send to these IPv4 clients.
         let answered = batch.answer(|_, query, _, reply| {
             reply[0] = query[0];

@@ -33,9 +33,11 @@ fn words(text: &str) -> Vec<Word<'_>> {
                 )
             }
         };
+
         words.push(word);
         rest = after.trim_start();
     }
+
     words
 }
 
@@ -163,6 +165,7 @@ fn each_type_reads_back_as_it_prints() {
         if *rtype == "OPENPGPKEY" {
             continue; // tested below
         }
+
         let wire = read(rtype, text).unwrap_or_else(|why| panic!("{rtype} {text}: {why}"));
         let rtype = RecordType::parse(rtype.as_bytes()).unwrap();
         assert_eq!(
@@ -173,6 +176,7 @@ fn each_type_reads_back_as_it_prints() {
             .to_string(),
             *text
         );
+
         // The generic form reads back as well.
         let generic = ShowRdata {
             rtype: RecordType(65281),
@@ -332,6 +336,7 @@ fn says_what_is_wrong() {
     ] {
         assert_eq!(read(rtype, text).unwrap_err(), expected, "{rtype} {text}");
     }
+
     let long = "x".repeat(256);
     assert!(
         read("TXT", &long)

@@ -160,6 +160,7 @@ impl Asking<'_> {
                 {
                     return outcome;
                 }
+
                 let changed = match &seen {
                     Ok(seen) => keys.changed(&self.call, seen).await,
                     Err(why) => Err(why.clone()),
@@ -169,6 +170,7 @@ impl Asking<'_> {
                 }
             }
         };
+
         tokio::select! {
             outcome = heard => outcome,
             outcome = sent => outcome,
@@ -186,6 +188,7 @@ impl Asking<'_> {
             if arrived {
                 return;
             }
+
             tokio::time::sleep(AGAIN).await;
         }
     }
@@ -201,6 +204,7 @@ impl Asking<'_> {
                 if let Some(outcome) = self.still_running(&seen) {
                     return outcome;
                 }
+
                 if let Some(Kept { value: request, .. }) = &seen.request {
                     let closed = Request {
                         open: false,

@@ -71,6 +71,7 @@ impl Message {
             Some(other) => return Err(format!("its `ce_type` is `{other}`, not `{KIND}`")),
             None => return Err("it has no header `ce_type`".to_owned()),
         }
+
         let order = serde_json::from_slice(&self.body).map_err(|why| {
             format!("{why}. The daemon may be of a later version than this agent")
         })?;
@@ -130,6 +131,7 @@ mod tests {
         ] {
             assert_eq!(message.headers[name], value.as_bytes(), "{name}");
         }
+
         let read = message.read().unwrap();
         assert_eq!(
             (&read.order, read.expires, read.call().as_str()),

@@ -127,6 +127,7 @@ impl Keys {
                 _ => {}
             }
         }
+
         Ok(seen)
     }
 
@@ -148,6 +149,7 @@ impl Keys {
             }
             Err("the watch has ended".to_owned())
         };
+
         tokio::time::timeout(WATCH_MAX, change)
             .await
             .unwrap_or(Ok(()))
@@ -164,9 +166,11 @@ impl Keys {
             // If this fails, the next call tries again.
             let _ = self.client.revoke(lease.id).await;
         }
+
         if let Some(lease) = leases.values().find(|lease| lease.takes_new_calls(now)) {
             return Ok(lease.id);
         }
+
         let id = self.client.grant(KEPT).await?;
         self.publish(&format!("leases/{id}"), &CallLease { id, granted: now }, id)
             .await?;
@@ -287,6 +291,7 @@ impl Keys {
         if !done.succeeded {
             return Ok(None);
         }
+
         Ok(done.header.map(|header| header.revision))
     }
 
@@ -353,6 +358,7 @@ async fn renew(mut keys: Keys, id: i64) {
                     Ok(Ok(Some(_))) => return,
                     _ => break,
                 }
+
                 tokio::time::sleep(SILENT_MAX / 4).await;
                 if ask.send(Keep { id }).await.is_err() {
                     break;

@@ -69,6 +69,7 @@ async fn ask(
             "no agent takes calls from topic `{topic}`"
         ))]);
     }
+
     agents.retain(|_, agent| agent.answers);
     let lease = keys.lease().await?;
     keys.publish(&format!("questions/{topic}/{}", lease.id), op, lease.id)
@@ -84,6 +85,7 @@ async fn ask(
             Err(_) => break answers,
         }
     };
+
     keys.release(lease).await;
     let each = agents.keys().flat_map(|name| {
         let found = answers
@@ -135,6 +137,7 @@ pub(super) async fn answer(
             // If this fails, the daemon reports that no answer came.
             tokio::spawn(async move { keys.publish(&key, &worker.ready(&op).await, lease).await });
         }
+
         keys.changed_in(&folder, revision).await?;
     }
 }

@@ -133,12 +133,14 @@ impl Seen {
         if let Some(applied) = self.applied() {
             return Ok(Opened::Answer(applied.clone()));
         }
+
         if self.started.is_none() {
             return Ok(match act {
                 Act::Apply => Opened::Send,
                 Act::Observe => Opened::Answer(not_applied("no agent has begun it, and none will")),
             });
         }
+
         Ok(match (act, self.became()) {
             (Act::Apply, _) if self.locked => Opened::Wait,
             (Act::Apply, _) => Opened::Send,
@@ -158,10 +160,12 @@ impl Seen {
         if let Some(own) = self.result().filter(|result| result.token == token) {
             return Some(own.outcome.clone());
         }
+
         let request = self.request.as_ref().map(|request| &request.value)?;
         if request.token > token {
             return Some(stale(request.token));
         }
+
         let started = self.started()?;
         let waits = started.token == token || !request.open;
         match self.became() {
@@ -204,6 +208,7 @@ impl Seen {
         if now >= request.deadline {
             return Turn::Late;
         }
+
         // Another agent's lock is gone, but that shows only that the agent has lost its connection
         // to etcd.
         let unseen = self.started().filter(|other| {
@@ -327,6 +332,7 @@ mod tests {
             Ok(Opened::Wait) => "wait",
             Ok(Opened::Send) => "send",
         };
+
         // What is there → a call, and a check, with token 6.
         let table = [
             (Seen::default(), ["send", "not_applied"]),
@@ -398,6 +404,7 @@ mod tests {
             };
             assert_eq!(found, expected, "{seen:?}");
         }
+
         // The agent that had begun it is gone.
         let gone = asked(5).begun(OTHER, false).answer(token(5));
         assert!(
@@ -424,6 +431,7 @@ mod tests {
             Turn::Late => "late",
             Turn::Leave(_) => "leave",
         };
+
         // What is there → a call, and a check, with token 6, at second 10.
         let table = [
             (Seen::default(), ["leave", "leave"]),
@@ -461,6 +469,7 @@ mod tests {
             let later = expected.map(|kind| if kind == "leave" { kind } else { "late" });
             assert_eq!(turns(at(100)).map(kind), later, "{seen:?}");
         }
+
         let [act, look] = [Act::Apply, Act::Observe].map(|act| command(6, act));
         let begun = asked(6).begun(OTHER, false);
         let mut hurried = begun.clone();

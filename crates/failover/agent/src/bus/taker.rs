@@ -80,6 +80,7 @@ impl Taker {
                 .and_then(|()| identity.sync_all())
                 .map_err(wrong)?;
         }
+
         Ok(Arc::new(Self {
             worker,
             bus,
@@ -282,6 +283,7 @@ impl Taker {
                         .answer(&call, &seen, &self.concluded(command, outcome))
                         .await;
                 }
+
                 let order = in_time(command, now);
                 let until = now + order.clone().call().aborted_after();
                 let started = Started {
@@ -294,6 +296,7 @@ impl Taker {
                     keys.release(lease).await;
                     return Ok(false);
                 };
+
                 info!(
                     event = "agent.call",
                     %call,
@@ -307,6 +310,7 @@ impl Taker {
                 tokio::spawn(Arc::clone(self).act(keys.clone(), command, seen, revision, lease));
             }
         }
+
         Ok(true)
     }
 
@@ -340,6 +344,7 @@ impl Taker {
         let (kind, description) = outcome.kind_and_text();
         info!(event = "agent.outcome", %call, outcome = kind, "{call}: {kind}: {description}");
         let result = self.concluded(&command, outcome);
+
         // Only this agent knows the outcome, so it retries until etcd has stored it.
         loop {
             match keys.conclude(&call, &seen, revision, &result).await {
@@ -355,6 +360,7 @@ impl Taker {
                 Err(_) => self.reconnect(&mut keys).await,
             }
         }
+
         keys.release(lease).await;
     }
 
@@ -371,6 +377,7 @@ impl Taker {
             warn!(event = "agent.missed", %call, "the outcome of {call} cannot be checked: {why}");
             return;
         }
+
         let order = in_time(&command, Clock.now().wall);
         let result = self.concluded(&command, self.worker.take(order).await);
         while keys.answer(&call, &seen, &result).await.is_err()

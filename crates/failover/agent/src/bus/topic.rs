@@ -70,6 +70,7 @@ impl Topic {
                 Err(error) => first_error = first_error.or(Some(error)),
             }
         }
+
         Err(first_error.unwrap_or_else(|| "Kafka: no broker is configured".to_owned()))
     }
 
@@ -99,6 +100,7 @@ impl Topic {
                     .map_err(|why| why.description)?;
                 builder = builder.tls_config(trust.config());
             }
+
             if let Some(login) = &kafka.login {
                 let password = read_secret(&login.password, deadline)
                     .await
@@ -110,6 +112,7 @@ impl Topic {
                     KafkaMechanism::ScramSha512 => SaslConfig::ScramSha512(shown),
                 });
             }
+
             let client = builder.build().await.map_err(|why| describe_error(&why))?;
             let topics = client
                 .list_topics()
@@ -174,6 +177,7 @@ impl Topic {
                     next => next,
                 },
             };
+
             Ok(Reader { client, next })
         })
         .await
@@ -189,6 +193,7 @@ impl Reader {
             // broker returns only the first batch.
             fetched = self.fetch(1).await?;
         }
+
         match fetched {
             Ok((records, _)) => {
                 let found: Vec<Found> = records
@@ -281,6 +286,7 @@ fn describe_error(error: &Error) -> String {
     while let Some(source) = inner.source() {
         inner = source;
     }
+
     match inner.downcast_ref() {
         Some(Error::ServerError { protocol_error, .. }) => protocol_error.to_string(),
         // Retries hide the reason in their text.

@@ -64,6 +64,7 @@ async fn run_trial(bus: &Bus, op: Op, restart: Option<Restart<'_>>) -> Result<Tr
             bus.kafka.topic
         ));
     };
+
     trial.send(&first).await?;
 
     // None of these may be begun.
@@ -87,6 +88,7 @@ async fn run_trial(bus: &Bus, op: Op, restart: Option<Restart<'_>>) -> Result<Tr
             _ => trial.ask(stage, &message, change).await?,
         }
     }
+
     let garbage = Message {
         body: b"{".to_vec(),
         ..trial.message("garbage", Act::Apply)
@@ -118,6 +120,7 @@ async fn run_trial(bus: &Bus, op: Op, restart: Option<Restart<'_>>) -> Result<Tr
             },
         ));
     }
+
     let silent = || Err("it does not answer".to_owned());
     tried.push((
         "continues after an unreadable message",
@@ -143,6 +146,7 @@ async fn run_trial(bus: &Bus, op: Op, restart: Option<Restart<'_>>) -> Result<Tr
             trial.unchanged("once", &once).await?,
         ));
     }
+
     Ok(tried)
 }
 
@@ -217,6 +221,7 @@ impl Trial {
             if seen.result.is_some() {
                 return Ok(Some(seen));
             }
+
             match deadline
                 .bound(self.keys.changed(&self.call(stage), &seen))
                 .await

@@ -80,6 +80,7 @@ async fn run(net: &Net, call: &Call, op: &BootstrapOp, deadline: Deadline) -> Ca
         }
         (Next::Bootstrap(first, stopped), Act::Apply) => (first, stopped),
     };
+
     let question = question(op, first, &stopped);
     let stopped = stopped.iter().map(|member| place(op, *member)).collect();
     let hazard = Hazard::Bootstrap {
@@ -93,6 +94,7 @@ async fn run(net: &Net, call: &Call, op: &BootstrapOp, deadline: Deadline) -> Ca
             shut: None,
         });
     }
+
     let member = place(op, first);
     let mut contact = Contact::new(deadline.left());
     let refused =
@@ -117,6 +119,7 @@ async fn run(net: &Net, call: &Call, op: &BootstrapOp, deadline: Deadline) -> Ca
             )));
         }
     }
+
     while self::next(&inspect(net, op, deadline).await) != Next::Nothing {
         if !super::task::pause(deadline).await {
             return Err(unknown(format!(
@@ -124,6 +127,7 @@ async fn run(net: &Net, call: &Call, op: &BootstrapOp, deadline: Deadline) -> Ca
             )));
         }
     }
+
     Ok(done(
         op,
         &format!("was bootstrapped from {member}"),
@@ -160,6 +164,7 @@ fn question(op: &BootstrapOp, first: usize, stopped: &[usize]) -> String {
             listed(names)
         ),
     };
+
     format!(
         "`{}` has no quorum. Bootstrap it at {}? {lost}",
         op.cluster,
@@ -192,6 +197,7 @@ fn next(members: &[State]) -> Next {
     if members.contains(&State::Primary) {
         return Next::Nothing;
     }
+
     let mut best: Option<(usize, &str, u64)> = None;
     let mut stopped = Vec::new();
     for (at, state) in members.iter().enumerate() {
@@ -218,6 +224,7 @@ fn next(members: &[State]) -> Next {
             },
         }
     }
+
     match best {
         Some((first, ..)) => Next::Bootstrap(first, stopped),
         None => Next::Not(
@@ -237,10 +244,12 @@ async fn inspect(net: &Net, op: &BootstrapOp, deadline: Deadline) -> Vec<State> 
         let address = address.clone();
         inspections.spawn(async move { (at, state(&net, &op, &address, deadline).await) });
     }
+
     let mut states = vec![State::Unknown("it was not inspected".to_owned()); op.members.len()];
     for (at, state) in inspections.join_all().await {
         states[at] = state;
     }
+
     states
 }
 
@@ -249,6 +258,7 @@ async fn state(net: &Net, op: &BootstrapOp, address: &HostPort, deadline: Deadli
     let status = async {
         let mut session = open(&mut contact, net, op, address).await?;
         let status = session.query(&contact, STATUS).await?;
+
         // A member takes seconds to notice that the others are gone. This sends a message through
         // the group.
         let mut group_write = Ok(());
@@ -261,8 +271,10 @@ async fn state(net: &Net, op: &BootstrapOp, address: &HostPort, deadline: Deadli
                 group_write = session.query(&contact, question).await.map(drop);
             }
         }
+
         Ok::<_, MysqlFailure>((status, group_write))
     };
+
     match status.await {
         Ok((rows, group_write)) => {
             let pairs = rows.into_iter().filter_map(|row| {

@@ -59,6 +59,7 @@ async fn run(task: Task<'_>, id: ServerId, verb: &str) -> CallResult<()> {
     let Some(service) = &task.op.cloud else {
         return Ok(());
     };
+
     let node = &task.op.nodes[id];
     let name = &service.program;
     let environment = [

@@ -57,6 +57,7 @@ pub(super) async fn perform<S: Server>(task: Task<'_>) -> Outcome {
         Err(Late) if task.call.act == Act::Observe => return unknown("the attempt timed out"),
         Err(Late) => not_applied("the attempt timed out", RetryAdvice::Backoff),
     };
+
     if attempt.leaves_no_writer(&outcome) {
         let undo = Task {
             call: &undo_call,
@@ -72,6 +73,7 @@ pub(super) async fn perform<S: Server>(task: Task<'_>) -> Outcome {
             .report
             .gave_back(given_back.unwrap_or_else(|Late| Err(UNDO_TIMED_OUT.to_owned())));
     }
+
     let report = &attempt.report;
     if task.call.act == Act::Apply
         && !report.requested
@@ -80,6 +82,7 @@ pub(super) async fn perform<S: Server>(task: Task<'_>) -> Outcome {
     {
         poolers::resume(task.net(), &task.op.poolers, task.call.token);
     }
+
     attempt.with_effect(attempt.report.unfinished(outcome))
 }
 
@@ -147,6 +150,7 @@ struct Attempt<'a, S> {
 impl<'a, S: Server> Attempt<'a, S> {
     async fn open(task: Task<'a>) -> Self {
         let began = Clock.now().wall;
+
         // Clients wait meanwhile, so servers that cannot change the outcome get one short try.
         let all_matter = task.call.act == Act::Apply && task.op.spanning_patroni().is_none();
         let survey = Survey::open(task, |id| {
@@ -211,6 +215,7 @@ impl<'a, S: Server> Attempt<'a, S> {
         if op.role == DatabaseRole::Writer && op.spanning_patroni().is_none() {
             self.report.fact = promotion::promoted(self.survey.snapshot(), &self.request());
         }
+
         if self.promotes() {
             self.await_standby().await?;
             self.resume_after_earlier_attempt().await;
@@ -218,12 +223,15 @@ impl<'a, S: Server> Attempt<'a, S> {
             for id in promotion::shut_out(snapshot, &self.request()) {
                 self.report.found_shut(id, snapshot.state(id));
             }
+
             self.report.saw_all =
                 (0..self.task.op.nodes.len()).all(|id| snapshot.state(id).is_some());
+
             // A demoted writer shows no fence, although applications are still shut out.
             self.report.saw_all &=
                 op.provider.is_none() || snapshot.reachable().any(|(_, it)| it.is_primary());
         }
+
         self.survey.find_hanging_writers().await;
         Ok(())
     }
@@ -234,6 +242,7 @@ impl<'a, S: Server> Attempt<'a, S> {
         if self.report.fact.is_none() || !self.task.op.is_plain_postgres() {
             return Ok(());
         }
+
         let until = self
             .task
             .deadline
@@ -246,6 +255,7 @@ impl<'a, S: Server> Attempt<'a, S> {
                 .map_err(|Late| not_applied(why, RetryAdvice::Backoff))?;
             self.survey.retry(Depth::Defects).await;
         }
+
         Ok(())
     }
 
@@ -289,12 +299,15 @@ impl<'a, S: Server> Attempt<'a, S> {
                             self.observe(false).await?;
                             continue 'assess;
                         }
+
                         performed?;
                         self.done.push(step.clone());
                     }
+
                     if plan.steps.last() == Some(&Step::Recheck) {
                         continue;
                     }
+
                     self.assume_role(&plan).await;
                     return self
                         .report
@@ -311,6 +324,7 @@ impl<'a, S: Server> Attempt<'a, S> {
                 }
                 verdict => return Err(ended_by(verdict)),
             };
+
             let waited = |until: Deadline| async move { until.sleep(OBSERVE_EVERY).await.is_ok() };
             match awaited {
                 Awaited::Stream(id) => {
@@ -342,6 +356,7 @@ impl<'a, S: Server> Attempt<'a, S> {
                     }
                 }
             }
+
             self.observe(!matches!(
                 awaited,
                 Awaited::Stream(_) | Awaited::EarlierAttempt
@@ -358,16 +373,19 @@ impl<'a, S: Server> Attempt<'a, S> {
             if let Some(id) = self.unlocked_candidate() {
                 self.survey.locked(id).await?;
             }
+
             if std::mem::take(&mut retry) {
                 self.survey.retry(Depth::Defects).await;
             } else {
                 self.survey.refresh(Depth::Defects).await;
             }
+
             // A fence is on the server's disk before the standby can replay it, so it holds even if
             // the session ends.
             for (id, state) in &self.fenced {
                 self.survey.assume(*id, state);
             }
+
             if self.unlocked_candidate().is_none() {
                 return Ok(());
             }
@@ -406,6 +424,7 @@ impl<'a, S: Server> Attempt<'a, S> {
                     .await
                     .map_err(|why| not_applied(why, RetryAdvice::Backoff))?;
             }
+
             let paused = poolers::pause(
                 task.net(),
                 &task.op.poolers,
@@ -414,6 +433,7 @@ impl<'a, S: Server> Attempt<'a, S> {
             );
             self.report.remarks.extend(Box::pin(paused).await);
         }
+
         match step {
             Step::AllowWriter => {
                 guards
@@ -534,12 +554,14 @@ impl<'a, S: Server> Attempt<'a, S> {
         let session = self.survey.locked(id).await?;
         let began = Clock.now().wall;
         let fenced = session.fence(task, fencing, &mut shut).await;
+
         // Applications lose nothing by the fence of a server that is not their writer.
         if let Some(roles) = shut
             && (fencing.was_writer || task.op.role != DatabaseRole::Writer)
         {
             self.report.shut_out(id, roles, began);
         }
+
         let fence = fenced.map_err(|outcome| self.report.unfenceable(id, outcome))?;
         let state = self.survey.read_state(id).await?;
         self.report.fenced(id, fence, state);
@@ -549,6 +571,7 @@ impl<'a, S: Server> Attempt<'a, S> {
 
     async fn retire(&mut self, id: ServerId, successor: ServerId) -> crate::CallResult<()> {
         let task = self.task;
+
         // The request may take effect even if this future is dropped.
         self.report.retired = Some(id);
         let until = task.before_promotion().within(RETIRES_WITHIN);
@@ -577,6 +600,7 @@ impl<'a, S: Server> Attempt<'a, S> {
                 )
             }
         };
+
         self.report.retirement = Some(remark);
         Ok(())
     }
@@ -611,6 +635,7 @@ impl<'a, S: Server> Attempt<'a, S> {
             Commits::Awaited(_) => entry.notes.awaits_standby = true,
             Commits::Alone(lowered) => entry.notes.lowered = Some(lowered.clone()),
         }
+
         let accepted_writes = self
             .survey
             .snapshot()
@@ -635,11 +660,13 @@ impl<'a, S: Server> Attempt<'a, S> {
                     ..cut
                 })?,
             };
+
             self.took_over = Some(TookOver { after, ..cut });
             entry.number = Some(number);
             entry.notes.promoted = Some(task.call.token);
             entry.notes.took_over = self.took_over.clone();
         }
+
         self.report.requested = true;
         self.report.promoted = true;
         let fact = self
@@ -662,9 +689,11 @@ impl<'a, S: Server> Attempt<'a, S> {
         {
             fact.unfenced.push(node.target.address.clone());
         }
+
         if let Commits::Awaited(why) = &plan.commits {
             return Err(not_applied(why, RetryAdvice::Backoff));
         }
+
         let proof = session.prove(task, &entry).await?;
         self.report.admitted(&roles, proof);
         self.survey.read_state(id).await.map(drop)
@@ -681,6 +710,7 @@ impl<'a, S: Server> Attempt<'a, S> {
         let Some(cut) = against.or(self.took_over.as_ref()) else {
             return Ok(());
         };
+
         let counted = match self.survey.session(id) {
             Ok(session) => session
                 .count(self.task, cut)
@@ -688,6 +718,7 @@ impl<'a, S: Server> Attempt<'a, S> {
                 .map_err(|error| error.failure.description),
             Err(outcome) => Err(outcome.kind_and_text().1.to_owned()),
         };
+
         let counted = counted.map(|it| it.unless_diverged(self.task.op, id, plan.writer));
         if let (Err(why), Some(_)) = (&counted, &self.task.op.owed) {
             return Err(not_applied(
@@ -695,7 +726,9 @@ impl<'a, S: Server> Attempt<'a, S> {
                 RetryAdvice::Backoff,
             ));
         }
+
         let is_nothing = counted.as_ref().is_ok_and(|counted| counted.is_nothing());
+
         // The operator must learn that a server on its own timeline cannot be rewound, whatever
         // commits it holds.
         let has_branched = self.survey.snapshot().state(id).is_some_and(|state| {
@@ -703,10 +736,12 @@ impl<'a, S: Server> Attempt<'a, S> {
         });
         self.report
             .counted(id, plan, self.survey.snapshot(), counted);
+
         // A Redis server with data of its own saves it instead of following.
         if is_nothing || has_branched || self.task.op.redis {
             self.follow(plan, id).await;
         }
+
         Ok(())
     }
 
@@ -723,6 +758,7 @@ impl<'a, S: Server> Attempt<'a, S> {
         if self.task.call.act != Act::Apply {
             return;
         }
+
         let expects_standby = snapshot.reachable().count() > 1;
         if let Ok(session) = self.survey.session(writer) {
             self.report
@@ -748,6 +784,7 @@ impl<'a, S: Server> Attempt<'a, S> {
         if task.op.provider.is_some() {
             return Box::pin(self.repoint(id, writer)).await;
         }
+
         let message = match self.survey.locked(id).await {
             Ok(session) => session.follow(task, (&task.op.nodes[writer], &state)).await,
             Err(outcome) => Some(outcome.kind_and_text().1.to_owned()),

@@ -64,6 +64,7 @@ impl Hosts {
     /// Adds to the profiles what the agents can do.
     pub async fn complete(&mut self, task: Task<'_>, snapshot: &mut Snapshot) {
         let Task { op, call, .. } = task;
+
         // An ordinary failover must not wait for any agent.
         let is_needed = snapshot.reachable().any(|(_, state)| {
             let is_planned = state.is_primary() && snapshot.absent().next().is_none();
@@ -82,10 +83,12 @@ impl Hosts {
             };
             self.0 = Some(describe(task, answers).await);
         }
+
         for (node, server) in op.nodes.iter().zip(&mut snapshot.servers) {
             let promotion::Server::Answers(state) = server else {
                 continue;
             };
+
             let own = self
                 .0
                 .iter()

@@ -68,6 +68,7 @@ pub(super) async fn perform(
             .await
             .unwrap_or_else(|ended| ended);
     }
+
     match op.mysql {
         Some(_) => Box::pin(driver::perform::<mysql::Node>(task)).await,
         None if op.redis => Box::pin(redis::perform(task)).await,
@@ -176,6 +177,7 @@ async fn readiness<S: Server>(task: Task<'_>) -> Vec<ReadinessFinding> {
                 .await,
         );
     }
+
     findings
         .extend(crate::pooler::client::ready(task.net(), &task.op.poolers, task.statement()).await);
     if task.op.context.wants_takeovers {
@@ -186,6 +188,7 @@ async fn readiness<S: Server>(task: Task<'_>) -> Vec<ReadinessFinding> {
             ..ReadinessFinding::advice("")
         });
     }
+
     findings
 }
 
@@ -201,6 +204,7 @@ async fn guards_by_region(Task { agents, op, .. }: Task<'_>) -> BTreeMap<String,
             agents.guards.of_region(&op.cluster, region, servers).await,
         );
     }
+
     guards
 }
 
@@ -234,6 +238,7 @@ pub(super) async fn observed(
             .snapshot()
             .clone(),
     };
+
     let answering = snapshot
         .reachable()
         .map(|(id, state)| (id, Some(state.role)));
@@ -272,6 +277,7 @@ pub(super) async fn remembered(
             join_all((0..op.nodes.len()).map(|id| memory::<postgres::Node>(task, id, login))).await
         }
     };
+
     memories.sort_by(|one, other| one.region.cmp(&other.region));
     memories
 }

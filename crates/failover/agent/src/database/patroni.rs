@@ -51,6 +51,7 @@ pub(super) async fn leadership(task: Task<'_>) -> Leadership {
         let answers = join_all(nodes.iter().map(|node| leads(task, rest, node))).await;
         says = answers.into_iter().map(Result::ok).collect();
     }
+
     among(nodes, &says)
 }
 
@@ -88,6 +89,7 @@ pub(super) async fn complete(task: Task<'_>, snapshot: &mut Snapshot, depth: Dep
     let Some(rest) = task.op.patroni.as_deref() else {
         return;
     };
+
     let answering = snapshot
         .servers
         .iter_mut()
@@ -119,6 +121,7 @@ async fn inspect(
     if rest.spans_regions {
         state.chosen = state.is_primary() && leads(task, rest, node).await == Ok(true);
     }
+
     if if rest.spans_regions {
         depth < Depth::Notes
     } else {
@@ -126,6 +129,7 @@ async fn inspect(
     } {
         return;
     }
+
     let concern = if rest.spans_regions {
         Concern::Access
     } else {
@@ -138,6 +142,7 @@ async fn inspect(
             } else {
                 RetryAdvice::Backoff
             };
+
             // Unless Patroni says otherwise, it may have been asked to promote this server.
             state.chosen |= !rest.spans_regions && retry != RetryAdvice::Never;
             Defect {
@@ -171,6 +176,7 @@ async fn inspect(
         ),
         Ok(_) => return,
     };
+
     state.defects.push(defect);
 }
 
@@ -194,6 +200,7 @@ async fn members(
             Err(failure) => failure.description,
         };
     }
+
     Err(why)
 }
 
@@ -208,6 +215,7 @@ pub(super) async fn switch_over(
     let Some(rest) = task.op.patroni.as_deref() else {
         return Ok(());
     };
+
     configuration(task, rest, at).await?;
     let body = serde_json::json!({"leader": leader, "candidate": candidate}).to_string();
     *requested = true;
@@ -327,6 +335,7 @@ pub(super) async fn change(
             retry,
         ))
     };
+
     match answer.status {
         StatusCode::OK => Ok(answer),
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => refused(
@@ -375,6 +384,7 @@ pub(super) async fn ask(
     if !body.is_empty() {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     }
+
     if let Some((user, password)) = &rest.login {
         let secret = read_secret(password, contact.deadline()).await?;
         let text = format!("Basic {}", base64(format!("{user}:{}", secret.reveal())));
@@ -386,6 +396,7 @@ pub(super) async fn ask(
         value.set_sensitive(true);
         headers.insert(AUTHORIZATION, value);
     }
+
     let trust = TrustFiles {
         ca: rest.ca.clone(),
         identity: rest.identity.clone(),
@@ -455,16 +466,19 @@ mod tests {
             picked(&[yes, no, no, yes]),
             (strings(&["db0", "db3"]), vec![])
         );
+
         // A leader that answers counts, even if other servers do not respond.
         assert_eq!(
             picked(&[None, yes, no, yes]),
             (strings(&["db1", "db3"]), vec![])
         );
+
         // Without a leader every server is inspected, because one may still be a primary.
         assert_eq!(
             picked(&[no, None, yes, no]),
             (strings(&["db0", "db1", "db2"]), strings(&["east"]))
         );
+
         // Where no Patroni answers, the database servers are asked directly.
         assert_eq!(
             picked(&[None, None, yes, no]),
@@ -482,6 +496,7 @@ mod tests {
         ] {
             assert_eq!(failure(body).as_deref(), Some(body));
         }
+
         assert_eq!(failure("Switchover status unknown"), None);
         assert_eq!(
             switchover_failure(StatusCode::OK, b"Successfully failed over to \"b\""),

@@ -46,6 +46,7 @@ impl Pulses {
         if all.len() > REMEMBERED_MAX {
             all.clear();
         }
+
         let observed = all.entry(key).or_insert(Observed {
             first: (pulse, now),
             last: (pulse, now),
@@ -53,14 +54,17 @@ impl Pulses {
         if observed.last.0 != pulse {
             observed.last = (pulse, now);
         }
+
         let (first, since) = observed.first;
         let arrived = match first.counter.zip(pulse.counter) {
             Some((first, last)) => last > first,
             // A standby that receives nothing closes the connection in time.
             None => !stream.timeout.is_zero() && now.since(since) > stream.timeout + CLOSES_WITHIN,
         };
+
         // A new connection shows that the sender has accepted it.
         stream.active = arrived || first.connection != pulse.connection;
+
         // MySQL counts messages, and does not say when the last one came.
         stream.silent_for = stream
             .silent_for

@@ -114,6 +114,7 @@ async fn converge<P: Procedure>(
             Action::Finish => return procedure.finish(course.done()).await,
         }
     };
+
     Err(not_applied(
         format!("{why}{}", procedure.explain()),
         RetryAdvice::Backoff,
@@ -196,6 +197,7 @@ impl<'a> Terms<'a> {
                 RetryAdvice::Backoff,
             ));
         }
+
         Ok(())
     }
 

@@ -66,12 +66,14 @@ pub(super) async fn perform(
                     steps += " Before you retry, confirm the new standby with the command that \
                               `pointsman status` shows.";
                 }
+
                 let why = format!(
                     "{region} may hold the only copy of some commits, and must be rebuilt. {steps}"
                 );
                 return Err(not_applied(why, RetryAdvice::Never));
             }
         };
+
         survey.close();
         until
             .sleep(OBSERVE_EVERY)

@@ -143,6 +143,7 @@ impl<'a> Report<'a> {
         else {
             return outcome;
         };
+
         let old = self.name(id);
         let new = &self.task.op.region;
         let way_out = format!(
@@ -177,6 +178,7 @@ impl<'a> Report<'a> {
             self.remarks
                 .push(format!("logins given back to {}", roles.join(", ")));
         }
+
         if let Some(span) = self.without_writer() {
             self.remarks.push(format!(
                 "applications were without a writer for {}",
@@ -212,12 +214,14 @@ impl<'a> Report<'a> {
                 return self.remarks.push(what);
             }
         };
+
         if counted.is_nothing()
             && (plan.how == How::Handover
                 || !snapshot.state(id).is_some_and(ReportedState::is_primary))
         {
             return;
         }
+
         let writer = plan
             .writer
             .map_or_else(|| "the new writer".to_owned(), |writer| self.name(writer));
@@ -225,6 +229,7 @@ impl<'a> Report<'a> {
         if !counted.exact {
             self.output(LOST_AT_LEAST, &true);
         }
+
         // Servers of one history hold the same commits.
         if self.lost < Some(counted.transactions) {
             self.lost = Some(counted.transactions);
@@ -284,6 +289,7 @@ impl<'a> Report<'a> {
                 None => Ok(self.applied(&text, Vec::new())),
             };
         };
+
         if plan.how == How::Handover {
             text.push("nothing is lost".to_owned());
         }
@@ -291,6 +297,7 @@ impl<'a> Report<'a> {
             text.push(loss.describe(op.unit(), &op.region, snapshot.at));
             self.outputs.extend(loss.outputs(op.unit(), snapshot.at));
         }
+
         for id in &plan.unfenced {
             let name = self.name(*id);
             let region = &op.nodes[*id].region;
@@ -321,6 +328,7 @@ impl<'a> Report<'a> {
                 text.push(format!("{name} could not be fenced: {why}"));
             }
         }
+
         let Notes {
             took_over, lowered, ..
         } = writer
@@ -334,6 +342,7 @@ impl<'a> Report<'a> {
                 op.region
             ));
         }
+
         let unfenced = plan
             .unfenced
             .iter()
@@ -365,6 +374,7 @@ impl<'a> Report<'a> {
             How::Handover | How::Takeover | How::Earlier => "was promoted",
             How::Unchanged => "was the writer already",
         };
+
         match &writer.log {
             Log::Wal { .. } => format!("{region} {how}, on timeline {timeline}"),
             Log::Gtids { executed, .. } => {
@@ -394,6 +404,7 @@ impl<'a> Report<'a> {
             }));
             return outcome;
         }
+
         if self.task.call.act == Act::Observe {
             return match (outcome, self.fact.is_some()) {
                 (
@@ -413,6 +424,7 @@ impl<'a> Report<'a> {
                 (outcome, _) => outcome,
             };
         }
+
         let outcome = match outcome {
             Outcome::NotApplied { reason, .. } | Outcome::Unreachable { reason, .. }
                 if self.requested && !self.promoted && op.spanning_patroni().is_some() =>
@@ -421,6 +433,7 @@ impl<'a> Report<'a> {
             }
             other => other,
         };
+
         let still_barred = if self.promoted {
             Vec::new()
         } else {
@@ -458,6 +471,7 @@ impl<'a> Report<'a> {
                 more.join(". ")
             ),
         };
+
         match outcome {
             Outcome::NotApplied {
                 reason,
@@ -506,10 +520,12 @@ impl<'a> Report<'a> {
                 ..nothing
             });
         }
+
         let Some((id, roles)) = self.shut.first_key_value() else {
             let lifted = self.saw_all || matches!(self.given_back, Some(Ok(_)));
             return lifted.then_some(Shut { lifted, ..nothing });
         };
+
         let region = Some(self.task.op.nodes[*id].region.clone());
         let way_back = if self.demoted.is_some() {
             String::new()
@@ -532,6 +548,7 @@ impl<'a> Report<'a> {
                 op.region
             ));
         }
+
         let span = self
             .without_writer()
             .map(|span| show_span(Duration::from_secs(span.as_secs())));
@@ -544,6 +561,7 @@ impl<'a> Report<'a> {
                 op.region
             ));
         }
+
         let kept = match &self.given_back {
             Some(Ok(given_back)) => {
                 return Some(format!(
@@ -553,6 +571,7 @@ impl<'a> Report<'a> {
             Some(Err(why)) => format!(" They were not let in again: {why}."),
             None => String::new(),
         };
+
         if self.shut.is_empty() {
             let is_untouched =
                 self.remarks.is_empty() && self.barred.is_empty() && op.owed.is_none();
@@ -566,6 +585,7 @@ impl<'a> Report<'a> {
             return (is_untouched && is_refused)
                 .then(|| "This attempt has fenced no server".to_owned());
         }
+
         let who = self.shut.iter().map(|(id, roles)| match roles.as_slice() {
             [] => format!("nobody can write at {}", self.name(*id)),
             roles => format!("{} cannot log in at {}", roles.join(", "), self.name(*id)),

@@ -66,6 +66,7 @@ impl<'a, S: Server> Survey<'a, S> {
             may_open_soon: false,
             stuck: None,
         };
+
         let slots = task.op.nodes.iter().map(closed).collect();
         let mut survey = Self {
             task,
@@ -138,6 +139,7 @@ impl<'a, S: Server> Survey<'a, S> {
                 .map(|(id, slot)| slot.observe(task, id, depth)),
         )
         .await;
+
         // Primaries once more, after all standbys.
         let is_primary = |slot: &Slot<S>| slot.seen.as_ref().is_ok_and(ReportedState::is_primary);
         let primaries = self
@@ -258,6 +260,7 @@ impl<'a, S: Server> Survey<'a, S> {
         if self.snapshot.absent().next().is_none() {
             return;
         }
+
         for (id, slot) in self.slots.iter().enumerate() {
             let is_unseen = self
                 .snapshot
@@ -288,12 +291,14 @@ impl<'a, S: Server> Survey<'a, S> {
         if depth == Depth::State {
             return;
         }
+
         patroni::complete(task, &mut self.snapshot, depth).await;
         self.snapshot.declarations = provider::observe(task, &self.snapshot).await;
         self.hosts.complete(task, &mut self.snapshot).await;
         if depth == Depth::Notes {
             cloud::test_replicas(task, &mut self.snapshot).await;
         }
+
         let Snapshot {
             servers,
             leaderless,
@@ -338,9 +343,11 @@ impl<S: Server> Slot<S> {
         if passive || self.session.is_some() {
             return;
         }
+
         let patience = (task.call.timeout / 4).min(PATIENCE_MAX);
         let until = task.deadline.within(patience);
         let budget = if patient { patience / TRIES } else { QUICK_TRY };
+
         // The daemon's checks stand in for the earlier tries. The call cannot succeed without its
         // own region, so more tries there delay no client.
         let node = &task.op.nodes[id];
@@ -380,6 +387,7 @@ impl<S: Server> Slot<S> {
             let Some(session) = &mut self.session else {
                 return;
             };
+
             // A server that hangs must not use up the attempt's time.
             let within = task
                 .deadline
@@ -404,6 +412,7 @@ impl<S: Server> Slot<S> {
                     self.seen = Err(error.failure);
                 }
             }
+
             // A session that was ended says nothing about the server.
             if !is_last {
                 self.open(task, id, false, false).await;
@@ -413,11 +422,13 @@ impl<S: Server> Slot<S> {
 
     async fn observe(&mut self, task: Task<'_>, id: ServerId, depth: Depth) {
         self.read_state(task, id).await;
+
         // Some queries of an inspection would hang with the commits.
         let inspects = depth > Depth::State && self.still_stuck().is_none();
         let (Some(session), Ok(state), true) = (&mut self.session, &mut self.seen, inspects) else {
             return;
         };
+
         let failed = |error: NoAnswer| {
             let what = format!(
                 "{} cannot be inspected: {}",
@@ -433,6 +444,7 @@ impl<S: Server> Slot<S> {
                 what,
             )]
         };
+
         let inspected = async {
             Ok((
                 session.inspect(task, state, depth).await?,

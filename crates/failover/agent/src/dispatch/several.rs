@@ -31,6 +31,7 @@ impl Agents {
                     .bound(async { first_ended.subscribe().wait_for(|it| *it).await.is_ok() })
                     .await;
             }
+
             let outcome = self
                 .dispatch_to_one(
                     &Call {
@@ -73,6 +74,7 @@ fn combined(outcomes: Vec<Outcome>) -> Outcome {
             Outcome::NotApplied { retry, .. } => retries.push(retry),
         }
     }
+
     match asked {
         Some(hazards) => Outcome::Ask {
             question: text,

@@ -112,6 +112,7 @@ impl GuardSettings {
             let current = held.borrow().clone();
             let placed = placement.borrow().clone();
             let mut role = seen.borrow().role.clone();
+
             // MySQL starts read-only, but an operator may make it the writer again as soon as it
             // answers.
             if matches!(role, Role::ReaderAt(_))
@@ -121,7 +122,9 @@ impl GuardSettings {
             {
                 role = Role::Writer;
             }
+
             let verdict = judge(&role, &current, now() + self.stops_within);
+
             // A renewal lets the server start, too, when it gets the first permission.
             may_have_started |= verdict == Verdict::Runs || !current.latest.is_zero();
             if let Verdict::Not(why) = &verdict {
@@ -131,6 +134,7 @@ impl GuardSettings {
                     && matches!(placed, Placement::Unverified(..))
                     && current.barred.is_none()
                     && current.trouble.is_none();
+
                 // With `BindsTo=`, systemd stops the unit in the way that its drop-in says.
                 let is_stopping =
                     matches!(placed, Placement::Inside(_)) && supervisor.is_armed().is_none();
@@ -141,6 +145,7 @@ impl GuardSettings {
                 {
                     process.kill();
                 }
+
                 // Even a guard that does not vouch must begin again, or systemd would let the
                 // server start.
                 if may_have_started {
@@ -151,6 +156,7 @@ impl GuardSettings {
                     };
                 }
             }
+
             supervisor.report(
                 verdict == Verdict::Runs,
                 &status(&verdict, &current, &placed),
@@ -158,6 +164,7 @@ impl GuardSettings {
             if current.is_leaving {
                 supervisor.delay_stop();
             }
+
             tokio::select! {
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
                 // Whatever a barred writer still commits is lost.
@@ -220,6 +227,7 @@ impl GuardSettings {
 
     async fn ask_sites_if_due(&self, report: &watch::Sender<Held>) {
         let sent = now();
+
         // Only an existing permission may be extended.
         let is_due =
             |until: Duration| sent < until && until + self.beat() + ASK_EVERY < sent + self.lease;
@@ -266,6 +274,7 @@ impl GuardSettings {
                     .map_err(|why| format!("{site}: {why}"))
             });
         }
+
         asking.join_all().await
     }
 }

@@ -143,6 +143,7 @@ impl Stored {
                 stored.allowed = true;
             }
         }
+
         stored
     }
 
@@ -249,6 +250,7 @@ mod tests {
             guards: [(name(), of_earlier_release)].into(),
             ..barred.clone()
         };
+
         // What is stored → whether a writer, and a standby, lacks its lease.
         let table = [
             (&Stored::default(), [false, false]),

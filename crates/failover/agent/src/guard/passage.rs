@@ -62,9 +62,11 @@ impl Guards {
         let Some(shared) = &self.0 else {
             return Ok(false);
         };
+
         let found = shared
             .read_below(&of_cluster(&shared.store.prefix, cluster))
             .await?;
+
         // Clusters without guards get rebuilt bars too.
         let proves_guards = |(key, text): (&str, &str)| match key.rsplit('/').next() {
             Some(BARRED) => !Bar::read(text, 0).rebuilt,
@@ -119,6 +121,7 @@ impl Guards {
             if stored.leases.is_empty() {
                 break;
             }
+
             if until.sleep(POLL_INTERVAL).await.is_err() {
                 let span = show_span(lease);
                 let why = format!(
@@ -127,9 +130,11 @@ impl Guards {
                 return Err(not_applied(why, RetryAdvice::After(lease)));
             }
         }
+
         if lease.is_zero() {
             return Err(lost("etcd no longer knows its guard".to_owned()));
         }
+
         let wait = shared
             .rests_for(lease)
             .ok_or_else(|| lost("etcd was lost meanwhile".to_owned()))?;
@@ -139,6 +144,7 @@ impl Guards {
             );
             return Err(not_applied(why, RetryAdvice::After(wait)));
         }
+
         tokio::time::sleep(wait).await;
         let stored = shared.read(cluster, region).await.map_err(lost)?;
         if stored.barred.is_none_or(|bar| bar.revision != revision) {
@@ -148,11 +154,13 @@ impl Guards {
             );
             return Err(not_applied(why, RetryAdvice::Backoff));
         }
+
         if !stored.leases.is_empty() {
             return Err(lost(
                 "its guard has a lease again, because etcd had lost the previous one".to_owned(),
             ));
         }
+
         Ok(())
     }
 
@@ -193,6 +201,7 @@ impl Guards {
         if stored.barred.is_some() {
             self.lift(cluster, region).await.map_err(lost)?;
         }
+
         // Any of several guards may be the new writer's. One that has no lease after two of its
         // renewals does not run.
         let renewed = Clock.deadline(stored.longest() / 2);
@@ -207,6 +216,7 @@ impl Guards {
             }
             stored = shared.read(cluster, region).await.map_err(lost)?;
         }
+
         Ok(())
     }
 
@@ -243,6 +253,7 @@ impl Guards {
                  for the server: {why}"
             )));
         }
+
         if stored.lacks_lease(writes) {
             let what = if writes {
                 "its server runs without one, so a promotion would wrongly assume that it is \
@@ -255,6 +266,7 @@ impl Guards {
                  {cluster} {region} --forget`"
             )));
         }
+
         stored
             .guards
             .values()

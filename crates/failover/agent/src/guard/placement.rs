@@ -88,6 +88,7 @@ impl Search {
                 _ => Placement::Unknown,
             });
         }
+
         let process = match self.find(seen) {
             Ok(process) => process,
             Err(why) => {
@@ -95,10 +96,12 @@ impl Search {
                 return Some(Placement::Unverified(None, why));
             }
         };
+
         let is_known = self.asked.is_some_and(|(known, _)| known == process);
         if is_known && self.asked.is_some_and(|(_, at)| now() < at + self.beat) {
             return None;
         }
+
         self.asked = Some((process, now()));
         let reach = match self.supervisor.reach() {
             Reach::Unknown if is_known => return None,
@@ -115,16 +118,19 @@ impl Search {
                     self.verified = Reach::Units { names, groups };
                     return Some(Placement::Inside(found));
                 }
+
                 // The unit of a server that has just ended has no control group any more.
                 if !found.is_alive() {
                     return None;
                 }
+
                 format!(
                     "process {} runs outside {names}. Stop it, and run `systemctl start {names}`",
                     found.id()
                 )
             }
         };
+
         Some(Placement::Unverified(process, why))
     }
 
@@ -141,6 +147,7 @@ impl Search {
             (_, Some(named)) => named,
             (_, None) => return Ok(None),
         };
+
         let found = ServerProcess::of_mysql(file)?.or(known);
         self.missing_since = found
             .is_none()

@@ -62,12 +62,14 @@ impl ServerProcess {
         else {
             return Ok(None);
         };
+
         let named = ServerProgram::Postgres
             .process(&id)
             .filter(|it| it.works_in(data) != Some(false));
         if named.is_some() {
             return Ok(named);
         }
+
         // The file is left from a crash, or has a number from the namespace of a container.
         let servers: Vec<_> = ServerProgram::Postgres.servers().collect();
         let found = servers.iter().find(|it| it.works_in(data) == Some(true));
@@ -125,6 +127,7 @@ impl ServerProcess {
             text.lines()
                 .find_map(|line| Some(line.split_once(prefix)?.1))
         };
+
         // With cgroup v1, the unified hierarchy may exist without being used.
         after("0::")
             .filter(|group| *group != "/")

@@ -95,6 +95,7 @@ impl Bars<'_> {
         if added.is_empty() && lifted.is_none() {
             return Ok(());
         }
+
         let puts = added
             .iter()
             .map(|region| put(key_of(region), Bar::rebuilt_text(&plan.by), 0));
@@ -112,6 +113,7 @@ impl Bars<'_> {
         {
             return Err("the bars or the leader have changed meanwhile".to_owned());
         }
+
         info!(
             event = "guard.bars_rebuilt",
             cluster,

@@ -90,6 +90,7 @@ impl Renewals<'_> {
                 Ok(_) => self.guard.beat(),
                 Err(_) => self.overdue_after(),
             };
+
             match renewed {
                 Ok(permission) => self.note_permission(permission, read.sent),
                 Err(why) => self.note_failure(&mut trust, why),
@@ -214,6 +215,7 @@ impl Renewals<'_> {
                 .await?
                 .unwrap_or(permission));
         }
+
         if !held.vouches && placement != Placement::Stopped {
             if permission == Permission::Granted {
                 // The record is written together with a lease that lasts at least this long, or not
@@ -230,6 +232,7 @@ impl Renewals<'_> {
             // The watchdog must run before the record exists.
             self.supervisor.report(true, MAY_RUN);
         }
+
         self.set_vouching(true)?;
         let permission = self.vouch(renewal, &mut leases.writer, permission).await?;
 
@@ -239,6 +242,7 @@ impl Renewals<'_> {
             self.show_presence(&read.stored, &mut leases.presence)
                 .await?;
         }
+
         Ok(permission)
     }
 
@@ -287,6 +291,7 @@ impl Renewals<'_> {
         {
             return Ok(None);
         }
+
         let client = self.etcd.current()?;
         let note = self.key(UNVERIFIED, name);
         let done = client.transact(all([
@@ -308,6 +313,7 @@ impl Renewals<'_> {
                 let _ = client.revoke(id).await;
             }
         }
+
         Ok(bar)
     }
 
@@ -352,10 +358,12 @@ impl Renewals<'_> {
         if permission != Permission::Granted {
             let client = self.etcd.current()?;
             let mut changes = Vec::new();
+
             // A promotion of this server has to wait until this guard knows that it is allowed.
             if !is_recorded {
                 changes.extend(registration);
             }
+
             if writes && permitted && !stored.leases.contains_key(name) {
                 // etcd has lost the lease, and a promotion must not assume that the server has
                 // stopped while it is still stopping.
@@ -366,9 +374,11 @@ impl Renewals<'_> {
                 // server may still be stopping.
                 changes.push(delete(key(own)));
             }
+
             if !changes.is_empty() {
                 client.transact(all(changes)).await?;
             }
+
             return Ok(permission);
         }
 
@@ -377,15 +387,18 @@ impl Renewals<'_> {
         {
             *lease = None;
         }
+
         let client = self.etcd.current()?;
         let id = match *lease {
             Some(id) => id,
             None => *lease.insert(client.grant(*length).await?),
         };
+
         // The keys are rewritten only if they are wrong, because all sites read each write.
         if is_own(id) && is_recorded {
             return Ok(Permission::Granted);
         }
+
         let done = client.transact(all(registration.into_iter().chain([
             put(own, id.to_string(), id),
             // A promotion reads the leases after it writes the bar, so at least one side sees the

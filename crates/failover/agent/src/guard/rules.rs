@@ -66,6 +66,7 @@ pub(super) fn judge(role: &Role, held: &Held, by: Duration) -> Verdict {
     if !role.writes(held.latest) {
         return Verdict::Runs;
     }
+
     let not = |why: String| match role {
         Role::Unknown(trouble) => Verdict::Not(format!(
             "{why}; the server does not report its role: {trouble}"
@@ -78,9 +79,11 @@ pub(super) fn judge(role: &Role, held: &Held, by: Duration) -> Verdict {
              `pointsman guard --forget`"
         ));
     }
+
     if let Some(doubt) = held.doubt {
         return not(doubt.to_string());
     }
+
     match held.until {
         Some(until) if by < until => Verdict::Runs,
         _ => {
@@ -164,6 +167,7 @@ mod tests {
             barred: Some("move-7".to_owned()),
             ..held.clone()
         };
+
         // Writes, what is held, when it would have stopped → whether it runs.
         let table = [
             (true, &held, 99, true),

@@ -123,6 +123,7 @@ impl GuardedServer {
                 Role::after(role, read_only, asked)
             }
         };
+
         Observation {
             role,
             pid_file,
@@ -156,6 +157,7 @@ async fn ask(
             Session::open(&mut contact, net, &login).await?
         }
     };
+
     let rows = session
         .query(&contact, "SELECT @@global.read_only, @@datadir, @@pid_file")
         .await?;
@@ -164,6 +166,7 @@ async fn ask(
     let read_only = values
         .next()
         .is_some_and(|value| !matches!(value.as_str(), "0" | "OFF"));
+
     // The PID file may be relative to the data directory.
     Ok((read_only, values.collect()))
 }
@@ -188,6 +191,7 @@ mod tests {
                     }
                     .into())
                 };
+
                 let answer = match answer {
                     'r' | 'w' => Ok(answer == 'r'),
                     'c' => failed(FailureClass::Refused),

@@ -138,6 +138,7 @@ impl Trust {
         if went_back || permitted || reading.doubt.is_some() {
             self.clean_since = None;
         }
+
         if permitted {
             // The previous read found no valid bar, so one that is not newer than that read comes
             // from another history. Ignoring it is safe: a promotion sets its own bar, and waits
@@ -146,6 +147,7 @@ impl Trust {
             let is_valid = |bar: &&Bar| {
                 !went_back && bar.revision > before.revision && !self.lifted.contains(bar)
             };
+
             // A renewal can fail after this verdict, and leave the permission in force. So the bar
             // is remembered.
             self.obeyed = self.obeyed.take().or_else(|| {
@@ -160,6 +162,7 @@ impl Trust {
                 .clone()
                 .map_or(Permission::Granted, Permission::Barred);
         }
+
         self.obeyed = None;
         if let Some(bar) = reading
             .bar
@@ -168,6 +171,7 @@ impl Trust {
         {
             self.lifted.push(bar.clone());
         }
+
         let doubt = reading.doubt.or_else(|| {
             let confirmed = *self.clean_since.get_or_insert(now) + self.confirmation;
             (now < confirmed).then(|| Doubt::Unconfirmed(confirmed - now))
@@ -224,6 +228,7 @@ mod tests {
                 trust.interrupt();
                 return '-';
             };
+
             let permission = trust.judge(reading, permitted, Duration::from_secs(4 * nth));
             permitted = permission == Permission::Granted;
             match permission {

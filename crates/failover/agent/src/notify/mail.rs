@@ -78,6 +78,7 @@ pub(super) async fn send(
     if recipients.is_any_waiting() {
         unfinished.keep(key, recipients, Clock.mono());
     }
+
     Ok(outcome)
 }
 
@@ -127,6 +128,7 @@ fn outcome(
         if !recipients.is_any_accepted() {
             return not_applied(describe(&missing), RetryAdvice::Never);
         }
+
         let but = if missing.is_empty() {
             missing
         } else {
@@ -194,6 +196,7 @@ fn message(call: &Call, op: &NotifyOp, mail: &Mailboxes) -> Result<Message, Stri
     for address in &mail.to {
         building = building.to(mailbox(address)?);
     }
+
     building
         .body(op.message.clone())
         .map_err(|why| why.to_string())

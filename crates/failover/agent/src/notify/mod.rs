@@ -86,6 +86,7 @@ async fn notify(
                 )
                 .await
             };
+
             // The message goes first, so that an incident is open at all times while somebody is
             // needed.
             let outcome = send(event(call, op, &key)).await?;
@@ -96,9 +97,11 @@ async fn notify(
                 )
                 .await?;
             }
+
             return Ok(outcome);
         }
     };
+
     post(
         net,
         call,

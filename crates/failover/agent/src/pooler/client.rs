@@ -25,6 +25,7 @@ pub(crate) async fn pause(
 ) -> Vec<String> {
     // The fence needs the rest of the time.
     let until = until.within(until.left() / 2);
+
     // An agent that does not answer must be found before the others make applications wait.
     let checked = check(net, agents, until.within(until.left() / 2)).await;
     let each = agents
@@ -43,6 +44,7 @@ pub(crate) async fn pause(
                 }
                 other => Ok(other),
             };
+
             let what = match answer {
                 Ok(PoolerAnswer::Done) => "was paused".to_owned(),
                 Ok(PoolerAnswer::Busy) => {
@@ -53,6 +55,7 @@ pub(crate) async fn pause(
                     format!("may stay paused until you start its agent or run RESUME there ({why})")
                 }
             };
+
             format!("the PgBouncer of `{}` {what}", agent.name)
         });
     join_all(each).await
@@ -120,6 +123,7 @@ async fn ask(
             "its agent takes calls only over Kafka".to_owned(),
         ));
     };
+
     let place = Place {
         url,
         token,
@@ -142,5 +146,6 @@ async fn ask(
         Ok(answer) => unexpected(&answer, 1),
         Err(outcome) => outcome,
     };
+
     Err(failure.kind_and_text().1.to_owned())
 }

@@ -121,6 +121,7 @@ impl Console {
         {
             return Err(format!("add `{user}` to PgBouncer's `admin_users`"));
         }
+
         let known = self.run("SHOW DATABASES").await?;
         let pools = self.run("SHOW POOLS").await?;
         let mut hosts = Vec::new();
@@ -128,6 +129,7 @@ impl Console {
             let database = known.iter().find(|row| cell(row, "name") == name);
             let database =
                 database.ok_or_else(|| format!("add `{name}` to PgBouncer's [databases]"))?;
+
             // A user can have a mode of its own, which only its pool shows.
             let of_users = pools
                 .iter()
@@ -142,6 +144,7 @@ impl Console {
                      transaction`"
                 ));
             }
+
             let host = host_name(cell(database, "host"));
             let host = host.ok_or_else(|| {
                 format!(
@@ -152,6 +155,7 @@ impl Console {
                 hosts.push(host);
             }
         }
+
         let cached_for = setting("dns_max_ttl")
             .parse()
             .ok()

@@ -166,6 +166,7 @@ impl Keeper {
                     .to_owned(),
             );
         }
+
         let running = self
             .pgbouncer
             .databases
@@ -194,6 +195,7 @@ impl Keeper {
             ),
             Err(_) => self.resume(End::Failed).await,
         }
+
         answer
     }
 
@@ -205,6 +207,7 @@ impl Keeper {
         let Some(why) = join_all(each).await.into_iter().find_map(Result::err) else {
             return Ok(PoolerAnswer::Done);
         };
+
         let paused = self.console().await?.paused().await?;
         if self.paused.iter().all(|name| paused.contains(name)) {
             Ok(PoolerAnswer::Busy)
@@ -221,6 +224,7 @@ impl Keeper {
         if self.paused.is_empty() {
             return;
         }
+
         if let Err(why) = self.send_resumes().await {
             if !is_retry {
                 error!(
@@ -230,12 +234,14 @@ impl Keeper {
                     self.paused.join(", ")
                 );
             }
+
             self.state = State::Resuming {
                 end,
                 at: Clock.deadline(RESUME_AGAIN_AFTER),
             };
             return;
         }
+
         self.paused.clear();
         let cause = end.as_str();
         match end {

@@ -62,6 +62,7 @@ impl Upstream {
                 });
             }
         }
+
         let answers = join_all(questions).await.into_iter().flatten();
         let (before, ttls): (Vec<_>, Vec<_>) = answers
             .map(|(resolver, host, (found, ttl))| ((resolver, host, found), ttl))
@@ -100,6 +101,7 @@ impl Upstream {
             )) {
                 break;
             }
+
             sleep(ASK_EVERY).await;
         }
         sleep(self.cached_for.max(self.expiry.left())).await;
@@ -146,6 +148,7 @@ async fn addresses(resolver: SocketAddr, host: &Name, wait: Duration) -> Option<
                 .map(|it| it.rdata.clone()),
         );
     }
+
     (!found.is_empty()).then_some((found, ttl))
 }
 
@@ -163,6 +166,7 @@ mod tests {
                 old.clone(),
             )
         };
+
         let upstream = Upstream {
             before: vec![asked(1), asked(2)],
             cached_for: Duration::ZERO,

@@ -101,6 +101,7 @@ pub(crate) async fn ask_host(
     let Reached::Http { url, token, ca } = &agent.reached else {
         return Err(failure("its agent takes calls only over Kafka", false));
     };
+
     let place = Place {
         url,
         token,

@@ -75,10 +75,12 @@ pub(crate) fn next(
             Act::Observe => not_applied("the call never came, and is refused from now on"),
         };
     };
+
     if token < *newest {
         let reason = format!("a newer call has come, with token {newest}");
         return Next::Answer(Outcome::Stale { reason });
     }
+
     match (act, state) {
         (Act::Apply, _) if under_way && token == *newest => Next::Join,
         (Act::Observe, _) if under_way => unknown("it is still running"),
@@ -120,6 +122,7 @@ impl CallLog {
                 fs::remove_file(file.path())?;
             }
         }
+
         Ok(Self(directory.to_owned()))
     }
 
@@ -193,6 +196,7 @@ mod tests {
         let now = Timestamp::UNIX_EPOCH + Duration::from_secs(100);
         let over = now - Duration::from_secs(1);
         let later = now + Duration::from_secs(1);
+
         // The ledger's entry and whether the stage is running → the decisions for a call with an
         // older, the same and a newer token, and for a check with a newer token.
         let table = [

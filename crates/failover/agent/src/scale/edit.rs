@@ -111,9 +111,11 @@ impl Edit {
                 },
             );
         }
+
         if !fields.is_empty() {
             self.annotation = Annotation::Write(Record { at: now, fields });
         }
+
         self
     }
 
@@ -123,12 +125,14 @@ impl Edit {
         let Some(record) = Record::of(object) else {
             return Self::default();
         };
+
         if record.at > began {
             return Self {
                 notes: vec![Note::NeededAgain(resource.clone())],
                 ..Self::default()
             };
         }
+
         let value = |field: &str| object["spec"][field].as_u64();
         let known = bounds(resource.kind)
             .iter()
@@ -152,6 +156,7 @@ impl Edit {
                 )
             })
             .collect();
+
         // An old maximum or idle count must not defeat a minimum that somebody has chosen since.
         let after = |(field, default): &(&str, u64)| {
             changes
@@ -166,6 +171,7 @@ impl Edit {
         if has_new_minimum || !bounds(resource.kind).iter().map(after).is_sorted() {
             changes.clear();
         }
+
         let kept = raised
             .iter()
             .filter(|(field, _)| !changes.contains_key(*field));
@@ -198,6 +204,7 @@ impl Edit {
             }
             Annotation::Remove => metadata["annotations"] = json!({ANNOTATION: null}),
         }
+
         json!({"metadata": metadata, "spec": spec})
     }
 

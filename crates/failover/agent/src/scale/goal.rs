@@ -100,6 +100,7 @@ pub(super) fn goals(
             *chosen = scaler;
         }
     }
+
     let mut goals = Vec::new();
     for (workload, full) in named {
         let scaler = by_target.get(&Ok(workload));
@@ -116,6 +117,7 @@ pub(super) fn goals(
             scaler,
         });
     }
+
     for scaler in by_target.into_values() {
         match (scaler.target.clone(), scaler.obstacle(), scaler.maximum) {
             (Err(name), ..) => notes.push(Note::UnknownKind(name)),
@@ -134,6 +136,7 @@ pub(super) fn goals(
             }
         }
     }
+
     goals
 }
 
@@ -196,6 +199,7 @@ mod tests {
                 (vec![(pods, Some(Kind::Autoscaler))], vec![])
             );
         }
+
         assert_eq!(plan(Some(4), 50, &[]).0, [(2, None)]);
     }
 

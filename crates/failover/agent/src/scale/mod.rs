@@ -55,16 +55,19 @@ pub(super) async fn perform(
                 }
             };
         }
+
         let goals = raise::raise(&namespace, &named, op.percent, &mut report).await?;
         if goals.is_empty() {
             return Ok(format!("no workload in {} was scaled", op.region));
         }
+
         let sizes = wait::wait(&namespace, &goals, deadline).await;
         if mode == Mode::Apply {
             report
                 .notes
                 .extend(wait::reverted(&namespace, &goals).await);
         }
+
         Ok(format!(
             "{} is at {} % of its capacity: {}",
             op.region,
@@ -72,6 +75,7 @@ pub(super) async fn perform(
             sizes?.join(", ")
         ))
     };
+
     let result = Box::pin(performed).await;
     let changes =
         Some(report.changes.join(", ")).filter(|it| mode == Mode::Apply && !it.is_empty());
@@ -115,6 +119,7 @@ pub(super) async fn ready(
                 .map(drop)
         }
     };
+
     let failure = Box::pin(tried)
         .await
         .err()

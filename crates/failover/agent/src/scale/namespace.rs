@@ -70,6 +70,7 @@ impl<'n> Namespace<'n> {
                 RetryAdvice::Never,
             ));
         }
+
         Ok(Self {
             net,
             api,
@@ -211,6 +212,7 @@ impl<'n> Namespace<'n> {
                     result => drop(result?),
                 }
             }
+
             report.changes.extend(
                 edit.describe()
                     .map(|change| format!("{resource}: {change}")),

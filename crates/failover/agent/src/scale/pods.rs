@@ -18,6 +18,7 @@ impl Available {
     pub fn of(workload: &Value) -> Self {
         let status = &workload["status"];
         let canary = &workload["spec"]["strategy"]["canary"];
+
         // A Rollout has the number in a string.
         let observed = &status["observedGeneration"];
         let observed = observed
@@ -58,6 +59,7 @@ pub(super) fn pending(pods: &Value) -> String {
             None => reasons.push((1, reason)),
         }
     }
+
     reasons.sort_by_key(|(count, _)| std::cmp::Reverse(*count));
     let describe = reasons
         .iter()
@@ -82,14 +84,17 @@ fn reason(pod: &Value) -> Option<String> {
             .join(": ");
         text.chars().take(200).collect::<String>()
     };
+
     if condition("Ready").is_some_and(|ready| ready["status"] == "True") {
         return None;
     }
+
     if let Some(scheduled) =
         condition("PodScheduled").filter(|scheduled| scheduled["status"] == "False")
     {
         return Some(describe(scheduled));
     }
+
     let containers = pod["status"]["containerStatuses"]
         .as_array()
         .into_iter()

@@ -41,6 +41,7 @@ pub(super) async fn raise(
             Err(outcome) => result = result.and(Err(outcome)),
         }
     }
+
     result?;
     note_others(namespace, named, &scalers, report).await;
     if raised.is_empty() && !report.notes.iter().any(Note::is_beyond_reach) {
@@ -50,6 +51,7 @@ pub(super) async fn raise(
             RetryAdvice::Never,
         ));
     }
+
     Ok(raised)
 }
 
@@ -75,6 +77,7 @@ async fn raise_one(
                 obstacle => break 'left_out Note::LeftOut(workload, obstacle?),
             },
         };
+
         // A plain autoscaler ignores a workload without pods. Under KEDA such a workload is only
         // idle.
         let is_off = object["spec"]["replicas"] == 0
@@ -85,6 +88,7 @@ async fn raise_one(
         if is_off && !is_named {
             break 'left_out Note::SwitchedOff(workload);
         }
+
         if let Some(scaler) = &goal.scaler
             && let Err(why) = raise_and_record(namespace, scaler, pods, report).await
         {
@@ -97,6 +101,7 @@ async fn raise_one(
                 .push(Note::Unprotected(workload.clone(), obstacle));
             goal.scaler = None;
         }
+
         // Otherwise the scaler removes the pods once its bounds are restored.
         let needs_record = goal.scaler.is_none() || is_off || has_record(&object);
         match add_pods(namespace, &goal, needs_record, report).await {
@@ -116,6 +121,7 @@ async fn raise_one(
             Err(why) => Note::LeftOut(workload, namespace.tolerate(&goal.workload, &why).await?),
         }
     };
+
     report.notes.push(note);
     Ok(None)
 }
@@ -141,6 +147,7 @@ async fn add_pods(
     report: &mut Report,
 ) -> Result<(), ApiError> {
     let Goal { workload, pods, .. } = goal;
+
     // Besides permissions, an admission webhook that is down can refuse the object and not its
     // scale.
     let mut note = None;
@@ -157,8 +164,10 @@ async fn add_pods(
                 return Ok(());
             }
         }
+
         note = Some(Note::Unrecorded(workload.clone(), why.to_string()));
     }
+
     namespace
         .edit(
             workload,
@@ -192,6 +201,7 @@ async fn note_others(
             _ => {}
         }
     }
+
     others.retain(|it| {
         if named.is_empty() {
             !scaled.contains(it)

@@ -70,6 +70,7 @@ impl Resource {
         if !pointsman_config::is_workload(text) {
             return None;
         }
+
         let kind = Kind::WORKLOADS.into_iter().find(|it| it.as_str() == kind)?;
         Some(Self {
             kind,
@@ -86,6 +87,7 @@ impl Resource {
         };
         let kind = field("kind").unwrap_or("Deployment").to_ascii_lowercase();
         let name = format!("{kind}/{}", field("name").unwrap_or_default());
+
         // Other projects have kinds with the same names.
         let group = field("apiVersion")
             .and_then(|it| it.split_once('/'))

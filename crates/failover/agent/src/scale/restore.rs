@@ -44,6 +44,7 @@ pub(super) async fn restore(
             _ => scalers.push(scaler),
         }
     }
+
     report
         .notes
         .extend((!unnamed.is_empty()).then_some(Note::Unnamed(unnamed)));
@@ -61,11 +62,14 @@ pub(super) async fn restore(
         {
             scalers.retain(|scaler| scaler.target.as_ref() != Ok(&workload));
         }
+
         result = result.and(restored);
     }
+
     for scaler in scalers {
         result = result.and(restore_one(namespace, &scaler.resource, began, report).await);
     }
+
     result
 }
 
@@ -88,6 +92,7 @@ async fn restore_one(
         }
         read => read.map(drop),
     };
+
     match edited {
         Ok(()) => {}
         Err(why) if why.is(StatusCode::NOT_FOUND) => {
@@ -100,5 +105,6 @@ async fn restore_one(
             ));
         }
     }
+
     Ok(())
 }

@@ -43,12 +43,14 @@ pub(super) async fn wait(
                 Err(why) => return Err(namespace.outcome(&goal.workload, &why)),
             }
         }
+
         if missing.is_empty() {
             return Ok(sizes);
         }
         if is_last {
             return Err(shortage(namespace, &missing).await);
         }
+
         let _ = deadline.sleep(POLL_INTERVAL).await;
     }
 }
@@ -65,6 +67,7 @@ async fn available(namespace: &Namespace<'_>, goal: &Goal) -> Result<Available, 
     {
         available.pods = Available::of(&set).pods;
     }
+
     Ok(available)
 }
 
@@ -80,6 +83,7 @@ pub(super) async fn reverted(namespace: &Namespace<'_>, goals: &[Goal]) -> Vec<N
             notes.push(Note::Reverted(resource.clone()));
         }
     }
+
     notes
 }
 
@@ -96,6 +100,7 @@ async fn shortage(namespace: &Namespace<'_>, missing: &[(&Goal, u64)]) -> Outcom
             goal.workload, goal.pods
         ));
     }
+
     not_applied(description.join(", "), RetryAdvice::Backoff)
 }
 

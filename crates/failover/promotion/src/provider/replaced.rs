@@ -20,6 +20,7 @@ pub(crate) fn reader(
     let Some(id) = target.filter(|id| is_replaced(case, *id)) else {
         return by_sql;
     };
+
     let is_declared = case.declaration(id).is_some_and(|own| !own.is_primary());
     if is_declared
         && case
@@ -29,6 +30,7 @@ pub(crate) fn reader(
     {
         return by_sql;
     }
+
     let why = match case.changeable(id) {
         Err(why) if !is_declared => {
             format!("the cluster in {} is not fenced: {why}", case.name(id))
@@ -38,6 +40,7 @@ pub(crate) fn reader(
     if case.request.act == Act::Observe {
         return Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff));
     }
+
     let mut plan = match by_sql.unwrap_or_else(|verdict| verdict) {
         AttemptVerdict::Go(plan) | AttemptVerdict::Already(plan) => *plan,
         AttemptVerdict::Refuse(refusals) => AttemptPlan {
@@ -47,6 +50,7 @@ pub(crate) fn reader(
         AttemptVerdict::Unreachable(_) => AttemptPlan::default(),
         other => return Err(other),
     };
+
     // It comes first because an SQL fence can fail again and again, as on a full disk.
     plan.steps.splice(
         ..0,
@@ -136,10 +140,12 @@ pub fn rejoin(
     let Some((own, writers)) = snapshot.state(id).zip(snapshot.state(writer)) else {
         return Ok(Rejoin::Wait(format!("{name} does not answer")));
     };
+
     let refuse =
         |at, why| AttemptVerdict::refuse(format!("{}: {why}", case.name(at)), RetryAdvice::Backoff);
     let declared = case.changeable(id).map_err(|why| refuse(id, why))?;
     case.changeable(writer).map_err(|why| refuse(writer, why))?;
+
     // This stage does not hold the cluster, so a primary that no promotion has replaced may be the
     // next writer.
     if (declared.is_primary() || own.is_primary()) && by_promotion(writers, own).is_le() {
@@ -148,9 +154,11 @@ pub fn rejoin(
             "it is a primary, and no promotion has replaced it".to_owned(),
         ));
     }
+
     if let Some(Step::Provider(_, fence)) = case.provider_fence(id, Some(writer)) {
         return Ok(Rejoin::Request(fence));
     }
+
     if own.is_primary() || declared.is_demoting {
         return Ok(Rejoin::Wait(format!(
             "its operator has yet to demote {name}"
@@ -160,6 +168,7 @@ pub fn rejoin(
     if request.op.have_diverged(id, writer) {
         return Ok(Rejoin::Rebuild(writer));
     }
+
     let has_promotion = by_promotion(own, writers).is_eq();
     let fork = writers
         .record

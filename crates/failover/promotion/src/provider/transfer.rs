@@ -127,6 +127,7 @@ impl<'a> Transfer<'a> {
         if case.op().provider.is_none() {
             return Ok(Self::NotNeeded);
         }
+
         if !state.is_primary()
             && case
                 .declaration(id)
@@ -140,6 +141,7 @@ impl<'a> Transfer<'a> {
                 ),
             );
         }
+
         settled(case, candidate)?;
         for other in case
             .others(id)
@@ -147,9 +149,11 @@ impl<'a> Transfer<'a> {
         {
             settled(case, other)?;
         }
+
         if state.is_primary() {
             return Ok(Self::NotNeeded);
         }
+
         let own = case
             .changeable(id)
             .and_then(|own| own.unpromotable.clone().map_or(Ok(own), Err));
@@ -199,6 +203,7 @@ impl<'a> Transfer<'a> {
             }
             Err(why) => why,
         };
+
         Ok(Self::Escalated(format!("{name} cannot be demoted: {why}")))
     }
 
@@ -206,6 +211,7 @@ impl<'a> Transfer<'a> {
         let declared =
             (0..case.op().nodes.len()).filter_map(|at| Some((at, case.declaration(at)?)));
         let demoted = declared.filter(|(_, it)| !it.is_primary());
+
         // Any other region's token is from an earlier move.
         let fence = if has_own_fence(case, state) {
             state.record.as_ref()
@@ -216,6 +222,7 @@ impl<'a> Transfer<'a> {
             demoted.filter(|(at, _)| fence.is_none_or(|fence| fence.region == case.region(*at)));
         let mut tokens = demoted.filter_map(|(at, it)| Some((at, it.token.as_ref()?)));
         let has_demoted = has_demoted(case);
+
         // Two logs can have the same timeline, as after a restore.
         let was_rewound = case
             .op()
@@ -243,6 +250,7 @@ impl<'a> Transfer<'a> {
             }
             return Ok(Self::Proven(old, token));
         }
+
         // A later promotion by hand leaves the fence of an abandoned move as the last record.
         let is_under_way = |it: &&FenceRecord| {
             it.is_fence() && (case.wrote(it) || it.timeline == state.timeline())
@@ -250,6 +258,7 @@ impl<'a> Transfer<'a> {
         let Some(fence) = state.record.as_ref().filter(is_under_way) else {
             return Ok(Self::Forced);
         };
+
         let why = format!(
             "{} has issued no demotion token for the log that {} has",
             fence.region,
@@ -285,6 +294,7 @@ impl<'a> Transfer<'a> {
         let Self::Proven(old, _) = *self else {
             return false;
         };
+
         let has_rival = case.is_outdated(candidate)
             || case.has_lost_writer_outside(case.region(old))
             || case
@@ -293,6 +303,7 @@ impl<'a> Transfer<'a> {
                 .iter()
                 .flatten()
                 .any(Declaration::is_primary);
+
         // A demotion leaves no such declaration, so the server was promoted again after it issued
         // the token.
         let was_fenced = case.declaration(old).is_some_and(Declaration::is_fenced);

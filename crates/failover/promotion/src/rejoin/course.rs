@@ -201,6 +201,7 @@ mod tests {
             );
             matches!(course.advance(), Action::GiveUp(_))
         };
+
         assert!(!gives_up(1, 0) && !gives_up(1, 59) && !gives_up(2, 100) && !gives_up(2, 159));
         assert!(gives_up(2, 160));
     }
@@ -240,6 +241,7 @@ mod tests {
                 [expected, Action::Observe]
             );
         }
+
         assert!(course.done().is_empty());
     }
 

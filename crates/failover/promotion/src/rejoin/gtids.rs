@@ -57,6 +57,7 @@ pub fn next(
     let (Some(own), Some(state)) = (snapshot.state(id), snapshot.state(writer)) else {
         return Ok(Next::AwaitAnswer);
     };
+
     let follows = follows(snapshot, id, writer);
     let Some(lost) = surplus(own, state, follows) else {
         let why = format!(
@@ -66,6 +67,7 @@ pub fn next(
         );
         return Err(AttemptVerdict::refuse(why, RetryAdvice::Never));
     };
+
     let lost = match replication.trial {
         Trial::NotMade if lost.is_nothing() && !follows => return Ok(Next::Repoint),
         Trial::NotMade | Trial::Running if lost.is_nothing() => return Ok(Next::CatchUp),
@@ -75,7 +77,9 @@ pub fn next(
             ..lost
         },
     };
+
     approved(case, (id, writer), lost, policy)?;
+
     // GTIDs do not cover changes outside the binary log, so even a count of zero proves nothing
     // about the old data.
     let replacement = Replacement {
@@ -118,6 +122,7 @@ fn surplus(own: &ReportedState, writer: &ReportedState, follows: bool) -> Option
     else {
         return None;
     };
+
     let (transactions, is_doubtful) = match (ours, theirs) {
         (GtidSet::Mysql(_), GtidSet::Mysql(_)) => {
             // A writer sends a transaction before it lists it, and refuses a replica that really
@@ -140,6 +145,7 @@ fn surplus(own: &ReportedState, writer: &ReportedState, follows: bool) -> Option
         }
         _ => return None,
     };
+
     // Nothing shows where the data of a server without GTIDs comes from.
     let is_anonymous = ours.count() == 0 && !follows;
     Some(Counted {
@@ -177,6 +183,7 @@ fn hides_errant(own: &ReportedState, ours: &GtidSet, theirs: &GtidSet) -> bool {
         let mut passed = servers
             .iter()
             .filter(|(_, number)| Some(**number) <= shared);
+
         // A writer that was built from a backup does not list the servers that wrote before the
         // backup.
         passed.any(|(server, number)| match known(server) {

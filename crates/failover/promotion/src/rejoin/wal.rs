@@ -79,6 +79,7 @@ pub fn assess(
             if progress >= goal || facts.is_delayed {
                 return Turn::Done;
             }
+
             let why = format!(
                 "{name} follows the writer, but has replayed only {} of {}",
                 lsn(progress),
@@ -150,6 +151,7 @@ pub fn after_comparison(
             )));
         }
     };
+
     Ok(Turn::Steps(
         [
             &[Step::Check(method), Step::Stop],

@@ -44,6 +44,7 @@ fn a_planned_move_needs_a_standby_that_will_follow_or_the_key() {
             verdict => Some(plan(verdict).commits),
         }
     };
+
     assert!(matches!(
         commits(Some("a"), true),
         Some(Commits::Awaited(_))
@@ -70,6 +71,7 @@ fn a_failover_lowers_durability_only_with_an_approval_or_the_key() {
             },
         )
     };
+
     assert_eq!(
         hazards(verdict(true, false, Approval::None)),
         [Hazard::LowersDurability]
@@ -80,6 +82,7 @@ fn a_failover_lowers_durability_only_with_an_approval_or_the_key() {
     ] {
         assert!(matches!(plan(allowed).commits, Commits::Alone(_)));
     }
+
     assert!(matches!(
         &hazards(verdict(false, true, Approval::None))[..],
         [Hazard::Unfit { .. }]
@@ -133,6 +136,7 @@ fn a_standby_that_does_not_arrive_is_given_up_only_with_the_key() {
         };
         awaited_standby(&snapshot, &request(&op)).is_some()
     };
+
     assert!(still_waits(false, 3600) && still_waits(true, 29));
     assert!(!still_waits(true, 30));
 }

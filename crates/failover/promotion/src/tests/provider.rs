@@ -35,6 +35,7 @@ fn a_late_reply_of_the_writers_api_is_awaited_once_the_writer_is_fenced() {
                 },
             )
         };
+
         let open = [WriteRole::Writer, WriteRole::Standby].map(|role| wal(role, 1, 50));
         assert_eq!(hazards(verdict(open, true)), [Hazard::WithoutDemotion]);
 

@@ -88,6 +88,7 @@ fn data_is_discarded_only_if_it_is_frozen_approved_and_saved_as_it_is_now() {
             _ if saved == (0, own.log.clone()) => Some(Change::Replace(lost)),
             _ => Some(Change::Save),
         };
+
         match (
             step([own, other(), other()], known, approval, policy),
             expected,
@@ -114,6 +115,7 @@ fn no_replica_loses_its_data_by_the_resynchronisation_of_its_source() {
         };
         step(servers, known, Approval::None, LostCommits::Save)
     };
+
     assert_eq!(
         of("old:90", "old:100"),
         Ok(Next::Change(0, Change::SetAside))
@@ -150,6 +152,7 @@ fn sentinels_monitor_only_the_undisputed_writer() {
     let op = op("bba");
     let writer = |region, n| Some(promoted(WriteRole::Writer, region, n));
     let standby = WriteRole::Standby;
+
     // The servers → the master, and whether b's Sentinels stop while b is unfenced, and once it is
     // fenced.
     let cases = vec![
@@ -212,11 +215,13 @@ fn a_planned_move_needs_sentinels_that_answer_and_agree() {
         change(&mut watch);
         Ok(Some(watch))
     };
+
     let stops = Some(Concern::Handover);
     let address = HostPort {
         host: "db".to_owned(),
         port: 1,
     };
+
     // What a Sentinel reports → the concern on the writer, and on a standby.
     for (watch, expected) in [
         (watch(|_| {}), [None, None]),

@@ -187,6 +187,7 @@ fn data_is_replaced_only_if_it_is_frozen_and_its_commits_are_saved_and_approved(
             exact,
         })
     };
+
     let lineages = [
         Lineage::Shared(Kinship::Same),
         Lineage::Shared(Kinship::ForkedAt(FORK)),
@@ -253,10 +254,12 @@ fn data_is_replaced_only_if_it_is_frozen_and_its_commits_are_saved_and_approved(
             Err(AttemptVerdict::Ask { .. }) => !may_proceed,
             _ => false,
         };
+
         assert!(
             holds,
             "{next:?} for {role:?} at {end}, {comparison:?}, {policy:?}, {approval:?}"
         );
     }
+
     assert!(replacements > 0);
 }

@@ -170,6 +170,7 @@ fn data_is_replaced_only_if_it_is_detached_saved_and_approved() {
             LostCommits::Ask,
         )
     };
+
     let approval = Approval::Hazards(&approved);
     assert!(
         matches!(of("0-1-7", true, approval), Ok(Next::Replace(plan)) if !plan.inventory().is_empty())
@@ -197,6 +198,7 @@ fn only_a_new_backup_of_the_writer_is_a_copy() {
             &set("0-1-5,0-2-20,7-1-3"),
         )
     };
+
     assert!(is_copy("0-2-9,7-1-3") && is_copy("0-2-20,7-1-3"));
     for position in ["", "0-2-8,7-1-3", "0-2-21,7-1-3", "0-1-15,7-1-3", "0-2-15"] {
         assert!(!is_copy(position), "{position}");

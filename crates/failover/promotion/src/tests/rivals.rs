@@ -78,6 +78,7 @@ fn the_writer_is_not_fenced_for_a_standby_of_a_rival_with_the_same_timeline() {
             &request(&op("abc")),
         )
     };
+
     assert_eq!(fences(&plan(verdict("a"))), [0]);
     refusal(verdict("c"));
 }
@@ -93,10 +94,12 @@ fn a_demoted_rival_with_a_later_promotion_is_asked_about() {
             &request(&op("abc")),
         )
     };
+
     assert_eq!(
         hazards(verdict(wal(WriteRole::Standby, 2, 60))),
         [diverged()]
     );
+
     // Its timeline need not have begun on the writer's.
     let log = Log::Wal {
         system: 7,
@@ -153,6 +156,7 @@ fn a_writer_by_hand_is_disputed_while_the_promoted_server_does_not_answer() {
                 5,
             )
         };
+
         let servers = snapshot([
             Some(server(WriteRole::Writer)),
             Some(server(WriteRole::Standby)),
@@ -160,6 +164,7 @@ fn a_writer_by_hand_is_disputed_while_the_promoted_server_does_not_answer() {
         ]);
         assess(&servers, &request(&watched(3, &json!({"server": 0}))))
     };
+
     assert_eq!(fences(&plan(verdict("a"))), [0]);
     assert_eq!(hazards(verdict("c")), [Hazard::UnknownLoss]);
 }
@@ -237,6 +242,7 @@ fn a_demotion_token_proves_a_handover_only_while_it_describes_the_last_writer() 
         }),
         ..Declaration::default()
     };
+
     let is_handover = |[a, c]: [Declaration; 2], log: Value| {
         let provider = DatabaseProvider::CloudnativePg(std::collections::BTreeMap::new());
         let op = DatabaseOp {
@@ -247,6 +253,7 @@ fn a_demotion_token_proves_a_handover_only_while_it_describes_the_last_writer() 
         servers.declarations = vec![Ok(a), Ok(declared("b", "a", false)), Ok(c)];
         matches!(assess(&servers, &request(&op)), AttemptVerdict::Go(plan) if plan.how == How::Handover)
     };
+
     let demoted = || [declared("a", "b", true), declared("c", "a", false)];
     assert!(is_handover(demoted(), json!({"server": 0})));
     assert!(!is_handover(demoted(), json!({"server": 2})));

@@ -41,6 +41,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             format!("{persons} is not between 1 and {PERSONS_MAX} persons"),
         );
     }
+
     Some(Spec::Fixed(Op::Approval(ApprovalOp {
         question: marked_lines(&spec.question.value),
         persons,

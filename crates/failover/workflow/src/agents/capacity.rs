@@ -98,6 +98,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             format!("`cluster` stands for region `{other}`, and `region` says `{named}`"),
         );
     }
+
     let default = if percent == CapacitySize::Previous {
         Side::Deactivated
     } else {
@@ -122,6 +123,7 @@ fn percent(reader: &mut Reader<'_>, written: &Node) -> Option<CapacitySize> {
     if matches!(&written.value, Value::Text(text) if text == "previous") {
         return Some(CapacitySize::Previous);
     }
+
     if matches!(&written.value, Value::Text(text) if text == "forecast") {
         if reader
             .config
@@ -144,6 +146,7 @@ fn percent(reader: &mut Reader<'_>, written: &Node) -> Option<CapacitySize> {
         }
         return Some(CapacitySize::Forecast);
     }
+
     let percent = read::<u32>(written, reader.diagnostics)?;
     let most = CapacityOp::PERCENT_MAX;
     if !(1..=most).contains(&percent) {
@@ -152,6 +155,7 @@ fn percent(reader: &mut Reader<'_>, written: &Node) -> Option<CapacitySize> {
             format!("{percent} is not between 1 and {most} percent"),
         );
     }
+
     Some(CapacitySize::Percent(percent))
 }
 
@@ -160,11 +164,13 @@ fn passed_on(reader: &mut Reader<'_>, node: &Node) -> BTreeMap<String, serde_jso
     let Value::Map(entries) = &node.value else {
         return BTreeMap::new();
     };
+
     let mut extra = BTreeMap::new();
     for (key, value) in entries {
         if Capacity::KEYS.contains(&key.text.as_str()) {
             continue;
         }
+
         if let Some(near) = nearest(&key.text, Capacity::KEYS) {
             reader
                 .diagnostics
@@ -174,9 +180,11 @@ fn passed_on(reader: &mut Reader<'_>, node: &Node) -> BTreeMap<String, serde_jso
                 )
                 .help(format!("did you mean `{near}`?"));
         }
+
         let value = json(reader, value);
         extra.insert(key.text.clone(), value);
     }
+
     extra
 }
 
@@ -234,6 +242,7 @@ pub(super) fn plan(
         ))
         .help("give the region `kubernetes: {…}` and the stage no `hook`, or write a number"));
     }
+
     let number = match percent {
         CapacitySize::Percent(percent) => percent,
         // Without a forecast, the region gets its full capacity.
@@ -247,6 +256,7 @@ pub(super) fn plan(
             ..fixed
         })
     };
+
     let (url, headers) = match (hook, &settings.capacity_hook, &settings.kubernetes) {
         (Some((url, headers)), ..) => (url.clone(), headers.clone()),
         (None, Some(hook), _) => {
@@ -259,6 +269,7 @@ pub(super) fn plan(
                      header",
                 ));
             };
+
             let headers = hook
                 .headers
                 .iter()
@@ -279,6 +290,7 @@ pub(super) fn plan(
             )));
         }
     };
+
     Ok(op(Provider::Hook(CapacityHook {
         capacity: settings.capacity,
         url,
@@ -334,6 +346,7 @@ fn workloads(
             }
         }
     }
+
     Ok(workloads)
 }
 
@@ -455,6 +468,7 @@ impl Operation for CapacityOp {
                 self.region
             );
         }
+
         let by = match &self.from {
             Provider::Hook(hook) => format!("by {}", without_query(&hook.url)),
             Provider::Kubernetes { .. } => "in Kubernetes".to_owned(),
@@ -541,8 +555,10 @@ impl Directed for CapacityOp {
             } else {
                 return None;
             };
+
             return Some(Objection { what, harms: true });
         }
+
         let makes_room = plan
             .all
             .iter()

@@ -101,6 +101,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             None
         }
     };
+
     let shares = match (spec.region, spec.shares) {
         (None, None) => Some(Shares::All(Side::Activated)),
         (Some(name), None) => reader
@@ -114,6 +115,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             None
         }
     };
+
     let services = services?;
     let shares = shares?;
     Some(Spec::Dial { services, shares })
@@ -127,6 +129,7 @@ fn group(reader: &mut Reader<'_>, names: &Placed<Vec<Placed<String>>>) -> Option
             .error(&names.place, "there is no service to dial")
             .help("name at least one");
     }
+
     let mut group = Vec::new();
     for name in names.iter() {
         match reader.service(name) {
@@ -139,6 +142,7 @@ fn group(reader: &mut Reader<'_>, names: &Placed<Vec<Placed<String>>>) -> Option
             None => {}
         }
     }
+
     (!group.is_empty()).then_some(group)
 }
 
@@ -157,6 +161,7 @@ fn bind_shares(reader: &mut Reader<'_>, shares: &Placed<Entries<Placed<u32>>>) -
             None => whole = false,
         }
     }
+
     let sum: u64 = shares
         .iter()
         .map(|(_, percent)| u64::from(percent.value))
@@ -168,6 +173,7 @@ fn bind_shares(reader: &mut Reader<'_>, shares: &Placed<Entries<Placed<u32>>>) -
         );
         return None;
     }
+
     whole.then_some(Shares::Percent(bound))
 }
 
@@ -184,6 +190,7 @@ pub(super) fn hashed(
             .map(|(region, share)| (config.regions.name(*region).to_string(), *share))
             .collect(),
     };
+
     let names: Vec<&str> = services
         .iter()
         .map(|id| &**config.services.name(*id))
@@ -208,6 +215,7 @@ pub(super) fn plan(
         Shares::Part(side, _) => BTreeMap::from([(side.of(ends), 100)]),
         Shares::Percent(shares) => shares.clone(),
     };
+
     for id in services {
         let name = config.services.name(*id);
         let policy = &config.services[*id].regions;
@@ -219,6 +227,7 @@ pub(super) fn plan(
             .help("its policy and its answers must name the region"));
         }
     }
+
     let shares = shares
         .iter()
         .map(|(region, share)| (config.regions.name(*region).to_string(), *share));
@@ -322,6 +331,7 @@ impl Operation for DialOp {
                 undone.stage
             );
         }
+
         let shares = self.shares.iter().filter(|(_, share)| **share > 0);
         let to: Vec<String> = shares
             .map(|(region, share)| match share {
@@ -406,6 +416,7 @@ impl Directed for DialOp {
         if share(from) == 0 || share(to) > 0 || !is_last {
             return None;
         }
+
         let mut services = self
             .services()
             .filter_map(|service| config.services.id(service));

@@ -59,6 +59,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
         }
         env.extend(reader.text(value).map(|text| (name.clone(), text)));
     }
+
     Some(Spec::Fixed(Op::Exec(ExecOp {
         argv,
         env,
@@ -74,11 +75,13 @@ fn arguments(reader: &mut Reader<'_>, argv: &Placed<Vec<Placed<String>>>) -> Vec
             .error(&argv.place, "a command needs a program")
             .help("write [\"/path/to/program\", \"argument\"]");
     }
+
     if argv.len() > ARGUMENTS_MAX {
         reader
             .diagnostics
             .error(&argv.place, format!("more than {ARGUMENTS_MAX} arguments"));
     }
+
     for argument in argv.iter() {
         reader.template(argument);
         if argument.value.contains('\0') {
@@ -87,6 +90,7 @@ fn arguments(reader: &mut Reader<'_>, argv: &Placed<Vec<Placed<String>>>) -> Vec
                 .error(&argument.place, "an argument cannot hold a NUL byte");
         }
     }
+
     argv.iter().map(|argument| argument.value.clone()).collect()
 }
 

@@ -71,6 +71,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             )
             .help(format!("one of {}", METHODS.join(", ")));
     }
+
     if let Some(body) = &spec.body {
         reader.template(body);
         if matches!(method, "GET" | "HEAD") {
@@ -80,6 +81,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             );
         }
     }
+
     let headers = reader.headers(&spec.headers);
     let expect = reader.statuses(spec.expect.as_deref());
     let observe = spec.observe.map(|observe| {
@@ -95,6 +97,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             Some(code) => code.value,
             None => default,
         };
+
         let applied = code(observe.applied, 200);
         let not_applied = code(observe.not_applied, 404);
         if applied == not_applied {
@@ -103,12 +106,14 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
                 format!("{applied} cannot be the status code of both `applied` and `not_applied`"),
             );
         }
+
         HttpObserve {
             url: observe.url.value,
             applied,
             not_applied,
         }
     });
+
     // By default, the methods that RFC 9110 §9.2.2 defines as idempotent.
     let idempotent = spec
         .idempotent

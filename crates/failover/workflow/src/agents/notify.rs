@@ -51,6 +51,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             .help(help);
         return None;
     };
+
     let to = Receiver::from(channel);
     let message = spec.message.value;
     Some(Spec::Fixed(Op::Notify(NotifyOp {

@@ -29,6 +29,7 @@ impl Reader<'_> {
         let Some(nodes) = written else {
             return vec![SUCCESS];
         };
+
         let mut ranges = Vec::new();
         for node in nodes {
             match parse_status(node) {
@@ -36,6 +37,7 @@ impl Reader<'_> {
                 Err(unfit) => unfit.note(&node.place, self.diagnostics),
             }
         }
+
         ranges
     }
 
@@ -69,6 +71,7 @@ impl Reader<'_> {
                 self.diagnostics
                     .error(&node.place, format!("`{name}` cannot name a header"));
             }
+
             let text = self.text(node);
             if let Some(Text::Plain(value)) = &text
                 && http::header::HeaderValue::from_str(value).is_err()
@@ -78,8 +81,10 @@ impl Reader<'_> {
                     "a header holds no line breaks or control characters",
                 );
             }
+
             bound.extend(text.map(|text| (name.to_ascii_lowercase(), text)));
         }
+
         bound
     }
 
@@ -154,6 +159,7 @@ impl Reader<'_> {
         if let Some(id) = things.id(&name.value).or_else(|| by_alias(alias?)) {
             return Some(id);
         }
+
         if alias.is_some() {
             self.diagnostics
                 .error(
@@ -165,6 +171,7 @@ impl Reader<'_> {
                 ));
             return None;
         }
+
         let aliases = self
             .config
             .aliases

@@ -73,6 +73,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             .diagnostics
             .error(&spec.zone.place, format!("`{}`: {why}", spec.zone.value));
     }
+
     let host = match (spec.route53, spec.server, spec.key) {
         (None, Some(server), Some(key)) => name_server(reader, &server, &key),
         (Some(route53), None, None) => zone
@@ -98,6 +99,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             return None;
         }
     };
+
     let zone = zone.ok()?;
     let host = host?;
     let weighs = matches!(&host, ZoneHost::Route53 { route53 } if !route53.weights.is_empty());
@@ -116,6 +118,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             .help("write `records: {REGION: [\"www 60 A 192.0.2.10\"]}`");
         return None;
     }
+
     let records = records(reader, spec.records, &zone);
     let zone = zone.to_string();
     let region = "${activate}".to_owned();
@@ -148,6 +151,7 @@ fn name_server(
                  `192.0.2.53:5353`",
             );
     }
+
     let wanted = Name::parse(&key.value).ok();
     let known = reader
         .config
@@ -160,6 +164,7 @@ fn name_server(
             .error(&key.place, format!("there is no key `{}`", key.value))
             .help("declare it under `keys:` in the configuration");
     }
+
     let server = address.ok()?;
     let key = known?;
     let name = key.name.to_string();
@@ -196,11 +201,13 @@ fn records(
                     .help("write it as in a zone file: `www 60 A 192.0.2.10`");
             }
         }
+
         records.insert(
             region.value,
             lines.into_iter().map(|line| line.value).collect(),
         );
     }
+
     records
 }
 
@@ -224,6 +231,7 @@ fn hosted_zone(reader: &mut Reader<'_>, written: Placed<Route53>, zone: &Name) -
                  `Z0123456789ABCDEFGHIJ`",
             );
     }
+
     let endpoint = match &written.endpoint {
         Some(endpoint) => reader.value(endpoint, parse_url).map(|url| url.to_string()),
         None => Some(ENDPOINT.to_owned()),
@@ -257,6 +265,7 @@ fn hosted_zone(reader: &mut Reader<'_>, written: Placed<Route53>, zone: &Name) -
             return None;
         }
     };
+
     let mut weights = BTreeMap::new();
     for (region, names) in written.weights.0 {
         reader.region(&region);
@@ -265,6 +274,7 @@ fn hosted_zone(reader: &mut Reader<'_>, written: Placed<Route53>, zone: &Name) -
             bind_weights(reader, names, zone, &region.place),
         );
     }
+
     let id = id.value;
     let endpoint = endpoint?;
     Some(ZoneHost::Route53 {
@@ -290,6 +300,7 @@ fn bind_weights(
             .error(place, "no name gets weights here")
             .help("write `{www: {IDENTIFIER: 100}}`");
     }
+
     for (name, sets) in names.0 {
         let absolute = match name.value.as_str() {
             "@" => zone.to_string(),
@@ -320,6 +331,7 @@ fn bind_weights(
             }
         }
     }
+
     weights
 }
 
@@ -506,6 +518,7 @@ mod tests {
                 key
             }
         );
+
         // The form that is written is unchanged too, so older releases can read it.
         let value =
             |text: &str| serde_json::from_str::<BTreeMap<String, serde_json::Value>>(text).unwrap();

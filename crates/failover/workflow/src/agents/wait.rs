@@ -98,6 +98,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
         }
         (None, _) => None,
     };
+
     let until = match (spec.span, spec.until) {
         (Some(span), None) if holds.is_some() => Until::Elapsed(span.value.0),
         (Some(span), None) => {
@@ -122,6 +123,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
                     );
                 }
             }
+
             Until::Elapsed(span.value.0)
         }
         (None, Some(until)) => condition(reader, until)?,
@@ -144,6 +146,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             return None;
         }
     };
+
     if !(INTERVAL_MIN..=INTERVAL_MAX).contains(&interval)
         && let Some(written) = &spec.interval
     {
@@ -151,6 +154,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             .diagnostics
             .error(&written.place, "an interval is between 100ms and 1h");
     }
+
     if let Some(written) = &spec.consecutive
         && !(1..=CONSECUTIVE_MAX).contains(&consecutive)
     {
@@ -159,6 +163,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             format!("{consecutive} is not between 1 and {CONSECUTIVE_MAX}"),
         );
     }
+
     Some(Spec::Fixed(Op::Wait(WaitOp {
         until,
         holds,

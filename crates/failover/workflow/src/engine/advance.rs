@@ -54,6 +54,7 @@ impl Engine {
         self.advanced = mono;
         let open = self.held.is_none();
         let may_append = self.batch.is_none() && self.may_append(mono);
+
         // A failed store is retried with the next records that are due. Normal work resumes once it
         // accepts a batch.
         let plan = open || (may_append && gate.reason().is_none());
@@ -64,6 +65,7 @@ impl Engine {
             let late = self.late.drain(..).map(|owes| Record::Owes(Box::new(owes)));
             batch.extend(late.map(|record| (None, now.wall, record)));
         }
+
         let ordered: BTreeSet<Subject> = batch
             .iter()
             .filter_map(|(_, _, record)| whole(record))
@@ -83,6 +85,7 @@ impl Engine {
             }
             _ => None,
         };
+
         // An execution ends only after its obligations that will never be due are closed, because
         // the execution's state is the evidence for closing them.
         let waits_for: BTreeSet<ExecutionId> = self
@@ -107,6 +110,7 @@ impl Engine {
             .iter()
             .map(|(_, _, record)| octets_of(record, octets_max))
             .sum();
+
         // Records that do not fit are computed again for the next batch.
         let mut fitting = |batch: &[(_, _, Record)], records: Vec<Record>| {
             let room = records_max.saturating_sub(batch.len());
@@ -122,6 +126,7 @@ impl Engine {
                 .take_while(fits)
                 .collect::<Vec<_>>()
         };
+
         if self.fault.is_none() {
             for execution in self.executions.values_mut() {
                 // An operator's order in this batch takes effect before anything new is computed
@@ -131,9 +136,11 @@ impl Engine {
                 {
                     continue;
                 }
+
                 if waits_for.contains(&execution.id) {
                     continue;
                 }
+
                 let Next {
                     records,
                     calls,
@@ -144,6 +151,7 @@ impl Engine {
                     wake = Some(wake.map_or(overdue, |wake| wake.min(overdue)));
                     steps.push(EngineAction::Perform(Box::new(call)));
                 }
+
                 execution.evaluate_at = if records.is_empty() {
                     wake.unwrap_or(NEVER)
                 } else {
@@ -163,6 +171,7 @@ impl Engine {
                 {
                     continue;
                 }
+
                 let armed = context.armed || !matches!(obligation.owed.op, Op::Database(_));
                 context.plan = plan && armed && !not_due.contains_key(&obligation.id.0);
                 context.open = open && armed;
@@ -174,10 +183,12 @@ impl Engine {
                 if records.is_empty() {
                     records.extend(never(obligation));
                 }
+
                 for (_, call) in calls {
                     wake = Some(obligation.in_flight.send(&call, mono));
                     steps.push(EngineAction::Perform(Box::new(call)));
                 }
+
                 obligation.evaluate_at = if records.is_empty() {
                     wake.unwrap_or(NEVER)
                 } else {
@@ -187,6 +198,7 @@ impl Engine {
                 batch.extend(records.into_iter().map(|record| (None, now.wall, record)));
             }
         }
+
         // With nothing to write, a failed store is tried with an empty batch.
         let trial = may_append && self.store != StoreHealth::Fine;
         if !batch.is_empty() || trial {
@@ -198,6 +210,7 @@ impl Engine {
             ));
             self.batch = Some(batch);
         }
+
         steps
     }
 
@@ -229,16 +242,19 @@ impl Engine {
                 }) => Some(id.clone()),
                 _ => None,
             };
+
             if let Err(why) = self.fold(stamp, record, true, now) {
                 let fault = Implausible { index, why };
                 self.fault = Some(fault.clone());
                 return Err(fault);
             }
+
             done.extend(receipt.map(|receipt| Done {
                 receipt,
                 execution: about,
             }));
         }
+
         Ok(done)
     }
 
@@ -267,6 +283,7 @@ impl Engine {
                 self.late.push(*owes);
             }
         }
+
         receipts.extend(self.asked.drain(..).map(|(receipt, _)| receipt));
         self.questions.clear();
         self.claims
@@ -282,6 +299,7 @@ impl Engine {
         if self.fault.is_some() {
             return None;
         }
+
         let wake_times = self
             .executions
             .values()
@@ -302,6 +320,7 @@ impl Engine {
                 .filter(|at| *at > Mono::default() && *at < NEVER)
                 .min();
         }
+
         match &self.store {
             StoreHealth::Failing { until, .. } if *until > self.advanced => Some(*until),
             _ => wake_times.chain(asked).filter(|at| *at < NEVER).min(),
@@ -341,6 +360,7 @@ impl Engine {
         let Subject::Stage { execution, stage } = &owes.of else {
             return false;
         };
+
         let execution = execution
             .number()
             .and_then(|number| self.executions.get(&number));
@@ -378,6 +398,7 @@ impl Engine {
                 later.push_back((receipt, record));
                 continue;
             }
+
             let question = self.questions.remove(&receipt);
             if let Record::Order(order) = &record
                 && let Err(refusal) = self
@@ -387,10 +408,12 @@ impl Engine {
                 steps.push(EngineAction::Refuse(receipt, refusal));
                 continue;
             }
+
             ordered.extend(about);
             octets += octets_of(&record, self.batch_max.1);
             batch.push((Some(receipt), at, record));
         }
+
         self.asked = later;
     }
 }

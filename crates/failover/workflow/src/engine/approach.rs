@@ -33,6 +33,7 @@ impl Engine {
             } else {
                 Approach::In(Duration::ZERO)
             };
+
             let ahead = execution.main().filter(|stage| !stage.is_settled());
             let dials = ahead.filter_map(|stage| match &stage.plan.op {
                 Op::Dial(dial) if dial.lasts.is_none() => Some(dial),

@@ -53,6 +53,7 @@ impl Engine {
         let Claim::Execution(id) = self.claims.get(&Claimed::Cluster(cluster.to_owned()))? else {
             return None;
         };
+
         let execution: &Execution = self.executions.get(&id.number()?)?;
         let proceeds = self.held.is_none() && self.disarmed.is_none() && !execution.held();
         let mut own = execution.stages.iter().filter(|it| {

@@ -43,9 +43,11 @@ impl Engine {
                     return Err("an execution as a whole owes nothing".to_owned());
                 }
             };
+
             let obligation = Obligation::new(owed, execution, stage, stamp, now);
             self.obligations.insert(obligation.id, obligation);
         }
+
         let of = match &record {
             Record::Started(_) | Record::Settled(_) => None,
             Record::Intent(intent) => Some(intent.of.clone()),
@@ -54,11 +56,13 @@ impl Engine {
             Record::Expired(expired) => Some(expired.of.clone()),
             Record::Owes(owes) => Some(owes.of.clone()),
         };
+
         match (of, record) {
             (None, Record::Started(started)) => {
                 if let Some(mark) = mark_of(&started) {
                     self.mark(mark);
                 }
+
                 let execution = Execution::new(*started, stamp, now);
                 for what in claimed(&execution.plan, execution.returned.as_ref()) {
                     let claim = Claim::Execution(execution.id.clone());
@@ -69,6 +73,7 @@ impl Engine {
                         ));
                     }
                 }
+
                 self.starting = self.starting.saturating_sub(1);
                 self.executions.insert(stamp.token.index, execution);
                 Ok(())
@@ -78,12 +83,14 @@ impl Engine {
                 let Some(obligation) = self.obligations.get_mut(&id) else {
                     return Err(format!("there is no obligation {id}"));
                 };
+
                 if obligation
                     .fold(stamp, &record, now)
                     .map_err(|illegal| illegal.to_string())?
                 {
                     self.close(id);
                 }
+
                 Ok(())
             }
             (Some(Subject::Execution(id) | Subject::Stage { execution: id, .. }), record) => {
@@ -100,6 +107,7 @@ impl Engine {
                         for (cluster, promotion) in promotions {
                             self.note_promotion(cluster, promotion);
                         }
+
                         self.watch(number);
                         Ok(())
                     }
@@ -124,6 +132,7 @@ impl Engine {
         }) else {
             return;
         };
+
         let execution = met
             .execution
             .number()
@@ -173,10 +182,12 @@ impl Engine {
                 self.claims.remove(&what);
             }
         }
+
         self.watch(number);
         for (cluster, promotion) in view.promotions() {
             self.note_promotion(cluster.to_owned(), promotion);
         }
+
         view.ended = Some(stamp.at);
         self.note_end(number, &view);
         self.settled.insert(number, view);
@@ -185,6 +196,7 @@ impl Engine {
             self.settled.pop_first();
             self.settled_by.pop_first();
         }
+
         Ok(())
     }
 }

@@ -67,6 +67,7 @@ impl Engine {
             .filter(|execution| execution.id == late.execution)?;
         let position = execution.position(&late.stage)?;
         let stage = &execution.stages[position];
+
         // A restored store can give the same index to another call.
         let is_other = matches!(stage.phase, Phase::Running { intent } if intent != late.token);
         let is_open =

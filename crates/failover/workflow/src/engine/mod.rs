@@ -193,6 +193,7 @@ impl Engine {
         for mark in marks {
             engine.mark(mark);
         }
+
         for Replayed {
             stamp,
             record,
@@ -207,10 +208,12 @@ impl Engine {
                 );
                 return Err(Implausible { index, why });
             }
+
             engine
                 .fold(stamp, record, open, now)
                 .map_err(|why| Implausible { index, why })?;
         }
+
         Ok(engine)
     }
 
@@ -250,6 +253,7 @@ impl Engine {
         if let Some(why) = self.closed(gate) {
             return Err(Refusal::Closed(why));
         }
+
         if let Cause::Flip {
             region, generation, ..
         } = &cause
@@ -265,6 +269,7 @@ impl Engine {
                 generation: ran,
             });
         }
+
         if let Err(refusal) = self.admits(&plan, gate) {
             if let (Refusal::Busy { .. }, Cause::Flip { region, health, .. }) = (&refusal, &cause) {
                 self.mark_blocking(&plan, region);
@@ -274,6 +279,7 @@ impl Engine {
             }
             return Err(refusal);
         }
+
         self.accept(plan, cause, None, rng)
     }
 
@@ -288,10 +294,12 @@ impl Engine {
         if self.executions.len() + self.starting >= EXECUTIONS_MAX {
             return Err(Refusal::Full);
         }
+
         for what in claimed(&plan, returned.as_ref()) {
             self.claims
                 .insert(what, Claim::Starting(plan.workflow.clone()));
         }
+
         self.starting += 1;
         let tag = (0..4)
             .map(|_| char::from(TAG_LETTERS[rng.usize(..TAG_LETTERS.len())]))
@@ -329,6 +337,7 @@ impl Engine {
         if call.token.epoch != self.epoch {
             return OutcomeReceipt::Late;
         }
+
         let paying = self
             .obligations
             .values_mut()
@@ -341,6 +350,7 @@ impl Engine {
                 OutcomeReceipt::Late
             };
         }
+
         let execution = call
             .execution
             .number()
@@ -348,6 +358,7 @@ impl Engine {
         let Some(execution) = execution.filter(|execution| execution.id == call.execution) else {
             return OutcomeReceipt::Late;
         };
+
         let stage = execution
             .stages
             .iter_mut()
@@ -359,6 +370,7 @@ impl Engine {
             execution.evaluate_at = Mono::default();
             return OutcomeReceipt::Taken;
         }
+
         // The answer is too late for the stage, but its obligations must still be met.
         if let Outcome::Applied {
             owed: Some(owed),
@@ -377,6 +389,7 @@ impl Engine {
                 owed,
             }));
         }
+
         OutcomeReceipt::Late
     }
 
@@ -405,6 +418,7 @@ impl Engine {
         let Subject::Execution(id) = &of else {
             return Ok(of);
         };
+
         let execution = id.number().and_then(|number| self.executions.get(&number));
         match execution.filter(|execution| execution.id == *id) {
             Some(execution) if what.is_for_a_stage() => {
@@ -473,6 +487,7 @@ impl Engine {
                 });
             }
         }
+
         Ok(())
     }
 

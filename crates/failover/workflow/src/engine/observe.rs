@@ -66,11 +66,13 @@ impl Engine {
                 execution.observe(&seen, now);
             }
         }
+
         if self.seen != seen {
             self.obligations
                 .values_mut()
                 .for_each(|open| open.evaluate_at = open.evaluate_at.min(now));
         }
+
         self.seen = seen;
     }
 
@@ -83,6 +85,7 @@ impl Engine {
         } else {
             self.watched.remove(&number)
         };
+
         let own = self
             .obligations
             .values_mut()
@@ -106,6 +109,7 @@ impl Engine {
         let Op::Database(fence) = &open.owed.op else {
             return Due::Now;
         };
+
         // An attempt fences the writers that it reaches. The obligation's newer token would make
         // that attempt stale.
         let execution = open
@@ -121,9 +125,11 @@ impl Engine {
         {
             return Due::Later;
         }
+
         let Some(left) = self.left(open, &fence.cluster) else {
             return Due::Now;
         };
+
         // Another region accepts writes, so the old writer must be fenced, regardless of who
         // promoted the new one.
         let nodes = self.seen.databases.get(&fence.cluster);
@@ -133,11 +139,13 @@ impl Engine {
         if !left.over {
             return Due::Later;
         }
+
         if !left.may_have_moved
             || still_writes(&self.seen, &fence.cluster, left.to.as_deref(), now).is_some()
         {
             return Due::Never(format!("the writer of `{}` was not moved", fence.cluster));
         }
+
         if nodes.is_some() {
             Due::Later
         } else {
@@ -163,6 +171,7 @@ impl Engine {
                 to: Some(to.to_owned()),
             });
         }
+
         let view = self.settled.get(&number)?;
         let deferred = view
             .stages
@@ -176,6 +185,7 @@ impl Engine {
         if !deferred || moved.done.is_some() || moved.promotion.is_some() {
             return None;
         }
+
         Some(Left {
             over: true,
             may_have_moved: true,

@@ -47,6 +47,7 @@ impl Engine {
         if let Some(fault) = &self.fault {
             return Err(Refusal::Closed(fault.to_string()));
         }
+
         let of = self.asking(&order.of, order.what, question)?;
         let order = ExecutionOrder {
             of: self.meant(of, order.what)?,
@@ -55,6 +56,7 @@ impl Engine {
         if question.is_none() || !self.awaits_retry(&order) {
             self.fits(&order)?;
         }
+
         Ok(order)
     }
 
@@ -64,6 +66,7 @@ impl Engine {
         let Subject::Stage { execution, stage } = &order.of else {
             return false;
         };
+
         let execution = if order.what == OrderVerb::Approve && self.held.is_none() {
             self.open_execution(execution)
         } else {
@@ -114,6 +117,7 @@ impl Engine {
         let Subject::Stage { execution, stage } = of else {
             return 1;
         };
+
         let stage = self
             .open_execution(execution)
             .and_then(|it| Some(&it.stages[it.position(stage)?]));

@@ -63,10 +63,12 @@ impl Engine {
         let execution = self.execution_of(call).filter(|it| it.is_provisional())?;
         let source = &execution.plan.deactivate;
         let node = database.nodes.get(source)?;
+
         // A region that recovers layer by layer flips again after its writer is back.
         let lost_at = lost_at(source)?.min(execution.started);
         let has_just_returned =
             node.since > lost_at && now.since(node.seen) < LASTING_IN_A_LOST_REGION;
+
         // Only once, or a writer that comes and goes would delay the failover for ever.
         let may_yield = !execution.stages.iter().any(|stage| stage.has_yielded);
         (may_yield && (has_just_returned || !node.role.answers())).then(|| source.clone())
@@ -116,6 +118,7 @@ impl Execution {
         if !self.is_provisional() {
             return None;
         }
+
         let by = By::daemon(&self.describe_early_end(why));
         let order = ExecutionOrder {
             of: Subject::Execution(self.id.clone()),

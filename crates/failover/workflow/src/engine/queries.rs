@@ -91,6 +91,7 @@ impl Engine {
                 return found;
             }
         }
+
         let fits = |id: &ExecutionId, workflow: &str| {
             id.0 == name
                 || id.0.rsplit_once('-').is_some_and(|(head, _)| head == name)
@@ -104,6 +105,7 @@ impl Engine {
         if let Some(execution) = live {
             return Some(self.view(execution, now));
         }
+
         self.settled
             .values()
             .rev()

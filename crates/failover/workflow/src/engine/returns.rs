@@ -49,17 +49,21 @@ impl Engine {
                 generation,
             });
         }
+
         // The promotion on record may be outdated while role changes are disarmed, whichever stages
         // the plan has.
         if let Some(why) = self.closed(gate).or_else(|| self.disarmed.clone()) {
             return Err(Refusal::Closed(why));
         }
+
         self.unclaimed(claimed(&plan, self.parallel_returns.then_some(&returned)))?;
+
         // The promotion may be waiting for this very standby. The rejoin itself tests that the
         // writer can commit.
         if !self.awaits_standbys(&returned.cluster) {
             self.unclaimed([Claimed::Cluster(returned.cluster.clone())])?;
         }
+
         let Return {
             cluster, region, ..
         } = &returned;
@@ -67,6 +71,7 @@ impl Engine {
             "{region} does not follow the writer of `{cluster}` in {}",
             plan.deactivate
         );
+
         // Earlier releases could not read another kind of cause.
         let cause = Cause::Person(By::trigger(why));
         self.accept(plan, cause, Some(returned), rng)
@@ -98,6 +103,7 @@ impl Engine {
             else {
                 continue;
             };
+
             let why = format!(
                 "it gives way to `{}`, because {lost} is lost",
                 failover.workflow

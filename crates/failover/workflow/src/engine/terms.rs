@@ -200,6 +200,7 @@ pub(super) fn mark_of(started: &Started) -> Option<Mark> {
     if let Some(returned) = &started.returned {
         return Some(returned.mark(&started.plan.workflow));
     }
+
     let (region, generation) = match &started.cause {
         Cause::Flip {
             region, generation, ..
@@ -239,6 +240,7 @@ pub(super) fn clipped(mut outcome: Outcome) -> Outcome {
             text.push('…');
         }
     };
+
     match &mut outcome {
         Outcome::Applied {
             detail,
@@ -259,6 +261,7 @@ pub(super) fn clipped(mut outcome: Outcome) -> Outcome {
         | Outcome::Stale { reason } => clip(reason),
         Outcome::Ask { question, .. } => clip(question),
     }
+
     outcome
 }
 

@@ -39,6 +39,7 @@ impl Engine {
                     else {
                         return None;
                     };
+
                     let in_flight = &pair[1].in_flight;
                     let waits = in_flight.overdue(intent.index).is_some()
                         && in_flight.answer(intent.index).is_none();

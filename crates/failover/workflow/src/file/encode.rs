@@ -156,12 +156,14 @@ fn url(before: &str, value: &str, trust: Trust) -> Result<String, String> {
     if before.contains(['?', '#']) {
         return Ok(percent(value, b",/:@"));
     }
+
     if !before
         .split_once("://")
         .is_some_and(|(_, rest)| rest.contains('/'))
     {
         return unquoted(value, trust, "the host of a URL");
     }
+
     // No encoding helps here: a URL's parser removes `%2e%2e` as it removes `..`.
     if value
         .split('/')
@@ -172,6 +174,7 @@ fn url(before: &str, value: &str, trust: Trust) -> Result<String, String> {
                 .to_owned(),
         );
     }
+
     if trust == Trust::Caller && (value.is_empty() || value.contains('/')) {
         let why =
             "is used in the path of a URL, so a webhook may not leave it empty or give it a `/`";
@@ -179,6 +182,7 @@ fn url(before: &str, value: &str, trust: Trust) -> Result<String, String> {
             "{why}. To allow that, give the parameter a `pattern`"
         ));
     }
+
     Ok(percent(value, b"+,/:=@"))
 }
 
@@ -233,6 +237,7 @@ fn open_quote(text: &str, quotes: &[char]) -> Option<char> {
             _ => {}
         }
     }
+
     open
 }
 
@@ -283,6 +288,7 @@ mod tests {
                 );
                 accepted += 1;
             }
+
             let url = fill("https://h/?a=", "&b=1").unwrap();
             let pairs: Vec<(String, String)> = url.query_pairs().into_owned().collect();
             assert_eq!(
@@ -296,6 +302,7 @@ mod tests {
                 );
             }
         }
+
         assert!(accepted > 1000, "{accepted}");
     }
 

@@ -29,6 +29,7 @@ impl Parser<'_> {
                 is_valid = false;
             }
         }
+
         let mut needs: Vec<Vec<usize>> = Vec::with_capacity(drafts.len());
         for (position, draft) in drafts.iter().enumerate() {
             needs.push(match &draft.needs {
@@ -55,13 +56,16 @@ impl Parser<'_> {
                             }
                         }
                     }
+
                     found
                 }
             });
         }
+
         let mut failed: Vec<Vec<usize>> = Vec::with_capacity(drafts.len());
         for draft in &drafts {
             let at = |name: &str| main.iter().position(|known| known == name);
+
             // A stage has also failed if its result could not be verified.
             let both = |name: &str| [at(name), at(&format!("{name}.verify"))];
             failed.push(
@@ -80,12 +84,14 @@ impl Parser<'_> {
                     .maybe_help(help);
             }
         }
+
         for position in 0..drafts.len() {
             for need in wave_before(&drafts, position) {
                 if !needs[position].contains(&need) {
                     needs[position].push(need);
                 }
             }
+
             // A stage must wait for the stages whose failure it tests, and for the verification of
             // the stages that it needs.
             let mut after = if last {
@@ -101,6 +107,7 @@ impl Parser<'_> {
                 }
             }
         }
+
         if let Some(cycle) = cycle(&needs) {
             let names: Vec<_> = cycle
                 .iter()
@@ -124,6 +131,7 @@ impl Parser<'_> {
                 );
             is_valid = false;
         }
+
         let mut stages = Vec::with_capacity(drafts.len());
         for ((mut draft, needs), failed) in drafts.into_iter().zip(needs).zip(failed) {
             draft.when.only.failed = failed;
@@ -135,6 +143,7 @@ impl Parser<'_> {
                 is_valid = false;
                 continue;
             };
+
             let name = draft.name.value;
             let place = draft.name.place;
             let Draft {
@@ -158,6 +167,7 @@ impl Parser<'_> {
             };
             stages.push((stage, hints));
         }
+
         is_valid.then_some(stages)
     }
 }
@@ -182,6 +192,7 @@ fn wave_before(drafts: &[Draft], position: usize) -> impl Iterator<Item = usize>
         }
         None => None,
     };
+
     (0..drafts.len()).filter(move |at| wave.is_some() && drafts[*at].wave == wave)
 }
 
@@ -193,6 +204,7 @@ fn cycle(needs: &[Vec<usize>]) -> Option<Vec<usize>> {
         Open,
         Done,
     }
+
     fn visit(
         at: usize,
         needs: &[Vec<usize>],
@@ -207,6 +219,7 @@ fn cycle(needs: &[Vec<usize>]) -> Option<Vec<usize>> {
             }
             Mark::New => {}
         }
+
         marks[at] = Mark::Open;
         path.push(at);
         let found = needs[at]
@@ -216,6 +229,7 @@ fn cycle(needs: &[Vec<usize>]) -> Option<Vec<usize>> {
         marks[at] = Mark::Done;
         found
     }
+
     let mut marks = vec![Mark::New; needs.len()];
     (0..needs.len()).find_map(|at| visit(at, needs, &mut marks, &mut Vec::new()))
 }

@@ -22,6 +22,7 @@ pub(super) fn hash<'w>(workflow: &'w Workflow, config: &Config) -> String {
         #[serde(skip_serializing_if = "Vec::is_empty")]
         finally: Vec<StageContent<'a>>,
     }
+
     #[derive(Serialize)]
     struct StageContent<'a> {
         name: &'a str,
@@ -37,6 +38,7 @@ pub(super) fn hash<'w>(workflow: &'w Workflow, config: &Config) -> String {
         #[serde(skip_serializing_if = "Option::is_none")]
         rollback: Option<serde_json::Value>,
     }
+
     let name = |region: &RegionId| config.regions.name(*region).to_string();
     let spec = |spec: &Spec| spec.hashed(config);
     let stage = |stage: &'w Stage| StageContent {
@@ -52,6 +54,7 @@ pub(super) fn hash<'w>(workflow: &'w Workflow, config: &Config) -> String {
         when: (stage.when != Condition::default()).then(|| format!("{:?}", stage.when)),
         rollback: stage.rollback.as_ref().map(spec),
     };
+
     let content = Content {
         name: &workflow.name,
         form: workflow.form,

@@ -109,6 +109,7 @@ fn roles(workflow: &Workflow, config: &Config, diagnostics: &mut Diagnostics) {
     let Some(changing) = workflow.stages.iter().find(changes) else {
         return;
     };
+
     if config.sites.len() > 1 && config.store.etcd.is_none() {
         diagnostics
             .error(
@@ -125,6 +126,7 @@ fn roles(workflow: &Workflow, config: &Config, diagnostics: &mut Diagnostics) {
                  workflow, with a configuration whose `sites` lists it alone",
             );
     }
+
     if workflow
         .stages
         .iter()
@@ -132,6 +134,7 @@ fn roles(workflow: &Workflow, config: &Config, diagnostics: &mut Diagnostics) {
     {
         return;
     }
+
     let dialled = workflow
         .stages
         .iter()
@@ -179,6 +182,7 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
         );
         return;
     }
+
     for trigger in &use_.when {
         let wish = Wish::of(trigger);
         let moves = possible(workflow, wish, config);
@@ -186,6 +190,7 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
             report_trigger_without_move(workflow, use_, trigger, config, diagnostics);
             continue;
         }
+
         let region = config.regions.name(trigger.region);
         let starts = format!("when {region} turns {}", trigger.describe_turns());
         let mut found = Diagnostics::default();
@@ -221,6 +226,7 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
                 }
             }
         }
+
         // For a return without `activate`, the first release checked the wrong direction and
         // accepted such files: they get warnings only.
         if trigger.leaves() || trigger.activate.is_some() {
@@ -233,9 +239,11 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
             });
         }
     }
+
     for trigger in &use_.returns {
         super::returns::lint(workflow, trigger, config, diagnostics);
     }
+
     if use_.when.is_empty() && use_.returns.is_empty() {
         check_manual_moves(workflow, use_, config, diagnostics);
     }
@@ -297,6 +305,7 @@ fn check_manual_moves(
             Err(why) => failed.push((ends, why)),
         }
     }
+
     let fatal = failed.len() == tried;
     for (ends, why) in failed {
         let stage = why
@@ -311,6 +320,7 @@ fn check_manual_moves(
             diagnostics.warn(stage, message).maybe_help(why.help);
         }
     }
+
     if wrong
         .iter()
         .all(|wrong| wrong.iter().any(|wrong| wrong.harms))
@@ -341,12 +351,14 @@ fn possible(workflow: &Workflow, wish: Wish, config: &Config) -> Vec<Ends> {
             (None, TargetChoice::FirstFit(order)) => order.clone(),
             (None, TargetChoice::Asked) => Vec::new(),
         };
+
         let to = to.into_iter().filter(|activate| *activate != deactivate);
         moves.extend(to.map(|activate| Ends {
             activate,
             deactivate,
         }));
     }
+
     moves
 }
 
@@ -367,6 +379,7 @@ fn consistent(workflow: &Workflow, plan: &Plan, diagnostics: &mut Diagnostics) {
             if earlier.cluster != database.cluster {
                 continue;
             }
+
             let cluster = &database.cluster;
             let region = &database.region;
             match (earlier.role, database.role) {
@@ -392,6 +405,7 @@ fn consistent(workflow: &Workflow, plan: &Plan, diagnostics: &mut Diagnostics) {
             }
         }
     }
+
     let demoted: BTreeSet<&str> = databases
         .iter()
         .filter(|(database, _)| database.role == DatabaseRole::Reader)
@@ -401,12 +415,14 @@ fn consistent(workflow: &Workflow, plan: &Plan, diagnostics: &mut Diagnostics) {
         let Op::Dial(dial) = &planned.op else {
             continue;
         };
+
         let mut later = plan.stages[position + 1..].iter().map(|later| &later.op);
         if later
             .any(|later| matches!(later, Op::Dial(later) if later.services().eq(dial.services())))
         {
             continue;
         }
+
         for (region, share) in &dial.shares {
             if *share > 0 && demoted.contains(region.as_str()) {
                 diagnostics
@@ -451,13 +467,16 @@ fn order(workflow: &Workflow, hints: &[Hints], config: &Config, diagnostics: &mu
                 .help("the old writer is fenced before the promotion whatever the order; confirm \
                        this order with `needs`, or demote first");
         }
+
         let Spec::Dial { shares, .. } = &stage.spec else {
             continue;
         };
+
         for (at, promote) in workflow.stages.iter().enumerate() {
             let Some((_, DatabaseRole::Writer, side)) = database(promote) else {
                 continue;
             };
+
             let sent = match (shares, side) {
                 (Shares::All(to) | Shares::Part(to, _), side) => *to == side,
                 (Shares::Percent(shares), Side::Region(region)) => {
@@ -465,6 +484,7 @@ fn order(workflow: &Workflow, hints: &[Hints], config: &Config, diagnostics: &mu
                 }
                 (Shares::Percent(_), _) => true,
             };
+
             if sent && !ancestors.contains(&at) {
                 diagnostics
                     .warn(
@@ -502,6 +522,7 @@ fn unobservable(stage: &Stage, diagnostics: &mut Diagnostics) {
     if stage.policy.on_failure == OnFailure::Continue {
         return;
     }
+
     if recovery(op) == Recovery::Ask {
         diagnostics
             .warn(
@@ -521,10 +542,12 @@ fn unobservable(stage: &Stage, diagnostics: &mut Diagnostics) {
 fn too_long(stage: &Stage, hints: &Hints, diagnostics: &mut Diagnostics) {
     // A wait is one long attempt by default, and a default deserves no warning.
     let waits = matches!(&stage.spec, Spec::Fixed(Op::Wait(_))) && !hints.written.attempt_timeout;
+
     // An approval asks once.
     if !hints.written.limits || waits || matches!(&stage.spec, Spec::Fixed(Op::Approval(_))) {
         return;
     }
+
     let policy = &stage.policy;
     let retry = &stage.policy.retry;
     let pauses: std::time::Duration = (1..retry.max_attempts).map(|n| retry.ceiling(n)).sum();
@@ -616,15 +639,18 @@ fn credentials(key: Option<&Key>, node: &Node, diagnostics: &mut Diagnostics) {
 
 fn looks_secret(key: Option<&Key>, text: &str) -> bool {
     let text = text.trim();
+
     // `${…}` is filled in at admission, with values that are not secret.
     if text.is_empty() || text.contains("${") {
         return false;
     }
+
     let by_start = SECRET_STARTS.iter().any(|start| {
         // A message may begin with such a word; a credential has no spaces.
         text.strip_prefix(start)
             .is_some_and(|rest| rest.len() >= 8 && !rest.contains(char::is_whitespace))
     });
+
     // `--password=…`, `token=…`
     let by_argument = text
         .split_once('=')

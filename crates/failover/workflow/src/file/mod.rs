@@ -107,6 +107,7 @@ fn parse_with(
             .iter()
             .for_each(|key| key.warn(&mut diagnostics));
     }
+
     let (workflow, warnings) = diagnostics.unless_fatal(workflow)?;
     Ok((workflow, warnings.sorted()))
 }
@@ -250,6 +251,7 @@ impl Parser<'_> {
                 }
             }
         };
+
         if file.version.value != 1 {
             self.diagnostics
                 .error(
@@ -259,6 +261,7 @@ impl Parser<'_> {
                 .help("write `version: 1`");
             return None;
         }
+
         let of_entry = self.use_.name.clone().map(|value| Placed {
             value,
             place: self.use_.place.clone(),
@@ -276,6 +279,7 @@ impl Parser<'_> {
                 }
             }
         };
+
         self.check_name(&name, "a workflow");
         let drafts = self.stages(&file.stages, form, &file.defaults, false);
         let names: Vec<String> = drafts
@@ -297,6 +301,7 @@ impl Parser<'_> {
                 .map(|(stage, _)| stage.policy.timeout)
                 .sum(),
         };
+
         let (stages, mut hints): (Vec<Stage>, Vec<lint::Hints>) = stages.into_iter().unzip();
         let (finally, more): (Vec<Stage>, Vec<lint::Hints>) = last.into_iter().unzip();
         hints.extend(more);
@@ -330,6 +335,7 @@ impl Parser<'_> {
         let Value::Map(entries) = &node.value else {
             return node.clone();
         };
+
         let mut kept = Vec::new();
         for (key, value) in entries {
             if keys.contains(&key.text.as_str()) {
@@ -343,6 +349,7 @@ impl Parser<'_> {
                 kept.push((key.clone(), value.clone()));
             }
         }
+
         Node {
             place: node.place.clone(),
             value: Value::Map(kept),
@@ -378,12 +385,14 @@ impl Parser<'_> {
                 return Vec::new();
             }
         };
+
         if listed.is_empty() {
             self.diagnostics.error(
                 &stages.place,
                 "there are no stages: the workflow would do nothing",
             );
         }
+
         if listed.len() > STAGES_MAX {
             self.diagnostics.error(
                 &stages.place,
@@ -391,6 +400,7 @@ impl Parser<'_> {
             );
             return Vec::new();
         }
+
         let mut drafts: Vec<Draft> = Vec::new();
         for (key, node) in listed {
             let above = drafts
@@ -403,6 +413,7 @@ impl Parser<'_> {
                     .flatten(),
             );
         }
+
         drafts
     }
 
@@ -429,6 +440,7 @@ impl Parser<'_> {
                     .help("give the stage another name");
             }
         }
+
         for stage in finally
             .iter()
             .filter(|last| stages.iter().any(|stage| stage.name == last.name))
@@ -465,6 +477,7 @@ impl Parser<'_> {
                 stage
             }
         };
+
         let name = match (key, stage.name) {
             (Some(key), None) => Placed {
                 value: key.text.clone(),
@@ -485,6 +498,7 @@ impl Parser<'_> {
                 return None;
             }
         };
+
         self.check_name(&name, "a stage");
         let directory = self.use_.file.parent().unwrap_or(Path::new(""));
         let mut reader = Reader {
@@ -520,6 +534,7 @@ impl Parser<'_> {
                     )
                     .help("leave out `runs_on`");
             }
+
             let is_of_one_host = |cluster| !self.config.clusters[cluster].kind.rejoins_by_region();
             reader.runs_on(
                 name,
@@ -527,6 +542,7 @@ impl Parser<'_> {
                 matches!(spec, Some(Spec::Rejoin { cluster, .. }) if is_of_one_host(cluster)),
             );
         }
+
         self.check_cleanup_stage(
             &stage.agent,
             stage.rollback.as_ref(),
@@ -546,6 +562,7 @@ impl Parser<'_> {
                      the `stages`",
                 );
         }
+
         let limits = Limits {
             timeout: stage.timeout,
             attempt_timeout: stage.attempt_timeout,
@@ -598,6 +615,7 @@ impl Parser<'_> {
             .into_iter()
             .chain(stage.rollback.and_then(|undo| undo.spec))
             .collect();
+
         // The stages of a wave do not wait for each other.
         let wave = stage.wave.map(|wave| wave.value);
         let needs = stage.needs.or(wave.map(|_| Vec::from_iter(above)));
@@ -654,6 +672,7 @@ impl Parser<'_> {
                 )
                 .help(Agent::names(|agent| agent.may_clean_up, "or"));
         }
+
         if last
             && let Some(on_failure) = on_failure
             && matches!(on_failure.value, OnFailure::Abort | OnFailure::Rollback)
@@ -665,6 +684,7 @@ impl Parser<'_> {
                 )
                 .help("`continue`, which is the default there, or `pause`");
         }
+
         if last && let Some(undo) = rollback {
             self.diagnostics.error(
                 &undo.agent.place,
@@ -691,6 +711,7 @@ impl Parser<'_> {
         if self.config.regions.len() == 2 {
             return TargetChoice::Other;
         }
+
         // Candidates are the regions that serve every service dialled to the activated region, in
         // the order that the first of these services prefers. Only a `failover` policy has an
         // order.
@@ -703,6 +724,7 @@ impl Parser<'_> {
                 }
             )
         };
+
         let dialled = stages.iter().filter(|stage| follows(&stage.spec));
         let mut services = dialled
             .flat_map(|stage| stage.spec.services())
@@ -710,9 +732,11 @@ impl Parser<'_> {
         let Some(mut order) = services.next().and_then(|service| service.policy.order()) else {
             return TargetChoice::Asked;
         };
+
         for service in services {
             order.retain(|region| service.regions.contains(region));
         }
+
         TargetChoice::FirstFit(order)
     }
 
@@ -737,6 +761,7 @@ fn lift_name(node: Node, key: Option<&Key>) -> (Option<Placed<String>>, Node) {
     else {
         return (None, node);
     };
+
     let at = if key.is_none() {
         entries.iter().position(|(key, _)| key.text == "name")
     } else {

@@ -52,6 +52,7 @@ pub(super) fn read(
     for (name, text) in &use_.parameters {
         set(&mut parameters, name, text, None, &use_.place, diagnostics);
     }
+
     for (name, text) in given.values {
         set(
             &mut parameters,
@@ -62,6 +63,7 @@ pub(super) fn read(
             diagnostics,
         );
     }
+
     parameters
 }
 
@@ -81,6 +83,7 @@ fn declared(tree: &Node, diagnostics: &mut Diagnostics) -> Parameters {
             &[]
         }
     };
+
     for (name, default) in entries {
         let fine = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
         if template::PLACEHOLDERS.contains(&name.text.as_str())
@@ -97,6 +100,7 @@ fn declared(tree: &Node, diagnostics: &mut Diagnostics) -> Parameters {
                     "letters, digits, `-` and `_`; and not one of {others}"
                 ));
         }
+
         let (default, pattern) = match default
             .get("pattern")
             .map(|_| read_as(default, diagnostics))
@@ -105,6 +109,7 @@ fn declared(tree: &Node, diagnostics: &mut Diagnostics) -> Parameters {
             Some(None) => continue,
             None => (default.clone(), None),
         };
+
         match default.value {
             Value::Text(_) | Value::Int(_) | Value::Float(_) | Value::Bool(_) => {
                 parameters.insert(
@@ -132,6 +137,7 @@ fn declared(tree: &Node, diagnostics: &mut Diagnostics) -> Parameters {
             }
         }
     }
+
     parameters
 }
 
@@ -179,6 +185,7 @@ fn set(
         diagnostics.error(by, message).maybe_help(near);
         return;
     };
+
     match (like(&parameter.value, text), &parameter.pattern) {
         (Err(kind), _) => {
             diagnostics.error(
@@ -208,6 +215,7 @@ fn set(
                     trust
                 }
             });
+
             // Numbers and booleans mean the same in every format.
             let trust = if matches!(value, Value::Text(_)) {
                 trust
@@ -260,6 +268,7 @@ pub(super) fn fill(
                     let Some((trust, usual)) = &parameter.given else {
                         return Some(value);
                     };
+
                     Some(place.encode(before, &value, *trust).unwrap_or_else(|why| {
                         diagnostics.error(&node.place, format!("parameter `{name}` {why}"));
                         // The refused value could cause further, misleading errors.

@@ -37,6 +37,7 @@ impl Parser<'_> {
             },
             _ => None,
         };
+
         let timeout = match (&stage.timeout, &defaults.timeout) {
             (Some(written), _) => {
                 let timeout = self.span(written, "timeout");
@@ -50,6 +51,7 @@ impl Parser<'_> {
                         ),
                     );
                 }
+
                 timeout
             }
             (None, default) => {
@@ -61,6 +63,7 @@ impl Parser<'_> {
                 })
             }
         };
+
         let attempt_timeout = match (&stage.attempt_timeout, &defaults.attempt_timeout) {
             (Some(written), _) => {
                 let attempt = self.span(written, "attempt_timeout");
@@ -75,6 +78,7 @@ impl Parser<'_> {
                         ),
                     );
                 }
+
                 if let Some(span) = elapsed.filter(|span| *span > attempt) {
                     self.diagnostics.error(
                         &written.place,
@@ -85,6 +89,7 @@ impl Parser<'_> {
                         ),
                     );
                 }
+
                 attempt
             }
             // A wait is one long attempt.
@@ -92,6 +97,7 @@ impl Parser<'_> {
             (None, Some(default)) => self.span(default, "attempt_timeout"),
             (None, None) => ATTEMPT_TIMEOUT,
         };
+
         let on_failure = stage
             .on_failure
             .unwrap_or(match (agent, defaults.on_failure, form) {
@@ -127,6 +133,7 @@ impl Parser<'_> {
                     .help("1 means: no second attempt");
             }
         }
+
         if let Some(multiplier) = &written.multiplier {
             policy.multiplier = multiplier.value;
             if !(1.0..=MULTIPLIER_MAX).contains(&multiplier.value) {
@@ -134,6 +141,7 @@ impl Parser<'_> {
                 self.diagnostics.error(&multiplier.place, message);
             }
         }
+
         if let Some(interval) = &written.initial_interval {
             policy.initial_interval = self.span(interval, "initial_interval");
         }
@@ -141,6 +149,7 @@ impl Parser<'_> {
             Some(interval) => policy.max_interval = self.span(interval, "max_interval"),
             None => policy.max_interval = policy.max_interval.max(policy.initial_interval),
         }
+
         if policy.max_interval < policy.initial_interval {
             self.diagnostics.error(
                 &written.place,
@@ -151,6 +160,7 @@ impl Parser<'_> {
                 ),
             );
         }
+
         policy.jitter = written.jitter.unwrap_or(policy.jitter);
         policy
     }
@@ -168,6 +178,7 @@ impl Parser<'_> {
                 ),
             );
         }
+
         value.clamp(SPAN_MIN, SPAN_MAX)
     }
 }

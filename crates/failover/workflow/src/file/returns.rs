@@ -24,6 +24,7 @@ pub(super) fn lint(
             .error(&trigger.place, message)
             .help("list them under the cluster's `across`");
     }
+
     for deactivate in writers {
         let plan = match workflow.plan(
             config,

@@ -23,6 +23,7 @@ pub fn schema(reference: &str) -> Value {
     for field in file.fields_mut() {
         field.required &= field.key != "version";
     }
+
     let file = Shape::With(
         Box::new(file),
         json!({"if": {"required": ["version"]}, "else": short_form}),
@@ -33,10 +34,12 @@ pub fn schema(reference: &str) -> Value {
 fn definitions() -> Definitions {
     let mut in_stages = Definitions::from([("stage", shape_of::<shape::Stage>(forms))]);
     in_stages.extend(specs());
+
     // Parameters are filled in before a stage is read, so they can stand for any scalar.
     for shape in in_stages.values_mut() {
         shape.allow_for_scalars(&Shape::Named("parameter"));
     }
+
     let parameter = Shape::matching(
         r"\$\{[^}]+\}",
         "a value of this key's type, or a parameter such as ${name}",

@@ -27,6 +27,7 @@ impl Reader<'_> {
             }) => &empty,
             Some(node) => node,
         };
+
         (agent.definition().bind)(self, node)
     }
 

@@ -42,6 +42,7 @@ impl Reader<'_> {
                 .error(&node.place, "`steps` lead to one region")
                 .help("leave out `shares`; `region` selects a region other than the target");
         }
+
         let percent = &steps.percent;
         let grows = percent.windows(2).all(|pair| pair[0].value < pair[1].value);
         let fits = percent
@@ -55,10 +56,12 @@ impl Reader<'_> {
                      {STEPS_MAX}. The last step, to 100, is added automatically"
                 ));
         }
+
         let mut wait = self.spec(Agent::Wait, Some(&steps.wait), &steps.wait.place)?;
         if let Spec::Fixed(Op::Wait(wait)) = &mut wait {
             wait.step = true;
         }
+
         Some(Steps {
             percent: steps.percent.value,
             wait,
@@ -85,6 +88,7 @@ impl Parser<'_> {
         else {
             return Vec::new();
         };
+
         let serves = [Health::Healthy, Health::Degraded];
         let mut when = dial.when.clone();
         if when.only.health.is_empty() {
@@ -92,9 +96,11 @@ impl Parser<'_> {
         } else {
             when.only.health.retain(|health| serves.contains(health));
         }
+
         if when.only.health.is_empty() {
             return Vec::new();
         }
+
         let on_failure = limits
             .on_failure
             .or(defaults.on_failure)
@@ -138,6 +144,7 @@ impl Parser<'_> {
                 rollback: None,
                 verifies: false,
             };
+
             let part = Spec::Dial {
                 services: services.clone(),
                 shares: Shares::Part(side, percent.value),
@@ -158,10 +165,12 @@ impl Parser<'_> {
                 vec![steps.node.clone()],
             ));
         }
+
         if let Some(first) = drafts.first_mut() {
             first.needs = dial.needs.take();
             first.written.needs = dial.written.needs;
         }
+
         drafts
     }
 }

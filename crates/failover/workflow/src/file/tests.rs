@@ -186,6 +186,7 @@ fn the_article_runs_unchanged() {
     let Provider::Hook(hook) = &capacity.from else {
         panic!()
     };
+
     assert_eq!(
         (capacity.region.as_str(), capacity.percent, hook.capacity),
         ("region-a", 100, Some(40))
@@ -196,6 +197,7 @@ fn the_article_runs_unchanged() {
     let Op::Database(promote) = &plan.stages[1].op else {
         panic!()
     };
+
     assert_eq!(
         (promote.cluster.as_str(), promote.region.as_str()),
         ("petstore", "region-a")
@@ -204,6 +206,7 @@ fn the_article_runs_unchanged() {
     let Op::Database(demote) = &plan.stages[2].op else {
         panic!()
     };
+
     assert_eq!(
         (demote.role, demote.region.as_str()),
         (crate::DatabaseRole::Reader, "region-b")
@@ -211,6 +214,7 @@ fn the_article_runs_unchanged() {
     let Op::Dial(dial) = &plan.stages[3].op else {
         panic!()
     };
+
     assert_eq!(
         (dial.service.as_str(), &dial.shares),
         ("petstore", &[("region-a".to_owned(), 100)].into())
@@ -241,6 +245,7 @@ fn the_shipped_example_loads_without_warnings() {
             ("demote-database", &[1])
         ]
     );
+
     // The same file moves back.
     let back = Wish {
         activate: config.regions.id("eu-west"),
@@ -255,6 +260,7 @@ fn the_shipped_example_loads_without_warnings() {
     let Op::Database(promote) = &plan.stages[1].op else {
         panic!()
     };
+
     assert_eq!(promote.region, "eu-west");
 }
 
@@ -359,6 +365,7 @@ fn defaults_are_those_of_the_form_and_what_is_written_comes_first() {
         (some.retry.multiplier, some.on_failure),
         (2.0, OnFailure::Continue)
     );
+
     // An inherited `attempt_timeout` never exceeds the stage's timeout.
     let short = valid(
         "version: 1\n\
@@ -377,6 +384,7 @@ fn defaults_are_those_of_the_form_and_what_is_written_comes_first() {
         long.stages[0].policy.attempt_timeout,
         Duration::from_secs(3660)
     );
+
     // A failing notification never fails a failover, whatever the defaults.
     let notify = valid(
         "version: 1\ndefaults: {on_failure: abort}\n\
@@ -415,6 +423,7 @@ stages:
     else {
         panic!()
     };
+
     assert_eq!(scale.url, "http://h/region-a");
     assert_eq!(scale.extra["note"], serde_json::json!(["region-b", 3]));
     assert_eq!(
@@ -424,6 +433,7 @@ stages:
     let Op::Http(call) = &plan.stages[1].op else {
         panic!()
     };
+
     assert_eq!(call.url, "http://h/mover/call");
     assert_eq!(call.body.as_deref(), Some("mover-7 region-a"));
     let observe = call.observe.as_ref().unwrap();
@@ -442,6 +452,7 @@ stages:
     let Op::Exec(run) = &plan.stages[2].op else {
         panic!()
     };
+
     assert_eq!(
         (
             run.argv[1].as_str(),
@@ -459,11 +470,14 @@ stages:
     let Op::Notify(tell) = &plan.stages[3].op else {
         panic!()
     };
+
     assert_eq!(tell.message, "mover: region-b → region-a (mover-7)");
     let Receiver::Webhook { headers, .. } = &tell.to else {
         panic!()
     };
+
     assert_eq!(headers["x-team"], crate::Text::Plain("sre".into()));
+
     // A plan comes back from the journal's JSON unchanged.
     let json = serde_json::to_string(&plan).unwrap();
     assert_eq!(serde_json::from_str::<Plan>(&json).unwrap(), plan);
@@ -478,6 +492,7 @@ fn waits_read_what_they_wait_for() {
         };
         (wait.until, wait.interval.as_millis(), wait.consecutive)
     };
+
     assert_eq!(
         wait("{for: 5s}"),
         (Until::Elapsed(Duration::from_secs(5)), 2000, 1)
@@ -520,6 +535,7 @@ fn every_diagnostic_has_a_location_and_a_hint() {
         ))
     };
     let update = |spec: &str| one(&format!("{{agent: update, spec: {spec}}}"));
+
     // A hosted zone, with the last of something replaced.
     let route53 = |from: &str, to: &str| {
         let whole = "route53: {hosted_zone: Z1, credentials: {env: A}}";
@@ -1360,6 +1376,7 @@ fn every_diagnostic_has_a_location_and_a_hint() {
             wrong.push(format!("{what} … {hint}\nin {text}\n{found:#?}"));
         }
     }
+
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
 }
 
@@ -1392,6 +1409,7 @@ stages:
             "{what}: {found:#?}"
         );
     }
+
     assert_eq!(found.len(), 7, "{found:#?}");
 }
 
@@ -1436,6 +1454,7 @@ fn what_the_configuration_forbids_is_refused() {
             assert!(text.contains(from), "{from}");
             text = text.replacen(from, to, 1);
         }
+
         let found = messages(&load_with(flow, &config(&text)));
         assert_eq!(found.len(), 1, "{found:#?}");
         assert!(
@@ -1444,6 +1463,7 @@ fn what_the_configuration_forbids_is_refused() {
         );
         assert_eq!(found[0].0, Severity::Error);
     }
+
     // A service that follows health and, by default, fails back automatically.
     let text = CONFIG.replacen(
         "    switched_by: workflow\n    \
@@ -1458,6 +1478,7 @@ fn what_the_configuration_forbids_is_refused() {
             .any(|(_, message)| message.contains("follows the health of its regions")),
         "{found:#?}"
     );
+
     // A region's Kubernetes cluster takes the same stage.
     let hook =
         "capacity_hook: {url: \"http://127.0.0.1:9/a\", headers: {authorization: {file: /run/a}}}";
@@ -1475,6 +1496,7 @@ fn what_the_configuration_forbids_is_refused() {
     else {
         panic!("{:?}", plan.stages[0].op)
     };
+
     assert_eq!(kubernetes.namespace.as_deref(), Some("petstore-region-a"));
     assert_eq!(
         (
@@ -1496,6 +1518,7 @@ fn what_the_configuration_forbids_is_refused() {
             "{found:#?}"
         );
     }
+
     // Neither the stage nor the region has a capacity hook.
     let text = CONFIG.replacen(
         "    capacity_hook: {url: \"http://127.0.0.1:9/a\", headers: {authorization: {file: \
@@ -1544,6 +1567,7 @@ fn regions_that_contradict_the_direction_are_reported() {
             .cloned()
             .collect::<Vec<_>>()
     };
+
     let other_way = ("when: {region: region-b", "when: {region: region-a");
     assert!(warned(ARTICLE, &[]).is_empty());
     let found = warned(ARTICLE, &[other_way]);
@@ -1561,10 +1585,12 @@ fn regions_that_contradict_the_direction_are_reported() {
     for (found, expected) in found.iter().zip(expected) {
         assert!(found.contains(expected), "{found}");
     }
+
     assert!(
         !found[0].contains("no execution starts") && found[1].contains("no execution starts"),
         "{found:#?}"
     );
+
     // Some clients may stay for a while, and a service that follows health does not keep the
     // execution from starting.
     let dial =
@@ -1575,6 +1601,7 @@ fn regions_that_contradict_the_direction_are_reported() {
         !warned(&dial("service: catalogue, region: region-a"), &[other_way])[0]
             .contains("no execution")
     );
+
     // The configuration must not move clients into the region whose loss is the trigger.
     let into = (
         "when: {region: region-b",
@@ -1585,6 +1612,7 @@ fn regions_that_contradict_the_direction_are_reported() {
         found[0].contains("`activate` moves to region-b, and this starts when region-b turns"),
         "{found:#?}"
     );
+
     // By hand, the article's file works in one direction; one that contradicts itself works in
     // neither.
     let by_hand = (
@@ -1634,6 +1662,7 @@ fn ends_come_from_wishes_then_the_configuration_then_the_policy() {
             deactivate,
         })
     };
+
     // The first region of the policy, then the next healthy one, but never the region that is left.
     assert_eq!(ends(wish(None, None), &|_| true), ok(c, b));
     assert_eq!(ends(wish(None, None), &|region| region != c), ok(a, b));
@@ -1645,6 +1674,7 @@ fn ends_come_from_wishes_then_the_configuration_then_the_policy() {
     );
     assert_eq!(ends(wish(None, Some(c)), &|_| true), ok(b, c));
     assert_eq!(ends(wish(Some(a), None), &|_| false), ok(a, b));
+
     // A move back to the region that is left by default must name the region to leave.
     assert!(
         ends(wish(Some(b), None), &|_| true)
@@ -1705,6 +1735,7 @@ stages:
         };
         (percent, tell.message.clone())
     };
+
     let workflow = valid(text);
     assert_eq!(
         room(&workflow),
@@ -1717,8 +1748,10 @@ stages:
             &config,
         )
     };
+
     assert_eq!(room(&with("percent", "50").unwrap()).0, 50);
     assert_ne!(with("percent", "50").unwrap().hash, workflow.hash);
+
     // A value is text, whatever it contains.
     assert!(
         room(&with("who", "a: {b} ${activate}").unwrap())
@@ -1858,6 +1891,7 @@ fn a_given_value_is_encoded_for_its_place_or_refused() {
             (found, _) => panic!("{value:?} in {stage}: {found:?}"),
         }
     }
+
     // A pattern allows more, and nothing else.
     let declared = "{default: a, pattern: '[a-z/]+|-v'}";
     assert_eq!(
@@ -1871,6 +1905,7 @@ fn a_given_value_is_encoded_for_its_place_or_refused() {
             .contains("must match `[a-z/]+|-v`")
     );
     assert_eq!(with_x("5", &command, "-7").unwrap(), "run | -7");
+
     // The file's own default is its author's text.
     assert_eq!(
         with_x("'a%20b/c'", &path, "a%20b/c").unwrap(),
@@ -1922,6 +1957,7 @@ fn what_comes_after_the_stages_has_rules_of_its_own() {
             "{finally}: {found:?}"
         );
     }
+
     for (stage, message) in [
         (
             "{AGENT, when: {ended: failed}}",
@@ -2028,6 +2064,7 @@ fn capacity_is_restored_only_where_the_clients_have_left() {
                 || matches!(&plan.stages[1].op, Op::Capacity(op) if op.restores() && op.region == "region-b")
         );
     }
+
     for text in [
         format!("{}finally:\n  last: {restore}\n", one(dial)),
         one(&format!("{{agent: capacity, rollback: {restore}}}")),

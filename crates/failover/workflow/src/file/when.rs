@@ -27,6 +27,7 @@ impl Reader<'_> {
                 .error(&health.place, "`unknown` cannot be used as a condition")
                 .help("`healthy`, `degraded`, `no_quorum` or `unreachable`");
         }
+
         if !last && let Some(ended) = when.ended.first() {
             self.diagnostics
                 .error(
@@ -35,6 +36,7 @@ impl Reader<'_> {
                 )
                 .help("`ended` is for stages under `finally`; `failed` asks about a single stage");
         }
+
         Condition {
             from: when
                 .from
@@ -67,6 +69,7 @@ impl Reader<'_> {
             );
             return None;
         };
+
         let mut differs = None;
         for (name, wanted) in wanted {
             let Some(value) = parameters.get(&name.text).map(|parameter| &parameter.value) else {
@@ -78,6 +81,7 @@ impl Reader<'_> {
                 );
                 continue;
             };
+
             let wanted = text(&wanted.value);
             let value = text(value);
             if wanted != value {
@@ -87,6 +91,7 @@ impl Reader<'_> {
                 ));
             }
         }
+
         differs
     }
 

@@ -65,6 +65,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut ComponentHisto
         lag_max: lag_max(&answered),
         ..Evidence::default()
     };
+
     // A read that started with the previous round may end a little after it.
     let read_passed = case.proof(2).is_some_and(|read| {
         let within = part.as_ref().is_some_and(|part| part.holds(read.member));
@@ -111,6 +112,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut ComponentHisto
     } else {
         standing_without_answers("voter", &absent, &case.round.views)
     };
+
     if !verdict.is_measured() && answered.is_empty() {
         past.leaderless_since = None;
     }
@@ -126,6 +128,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut ComponentHisto
         }
         _ => (verdict, reason, BTreeMap::new()),
     };
+
     let regions = match (verdict, &part) {
         (Standing::Quorum | Standing::Degraded | Standing::Recovering, Some(part))
             if case.group.inside.is_none() =>
@@ -134,6 +137,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut ComponentHisto
         }
         _ => lost,
     };
+
     Judgement {
         verdict,
         reason,
@@ -170,6 +174,7 @@ fn committing(
             format!("no member accepts statements yet ({})", states(members)),
         );
     }
+
     if let Some(catch_up) = past.catching_up {
         let target = catch_up.target(
             members
@@ -188,8 +193,10 @@ fn committing(
                 format!("quorum is back; {there} members have all {target} transactions");
             return (Standing::Recovering, description);
         }
+
         past.catching_up = None;
     }
+
     let mut writers = members
         .iter()
         .map(|(_, facts)| *facts)
@@ -211,6 +218,7 @@ fn committing(
         }
         past.losses.refute(Extent::Group, LossProof::ReadOnly);
     }
+
     let stalled = members.iter().filter(|(_, facts)| facts.stalled).count();
     let mut description = format!(
         "{} of {} voters are in membership {}",
@@ -222,9 +230,11 @@ fn committing(
             view.size
         );
     }
+
     if stalled > 0 {
         description = format!("{description}; {stalled} held up by flow control");
     }
+
     absent.standing_with_margin(is_intact(case, evidence), description)
 }
 
@@ -268,6 +278,7 @@ fn outside(
             Standing::Unknown,
         ),
     };
+
     case.in_time(past.leaderless_for(case.now), description, then)
 }
 

@@ -31,6 +31,7 @@ impl<'a> Part<'a> {
                 parts.entry(view).or_default().push((*position, facts));
             }
         }
+
         let not_cut_off =
             |members: &[Member<'_>]| members.iter().any(|(position, _)| !fails_at(*position));
         let most = parts
@@ -58,6 +59,7 @@ impl<'a> Part<'a> {
         let Some(primary) = primary else {
             return format!("membership {}", self.view.number);
         };
+
         match self
             .members
             .iter()
@@ -87,6 +89,7 @@ impl<'a> Part<'a> {
                 "{found} members each claim to be in membership {number}, which has {size}"
             ));
         }
+
         let other = answered
             .iter()
             // A member at which operations that need a quorum fail is no rival: it is cut off, and
@@ -97,6 +100,7 @@ impl<'a> Part<'a> {
             notes.rival.0 = None;
             return None;
         };
+
         let since = case.now.since(*notes.rival.0.get_or_insert(case.now));
         (since > case.cluster.time_to_truth * RIVAL_GRACE_FACTOR).then(|| {
             let place = case.place(*position);

@@ -24,6 +24,7 @@ pub(super) fn stand(
             .members
             .iter()
             .filter(|(position, _)| local.contains(position));
+
         // The most advanced member represents its region.
         let best = inside
             .map(|(_, facts)| *facts)
@@ -56,8 +57,10 @@ pub(super) fn stand(
         } else {
             standing_without_reports(case.views_of(&local))
         };
+
         regions.insert(region, standing);
     }
+
     regions
 }
 
@@ -78,6 +81,7 @@ fn within(
             format!("its member accepts no statements yet ({state})"),
         );
     }
+
     if let Some(catch_up) = past.rejoining.get(&region) {
         let target = catch_up.target(*committed);
         if !has_caught_up(facts, target) {
@@ -87,5 +91,6 @@ fn within(
         }
         past.rejoining.remove(&region);
     }
+
     (verdict, reason.to_owned())
 }

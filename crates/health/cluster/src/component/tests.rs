@@ -72,6 +72,7 @@ impl Bench {
                     size,
                 })
             };
+
             let facts = ComponentFacts {
                 cluster: "ours".to_owned(),
                 member: n.to_string(),
@@ -142,6 +143,7 @@ fn a_membership_that_shrunk_in_good_order_is_proved_by_a_read() {
     let mut bench = well(3);
     bench.read = Some((0, LinearizableResult::Passed));
     assert_eq!(bench.settled("1xx"), Standing::Degraded);
+
     // Without the read the group is unknown. If the member were still in the old membership, it
     // would be lost.
     let mut bench = well(3);
@@ -155,6 +157,7 @@ fn members_that_answer_while_what_takes_the_others_hangs_have_no_quorum() {
     let mut bench = well(3);
     bench.read = Some((0, LinearizableResult::Hung));
     assert_eq!(bench.settled("3--"), Standing::NoQuorum);
+
     // At one of several members it may hang for reasons of its own.
     let mut bench = well(3);
     bench.read = Some((0, LinearizableResult::Hung));
@@ -163,6 +166,7 @@ fn members_that_answer_while_what_takes_the_others_hangs_have_no_quorum() {
         bench.read = Some((member, LinearizableResult::Hung));
         bench.round("333");
     }
+
     assert_eq!(bench.settled("333"), Standing::NoQuorum);
     bench.read = Some((1, LinearizableResult::Passed));
     assert_eq!(bench.settled("333"), Standing::Quorum);
@@ -175,10 +179,12 @@ fn arbitrators_vote_and_cannot_be_asked() {
     assert_eq!(bench.settled("33"), Standing::Quorum);
     assert_eq!(bench.settled("2x"), Standing::Degraded);
     assert_eq!(bench.settled("2c"), Standing::Degraded);
+
     // The silent member may itself be the second one in the membership of two.
     assert_eq!(bench.settled("2-"), Standing::Unknown);
     assert_eq!(bench.settled("3-"), Standing::Degraded);
     assert_eq!(bench.settled("cx"), Standing::NoQuorum);
+
     // The arbitrator is gone.
     assert_eq!(bench.settled("22"), Standing::Degraded);
 }
@@ -201,6 +207,7 @@ fn catches_up_before_it_counts() {
             ..ComponentFacts::default()
         }))
     };
+
     let mut round = |second: (u64, bool)| {
         bench
             .views(vec![
@@ -210,6 +217,7 @@ fn catches_up_before_it_counts() {
             ])
             .verdict
     };
+
     assert_eq!(round((50, true)), Standing::Recovering);
     assert_eq!(round((90, false)), Standing::Recovering);
     assert_eq!(round((90, true)), Standing::Quorum);
@@ -231,7 +239,9 @@ fn only_the_region_that_is_cut_off_is_lost() {
             .map(|(standing, _)| *standing)
             .collect::<Vec<_>>()
     };
+
     assert_eq!(standings(&bench.round("333")), [Standing::Quorum; 3]);
+
     // Still in the old membership: not yet known.
     assert_eq!(standings(&bench.round("o22"))[0], Standing::Unknown);
     assert_eq!(standings(&bench.round("c22"))[0], Standing::Electing);
@@ -241,12 +251,15 @@ fn only_the_region_that_is_cut_off_is_lost() {
         standings(&cut),
         [Standing::NoQuorum, Standing::Degraded, Standing::Degraded]
     );
+
     // Back in the group, but still catching up.
     assert_eq!(standings(&bench.round("j33"))[0], Standing::Recovering);
     assert_eq!(standings(&bench.round("333")), [Standing::Quorum; 3]);
+
     // A dead process is not a partition; silence is not evidence.
     assert_eq!(standings(&bench.round("x22"))[0], Standing::Degraded);
     assert_eq!(standings(&bench.round("-22"))[0], Standing::Unknown);
+
     // A minority that is cut off says nothing about the others, which are silent.
     bench.settled("c--");
     let judgement = bench.round("c--");
@@ -275,6 +288,7 @@ fn a_group_that_refuses_writes_is_read_only() {
             ..ComponentFacts::default()
         }))
     };
+
     let mut round = |primary| {
         bench
             .views(vec![facts(0, primary), facts(1, true), facts(2, true)])
@@ -319,12 +333,16 @@ fn a_shrunken_membership_may_work_unseen() {
     assert_eq!(bench.settled("22xxx"), Standing::Degraded);
     bench.read = None;
     assert_eq!(bench.settled("--xxx"), Standing::Unreachable);
+
     // One silent member is no majority of a membership of two.
     assert_eq!(bench.settled("-xxxx"), Standing::NoQuorum);
+
     // Three members died at once: the last membership had five.
     assert_eq!(well(5).settled("--xxx"), Standing::NoQuorum);
+
     // Half of four members refuse connections.
     assert_eq!(well(4).settled("--xx"), Standing::NoQuorum);
+
     // Over several regions, two of the three that are left may continue without the one that is cut
     // off.
     let mut bench = Bench::new(&[0, 1, 2, 3, 4], false, 0);

@@ -53,10 +53,12 @@ impl Branches {
         if !self.0.contains_key(source) {
             self.split(servers, [&source.to_owned()]);
         }
+
         self.0.insert(server.to_owned(), self.0[source]);
         if servers.iter().any(|server| self.differ(server, source)) {
             return Vec::new();
         }
+
         let common = self.0[source];
         std::mem::take(&mut self.0)
             .into_iter()

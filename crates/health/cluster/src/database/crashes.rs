@@ -32,6 +32,7 @@ impl Crashes {
                 ..Self::default()
             };
         }
+
         if let Some(is_down) = is_down {
             match (
                 std::mem::replace(&mut self.is_down, is_down),
@@ -42,6 +43,7 @@ impl Crashes {
                 _ => {}
             }
         }
+
         self.outages.retain(|(_, last)| now.since(*last) < WINDOW);
         let downtime: Duration = self
             .outages
@@ -78,6 +80,7 @@ mod tests {
                 Mono(Duration::from_secs(5 * round)),
             );
         }
+
         crashes.looping().is_some()
     }
 

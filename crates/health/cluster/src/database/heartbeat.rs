@@ -41,6 +41,7 @@ impl Round {
         let (Some((writer, facts)), None) = (writers.next(), writers.next()) else {
             return None;
         };
+
         let lifetime = 2 * (cluster.schedule.interval + cluster.schedule.timeout);
         self.linearizable = last.filter(|it| it.member == writer && now.since(it.at) <= lifetime);
         facts.heartbeat = self.linearizable.as_ref().map(|it| it.result.clone());
@@ -63,6 +64,7 @@ pub(super) fn judge(
     if case.cluster.kind.heartbeat().is_none() || writer.read_only {
         return None;
     }
+
     let place = case.place(position);
     let standing = match &writer.heartbeat {
         Some(LinearizableResult::Passed) => return None,
@@ -87,6 +89,7 @@ pub(super) fn judge(
             )
         }
     };
+
     history.stuck = Some(position);
     Some(standing)
 }

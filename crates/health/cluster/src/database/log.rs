@@ -197,10 +197,12 @@ impl WriterLog {
         if self.addresses == servers {
             return;
         }
+
         let before = std::mem::replace(&mut self.addresses, servers.to_vec());
         if before.is_empty() {
             return;
         }
+
         let find = |at: &usize| {
             servers
                 .iter()
@@ -211,6 +213,7 @@ impl WriterLog {
             .iter()
             .chain(&self.server)
             .any(|at| find(at).is_none());
+
         // Any new address may be that server, until it answers.
         let new = (0..servers.len()).filter(|at| has_lost_one && !before.contains(&servers[*at]));
         self.rivals = self.rivals.iter().filter_map(find).chain(new).collect();
@@ -259,6 +262,7 @@ impl WriterLog {
         } else if mark.position == last.position {
             self.at = self.at.max(mark.at);
         }
+
         if self.marks.len() > MARKS_MAX {
             self.forget_one();
         }
@@ -375,6 +379,7 @@ impl WriterLog {
                     continue;
                 }
             };
+
             log.watch = Some(Watch {
                 last: began,
                 gap: Duration::ZERO,
@@ -405,6 +410,7 @@ impl WriterLog {
             let Some(end) = &facts.writer_end else {
                 continue;
             };
+
             let mark = LogMark {
                 position: end.position,
                 at: before(end.ago),
@@ -430,11 +436,13 @@ impl WriterLog {
                 }
             }
         }
+
         if let Some(known) = &mut known {
             open.retain(|server| Some(*server) != known.server);
             known.contested = contested && !open.is_empty();
             known.rivals = open;
         }
+
         known
     }
 }

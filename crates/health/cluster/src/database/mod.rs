@@ -145,6 +145,7 @@ pub(super) fn judge(
                     evidence,
                 );
             }
+
             if let Some((verdict, reason)) = heartbeat::judge(case, past, history, *one) {
                 history.crashes.record(
                     history.writer,
@@ -160,6 +161,7 @@ pub(super) fn judge(
                     ..waiting((verdict, reason), evidence)
                 };
             }
+
             past.leaderless_since = None;
             if one.1.read_only {
                 (
@@ -205,6 +207,7 @@ pub(super) fn judge(
             (Standing::SplitBrain, description)
         }
     };
+
     history.crashes.record(
         history.writer,
         is_down(case, history.writer, &answered),
@@ -226,6 +229,7 @@ pub(super) fn judge(
     {
         let reason = format!("the writer {} keeps crashing", case.place(writer));
         let regions = with_lost_writer(case, Some(writer), (Standing::NoQuorum, &reason));
+
         // Without a standby in another region, a writer that works part of the time is better than
         // none.
         if regions
@@ -240,6 +244,7 @@ pub(super) fn judge(
             };
         }
     }
+
     let regions = match verdict {
         Standing::Quorum | Standing::Degraded if case.group.inside.is_none() => {
             regions(case, writer, (verdict, &reason))
@@ -253,6 +258,7 @@ pub(super) fn judge(
         }
         _ => BTreeMap::new(),
     };
+
     Judgement {
         verdict,
         reason,
@@ -322,6 +328,7 @@ fn sender<'a>(case: &'a Case<'_>, standby: &DatabaseFacts) -> Option<&'a Databas
             let NodeView::Answered(Facts::Database(facts)) = view else {
                 return None;
             };
+
             let is_it = match (&member.endpoint, &standby.sender) {
                 (Endpoint::Postgres(DatabaseTarget { address, .. }), Some((host, port))) => {
                     (&address.host, address.port) == (host, *port)
@@ -365,6 +372,7 @@ fn no_writer(
         past.leaderless_since = None;
         return standing_without_answers("server", absent, &case.round.views);
     }
+
     let last = history
         .writer
         .map(|position| (&case.round.views[position], case.place(position)));
@@ -385,6 +393,7 @@ fn no_writer(
                     format!("{description}, and Patroni may replace it within its region"),
                 );
             }
+
             description
         }
         Some((
@@ -411,6 +420,7 @@ fn no_writer(
                     format!("the writer {place} does not answer{error}"),
                 );
             };
+
             history.presumes_loss =
                 witness == Witness::Standbys && case.cluster.silent_means.is_none();
             return (
@@ -447,6 +457,7 @@ fn no_writer(
             }
         }
     };
+
     case.in_time(
         past.leaderless_for(case.now),
         description,
@@ -465,6 +476,7 @@ fn without_writer(
 ) -> BTreeMap<RegionId, (Standing, String)> {
     let answers = |position: usize| matches!(case.round.views[position], NodeView::Answered(_));
     let gave_up = writer.is_some_and(|position| gave_up(&case.round.views[position]));
+
     // If the last writer has lost the role but answers, the role may be about to move to another
     // server.
     let may_be_moving =
@@ -499,6 +511,7 @@ fn with_lost_writer(
             *standing = (Standing::Degraded, description);
         }
     }
+
     regions
 }
 
@@ -550,6 +563,7 @@ fn regions(
                 format!("{why}; the writer is still working"),
             ),
         };
+
         // Several servers in one region: the best of them counts.
         regions
             .entry(member.region)
@@ -560,5 +574,6 @@ fn regions(
             })
             .or_insert(standing);
     }
+
     regions
 }

@@ -99,6 +99,7 @@ impl End {
         };
         let is_shorter =
             now.received < self.position || resumed_at.is_some_and(|at| at < self.boundary);
+
         // MySQL's timeline is also 0 if its record has become unreadable, but that takes a
         // transaction on a writer.
         let may_be_older = if has_wal(now) {
@@ -139,6 +140,7 @@ impl Rewinds {
         self.ends
             .values_mut()
             .for_each(|end| end.holders.retain(|holder, _| holder != server));
+
         // This site has been watching the source, so a rewind from now on is a new one.
         self.ends
             .entry(source.to_owned())
@@ -165,6 +167,7 @@ impl Rewinds {
         if self.has_skipped {
             return;
         }
+
         let answers = servers
             .iter()
             .zip(&round.views)
@@ -195,8 +198,10 @@ impl Rewinds {
                 }
                 self.find_reused_gtids(servers, (server, facts), &end.holders);
             }
+
             ends.push((server.clone(), end));
         }
+
         self.ends.extend(ends);
         self.find_crossings(servers, &answers);
         let stopped = servers
@@ -263,6 +268,7 @@ impl Rewinds {
         if !affected.is_empty() {
             self.record.branches.split(servers, &unaffected);
         }
+
         // Each of its standbys continues in the new log at a position of its own.
         let may_follow = |other: &&String| {
             self.ends
@@ -307,6 +313,7 @@ impl Rewinds {
                 .count()
                 == 1
         };
+
         let Some(end) = self
             .ends
             .get(server)
@@ -314,6 +321,7 @@ impl Rewinds {
         else {
             return;
         };
+
         let standbys = answers.iter().filter(|(other, it)| {
             has_wal(it)
                 && !it.streaming
@@ -343,6 +351,7 @@ impl Rewinds {
                     .would_reuse(&facts.name, self.ends.get(other)?.gtids.as_ref()?),
             )
         };
+
         let others = servers.iter().filter(|other| *other != server);
         others
             .filter_map(|other| Some((other.clone(), count(other).filter(|it| *it > 0)?)))
@@ -363,6 +372,7 @@ impl Rewinds {
         if !accepts_writes(facts) && !has_logged {
             return;
         }
+
         let earlier = before.map(|it| &it.holders).filter(|it| !it.is_empty());
         let mut groups: BTreeMap<u64, Vec<&String>> = BTreeMap::new();
         for (other, count) in earlier
@@ -372,6 +382,7 @@ impl Rewinds {
         {
             groups.entry(*count).or_default().push(other);
         }
+
         groups
             .into_values()
             .for_each(|group| self.record.branches.split(servers, group));
@@ -391,6 +402,7 @@ impl Rewinds {
         if !has_wal(facts) || !accepts_writes(facts) || has_rival {
             return;
         }
+
         for (other, now) in answers
             .iter()
             .filter(|(_, it)| it.standby && it.timeline == facts.timeline)
@@ -399,6 +411,7 @@ impl Rewinds {
                 (end.system, end.timeline) == (facts.system, facts.timeline)
                     && end.position > facts.received
             });
+
             // It may follow a writer that this site has not seen.
             let has_other_source = now.streaming && answers.len() < servers.len();
             if was_ahead && !has_other_source && !self.branches().differ(other, server) {

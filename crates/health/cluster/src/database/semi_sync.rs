@@ -131,6 +131,7 @@ impl Durability {
             NodeView::Answered(Facts::Database(facts)) => Some(facts),
             _ => None,
         });
+
         // A setting that a writer loses in a restart is no operator's choice.
         self.holder.take_if(|(name, _)| {
             !answers
@@ -141,6 +142,7 @@ impl Durability {
         let (Some(writer), None) = (writers.next(), writers.next()) else {
             return;
         };
+
         let holder = Some((writer.name.clone(), writer.timeline));
         match &writer.semi_sync {
             Some(own) if own.is_enabled() => {
@@ -199,8 +201,10 @@ mod tests {
                     vec![NodeView::Answered(Facts::Database(facts))],
                 ));
             }
+
             durability.wanted().is_some()
         };
+
         assert!(!is_wanted(&[("a", false, "OFF")]));
         assert!(is_wanted(&[("b", false, "OFF"), ("b", false, "OFF")]));
         assert!(is_wanted(&[("a", true, "OFF"), ("a", false, "OFF")]));

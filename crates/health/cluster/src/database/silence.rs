@@ -76,6 +76,7 @@ impl Witness {
         answered: &[Server<'_>],
     ) -> Option<Self> {
         let standbys = || answered.iter().filter(|(_, facts)| facts.standby);
+
         // A standby that streams from a server which answers says nothing about the silent one.
         let is_heard = standbys().any(|(_, facts)| {
             (facts.streaming || facts.only_receives) && sender(case, facts).is_none()

@@ -161,6 +161,7 @@ fn every_combination_of_two_to_four() {
                 1 => Degraded,
                 _ => SplitBrain,
             };
+
             let lost = matches!(expected, NoQuorum | SplitBrain | ReadOnly);
             let mut bench = Bench {
                 memory: before.memory.clone(),
@@ -175,6 +176,7 @@ fn every_combination_of_two_to_four() {
                 );
                 judgement = bench.round(&states);
             }
+
             assert_eq!(
                 judgement.verdict, expected,
                 "{states}: {}",
@@ -214,6 +216,7 @@ fn well_now(bench: &Bench) -> Bench {
 #[test]
 fn an_old_writer_is_not_believed_while_somebody_follows_a_newer_one() {
     let mut bench = well(3);
+
     // The second was promoted and is out of sight; the first is back, unfenced.
     let judged = bench.round("O-S");
     assert_eq!(judged.verdict, Standing::SplitBrain, "at once");
@@ -235,6 +238,7 @@ fn an_old_writer_is_not_believed_while_somebody_follows_a_newer_one() {
             .values()
             .all(|(standing, _)| *standing == Standing::SplitBrain)
     );
+
     // A standby that does not know of the new timeline yet.
     assert_eq!(bench.round("-Wl").verdict, Standing::Quorum);
     assert_eq!(bench.round("FWS").verdict, Standing::Quorum);
@@ -249,6 +253,7 @@ fn a_newer_timeline_in_a_fenced_region_is_no_split_brain() {
         "{}",
         judged.reason
     );
+
     // Out of sight, the third may take writes.
     assert_eq!(well(4).settled("WS-N").verdict, Standing::SplitBrain);
 }
@@ -263,6 +268,7 @@ fn a_writer_whose_commits_wait_is_lost_in_time() {
             "a standby may restart"
         );
     }
+
     let judged = bench.round("Hx");
     assert_eq!(
         (judged.verdict, judged.evidence.margin),
@@ -275,6 +281,7 @@ fn a_writer_whose_commits_wait_is_lost_in_time() {
         "{}",
         judged.reason
     );
+
     // The group is lost as a whole: no region is to take over from a writer that only waits.
     assert_eq!(standings(&judged), [Standing::NoQuorum; 2]);
     assert_eq!(bench.round("WS").verdict, Standing::Quorum);
@@ -296,20 +303,25 @@ fn no_writer_is_electing_for_as_long_as_a_restart_may_take() {
                 "{states} after {second}s"
             );
         }
+
         assert_eq!(bench.round(states).verdict, Standing::NoQuorum, "{states}");
     }
+
     // A restart in time: nothing happened, and the timer restarts.
     let mut bench = well(2);
     for _ in 0..5 {
         bench.round("xS");
     }
+
     assert_eq!(bench.round("WS").verdict, Standing::Quorum);
     assert_eq!(bench.round("xS").verdict, Standing::Electing);
+
     // A round in which the writer is silent restarts the timer.
     let mut bench = well(2);
     for _ in 0..5 {
         bench.round("xS");
     }
+
     assert_eq!(bench.round("-S").verdict, Standing::Unknown);
     assert_eq!(bench.round("xS").verdict, Standing::Electing);
 }
@@ -334,6 +346,7 @@ fn the_loss_of_a_new_writer_is_not_hidden_by_the_fenced_old_one() {
         Standing::Unknown,
         "it may be writing"
     );
+
     // A daemon that has just been started knows of no writer, and sees none.
     let fresh = Bench::new(2).settled("Fx");
     assert_eq!(fresh.verdict, Standing::NoQuorum);
@@ -344,6 +357,7 @@ fn the_loss_of_a_new_writer_is_not_hidden_by_the_fenced_old_one() {
         "{}",
         fresh.reason
     );
+
     // For a moment it is on the same timeline as the new writer: fenced all the same.
     assert_eq!(bench.round("FO").verdict, Standing::Degraded);
 }
@@ -362,6 +376,7 @@ fn what_was_never_seen_with_a_writer() {
         Standing::NoQuorum,
         "nobody writes, that is certain"
     );
+
     // As after a restart of Pointsman: a server that only we cannot reach may be the writer.
     assert_eq!(Bench::new(2).settled("-S").verdict, Standing::Unknown);
     assert_eq!(Bench::new(3).settled("?Sx").verdict, Standing::Unknown);
@@ -394,6 +409,7 @@ fn each_region_stands_as_its_server_does() {
     ] {
         assert_eq!(standings(&well(3).settled(states)), expected, "{states}");
     }
+
     // After a restart of Pointsman: the server that is no standby must have been the writer.
     assert_eq!(
         standings(&Bench::new(2).settled("xS")),
@@ -405,6 +421,7 @@ fn each_region_stands_as_its_server_does() {
         [NoQuorum, NoQuorum],
         "nobody was"
     );
+
     // A standby beside the writer that is gone: the region has lost its writer all the same.
     let mut bench = well(3);
     bench.group.members[1].region = RegionId(0);
@@ -439,6 +456,7 @@ fn a_follower_of_another_database_does_not_count() {
             ..DatabaseFacts::default()
         }))
     };
+
     bench.now = bench.now + SECOND;
     let views = vec![facts(7, false), facts(8, true)];
     let round = Round {
@@ -488,6 +506,7 @@ fn the_writers_position_comes_from_the_writer_and_its_standbys() {
         }),
         ..writer(1)
     };
+
     let hear = |known: Option<WriterLog>, now: u64, facts: &[DatabaseFacts]| {
         let views = facts
             .iter()
@@ -496,6 +515,7 @@ fn the_writers_position_comes_from_the_writer_and_its_standbys() {
         let round = Round::of(GroupId(0), views);
         WriterLog::hear(known, &round, second(now))
     };
+
     let last = |log: &Option<WriterLog>| {
         let last = log.as_ref().unwrap().last();
         (last.position, last.at.as_second())
@@ -512,6 +532,7 @@ fn the_writers_position_comes_from_the_writer_and_its_standbys() {
     let log = hear(None, 10, &[writer(100), standby(None)]);
     let log = hear(log, 20, &[writer(200), standby(None)]);
     let log = hear(log, 30, &[writer(300), standby(None)]);
+
     // The writer was idle, and then out of our sight; its standby still heard from it for a while.
     let log = hear(log, 40, &[writer(300)]);
     assert_eq!(last(&log), (300, 40));
@@ -547,6 +568,7 @@ fn the_writers_position_comes_from_the_writer_and_its_standbys() {
         last(&hear(log.clone(), 60, &[writer(350), old.clone()])),
         (350, 60)
     );
+
     // The writer itself on an earlier timeline was restored.
     let restored = hear(log.clone(), 60, &[old]);
     assert!(restored.as_ref().unwrap().was_rewound());
@@ -566,6 +588,7 @@ fn the_writers_position_comes_from_the_writer_and_its_standbys() {
         ..writer(340)
     };
     assert_eq!(last(&hear(log.clone(), 60, &[new])), (340, 60));
+
     // It can be stored and read back.
     let kept = serde_json::to_string(&log).unwrap();
     assert_eq!(
@@ -653,6 +676,7 @@ fn a_writer_that_comes_back_read_only_is_lost_and_its_standby_can_take_over() {
     assert_eq!(settled.verdict, Standing::NoQuorum, "{}", settled.reason);
     assert_eq!(settled.regions[&RegionId(0)].0, Standing::NoQuorum);
     assert_eq!(settled.regions[&RegionId(1)].0, Standing::Degraded);
+
     // A server that a workflow has fenced is in the middle of a promotion, so no other failover
     // must start.
     let fenced = DatabaseFacts {
@@ -697,6 +721,7 @@ fn a_replica_of_a_server_that_is_no_longer_the_writer_does_not_follow() {
         ),
         "{description}"
     );
+
     // A replica of a replica does.
     let chain = [
         restarted(1),
@@ -764,6 +789,7 @@ fn patroni_gets_time_to_replace_a_crashed_writer_only_if_its_region_has_a_standb
         let ClusterKind::Postgres(options) = &mut bench.cluster.kind else {
             panic!()
         };
+
         options.local_election = Some(45 * SECOND);
         bench.round("WSS");
         let electing = (0..60)

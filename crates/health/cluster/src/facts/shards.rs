@@ -66,9 +66,11 @@ impl Shards {
                 names.push(name.into());
             }
         }
+
         if shards.lost == 0 {
             shards.names = critical;
         }
+
         shards
     }
 
@@ -108,6 +110,7 @@ impl Shards {
                 self.names.clone_from(&other.names);
             }
         }
+
         self.total += other.total;
         self.lost += other.lost;
         self.critical += other.critical;

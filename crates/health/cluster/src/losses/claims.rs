@@ -27,6 +27,7 @@ impl Claims {
         let Some(budget) = case.cluster.kind.profile().linearizable_timeout else {
             return;
         };
+
         for (position, view) in case.round.views.iter().enumerate() {
             if reports_connection(case, view) {
                 continue;
@@ -40,6 +41,7 @@ impl Claims {
         let Some(probe) = &case.round.linearizable else {
             return;
         };
+
         match probe.result {
             LinearizableResult::Passed => drop(self.disproved.remove(&probe.member)),
             LinearizableResult::Hung | LinearizableResult::NoQuorum(_) => {

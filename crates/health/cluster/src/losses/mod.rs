@@ -142,6 +142,7 @@ impl Losses {
             {
                 loss.proofs.insert(LossProof::QuorumProbe);
             }
+
             if extent != Extent::Group {
                 loss.proofs.insert(LossProof::Isolation);
             }
@@ -224,6 +225,7 @@ impl OpenLoss {
         {
             doubt = format!("{doubt} ({why})");
         }
+
         Some((Standing::Unknown, doubt))
     }
 }
@@ -234,6 +236,7 @@ fn lost_extents(case: &Case<'_>, judgement: &Judgement) -> Vec<Extent> {
     if judgement.verdict.is_lost() {
         return vec![Extent::Group];
     }
+
     let lost = judgement
         .regions
         .iter()
@@ -254,6 +257,7 @@ fn withhold(judgement: &mut Judgement, extent: Extent, lowered: Standing, doubt:
     if extent == Extent::Group {
         lower(&mut judgement.verdict, &mut judgement.reason);
     }
+
     for (region, (standing, reason)) in &mut judgement.regions {
         if extent == Extent::Group || extent == Extent::Region(*region) {
             lower(standing, reason);

@@ -58,6 +58,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut PatroniHistory
     if !answered.is_empty() {
         notes.paused = Some(answered.iter().any(|(_, facts)| facts.paused));
     }
+
     let absent = Absent::count(&case.round.views);
     let writers: Vec<Server<'_>> = answered
         .iter()
@@ -107,6 +108,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut PatroniHistory
             if !facts.commits_may_wait {
                 past.losses.refute(Extent::Group, LossProof::WaitingCommits);
             }
+
             past.leaderless_since = None;
             past.catching_up = None;
             notes.writer = Some(*position);
@@ -139,6 +141,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut PatroniHistory
             )
         }
     };
+
     // Members have no votes, so a single one that is out of our sight may have been made the
     // writer.
     let turnout = Turnout {
@@ -182,15 +185,18 @@ fn no_writer(
         past.leaderless_since = None;
         return standing_without_answers("voter", absent, &case.round.views);
     }
+
     if all_refuse && !past.seen_well {
         let description =
             "every member refuses connections; it was never seen working: is the address right?";
         return (Standing::Unknown, description.to_owned());
     }
+
     let last = notes
         .writer
         .map(|position| (&case.round.views[position], case.place(position)));
     let spoke = answered.len() + absent.refused;
+
     // Whether a replica follows a leader that does not answer us: that one may have been made the
     // writer.
     let answers = |place: &String| {
@@ -230,6 +236,7 @@ fn no_writer(
             )
         }
     };
+
     // If the loss is not certain, the writer may still be running where we cannot see it.
     let (description, then) = if notes.paused != Some(false) && absent.refused > 0 {
         let was = if notes.paused.is_some() {
@@ -252,6 +259,7 @@ fn no_writer(
             Standing::Unknown,
         )
     };
+
     case.in_time(past.leaderless_for(case.now), description, then)
 }
 
@@ -280,6 +288,7 @@ fn regions(
                 .any(|member| member.place == place && member.running)
         })
     };
+
     // If Patroni knows the members by other addresses, its list says nothing about them.
     let list_applies = listed(writer);
     let mut regions = BTreeMap::new();
@@ -316,6 +325,7 @@ fn regions(
                         past.rejoining
                             .insert(region, CatchUp::To(reported.position));
                     }
+
                     let target = match past.rejoining.get(&region) {
                         Some(CatchUp::To(target)) => *target,
                         _ => 0,
@@ -333,7 +343,9 @@ fn regions(
         } else {
             standing_without_reports(local.iter().map(|position| &case.round.views[*position]))
         };
+
         regions.insert(region, standing);
     }
+
     regions
 }

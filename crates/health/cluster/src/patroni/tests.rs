@@ -112,11 +112,14 @@ fn replicas_that_answer_200_are_no_writer() {
     // The survivor of a killed majority answers 200 to /replica, /health and /readiness for ever.
     assert_eq!(well(true).round("xxr").verdict, Standing::Electing);
     assert_eq!(well(true).settled("xxr"), Standing::NoQuorum);
+
     // A primary that is shutting down answers 200 to /leader.
     assert_eq!(well(true).settled("s--"), Standing::NoQuorum);
     assert_eq!(well(true).settled("rrr"), Standing::NoQuorum);
+
     // The writer is silent, and the lease is held.
     assert_eq!(well(true).settled("-rr"), Standing::Unknown);
+
     // The writer is silent, and the lease is not held.
     assert_eq!(well(true).settled("-uu"), Standing::NoQuorum);
     assert_eq!(well(true).settled("---"), Standing::Unreachable);
@@ -134,7 +137,9 @@ fn only_the_region_that_is_cut_off_is_lost() {
             .map(|(standing, _)| *standing)
             .collect::<Vec<_>>()
     };
+
     assert_eq!(standings(&bench.round("Wrr")), [Standing::Quorum; 3]);
+
     // A replica that answers 200 to everything, and has no key in the store.
     assert_eq!(standings(&bench.round("WRr"))[1], Standing::Electing);
     bench.settled("WRr");
@@ -143,6 +148,7 @@ fn only_the_region_that_is_cut_off_is_lost() {
         [Standing::Quorum, Standing::NoQuorum, Standing::Quorum]
     );
     assert_eq!(standings(&bench.round("Wrr")), [Standing::Quorum; 3]);
+
     // The old writer is stopping, and another has taken over.
     bench.settled("sWr");
     assert_eq!(
@@ -171,6 +177,7 @@ fn waiting_commits_do_not_end_with_an_unreadable_configuration() {
 #[test]
 fn whoever_is_out_of_sight_may_be_the_writer_by_a_store_elsewhere() {
     use Standing::{NoQuorum, Unknown};
+
     // Without a lease, or with the old lease of a member that is no longer the writer.
     for (states, expected) in [
         ("-uu", [Unknown, NoQuorum, NoQuorum]),
@@ -194,6 +201,7 @@ fn whoever_is_out_of_sight_may_be_the_writer_by_a_store_elsewhere() {
             "{states}"
         );
     }
+
     // The lease may be a new one, of a writer that is out of sight.
     for states in ["-oo", "sr-"] {
         assert_eq!(well(true).settled(states), Unknown, "{states}");
@@ -231,9 +239,11 @@ fn a_writer_whose_commits_wait_is_lost_in_time() {
 fn a_pause_outlives_the_daemons() {
     let mut bench = well(true);
     assert_eq!(bench.settled("Prr"), Standing::Degraded);
+
     // The Patroni daemons are gone; PostgreSQL keeps accepting writes.
     assert_eq!(bench.settled("xxx"), Standing::Unknown);
     assert_eq!(bench.settled("xrr"), Standing::NoQuorum, "no longer paused");
+
     // Pointsman was restarted meanwhile.
     bench.memory = Memory::well();
     assert_eq!(bench.settled("xxx"), Standing::Unknown);

@@ -59,6 +59,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut PeersHistory) 
         .iter()
         .any(|(_, facts)| facts.live.is_some_and(|live| live > 0));
     let agreed = side.len() >= majority || proven;
+
     // A member that is cut off from where a write passes cannot make up for the loss of another.
     let margin = notes.proofs.not_cut_off(case, &side).len() as i64 - majority as i64;
     let mut evidence = Evidence {
@@ -72,6 +73,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut PeersHistory) 
     };
 
     let passed = passed.is_some();
+
     // A member that sees no majority, or is not live, does not claim to be in a quorum.
     let claims = |facts: &PeerFacts| {
         facts
@@ -102,6 +104,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut PeersHistory) 
             // Proven by the write alone: how many more may be lost is not known from here.
             evidence.margin = 0;
         }
+
         let description = match (agreed, proven) {
             (true, true) => format!("{} of {members} nodes are live", side.len()),
             (true, false) => format!("{} of {members} members see each other", side.len()),
@@ -156,6 +159,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut PeersHistory) 
         ),
         _ => (verdict, reason, BTreeMap::new()),
     };
+
     let regions = match verdict {
         Standing::Quorum | Standing::Degraded if case.group.inside.is_none() => {
             regions(case, past, notes, &side, (verdict, &reason))
@@ -191,6 +195,7 @@ fn side(answered: &[Peer<'_>], proven: Option<usize>, majority: usize) -> BTreeS
             .filter(|(_, facts)| facts.live.is_some_and(|live| live > 0));
         return live.map(|(position, _)| *position).collect();
     }
+
     let around = |(position, one): &Peer<'_>| -> BTreeSet<usize> {
         let seen = answered.iter().filter(|(other_position, other)| {
             other_position == position
@@ -198,6 +203,7 @@ fn side(answered: &[Peer<'_>], proven: Option<usize>, majority: usize) -> BTreeS
         });
         seen.map(|(position, _)| *position).collect()
     };
+
     let biggest = answered
         .iter()
         .map(around)
@@ -243,7 +249,9 @@ fn regions(
         } else {
             standing_without_reports(case.views_of(&local))
         };
+
         regions.insert(region, standing);
     }
+
     regions
 }

@@ -60,6 +60,7 @@ impl Bench {
                 ..PeerFacts::default()
             }));
         }
+
         let write = self.write.clone();
         self.turn += 1;
         let linearizable = write.map(|(members, result)| {
@@ -103,6 +104,7 @@ fn a_confirmed_write_proves_a_quorum_and_one_that_goes_on_failing_disproves_it()
             "{states}"
         );
     }
+
     for result in [
         LinearizableResult::Hung,
         LinearizableResult::NoQuorum("refused".into()),
@@ -116,6 +118,7 @@ fn a_confirmed_write_proves_a_quorum_and_one_that_goes_on_failing_disproves_it()
         bench.write = Some((&[1, 2], result.clone()));
         assert_ne!(bench.settled("AAA").verdict, Standing::NoQuorum);
         let mut bench = Bench::new(3, true);
+
         // At one of three members it may fail for reasons of its own; that member cannot make up
         // for another.
         bench.write = Some((&[0], result.clone()));
@@ -125,6 +128,7 @@ fn a_confirmed_write_proves_a_quorum_and_one_that_goes_on_failing_disproves_it()
         for _ in 0..5 {
             assert_eq!(bench.round("AAA").verdict, Standing::Quorum, "not at once");
         }
+
         // Another member confirms a write: the timer restarts.
         bench.write = Some((&[1], LinearizableResult::Passed));
         bench.round("AAA");
@@ -132,19 +136,23 @@ fn a_confirmed_write_proves_a_quorum_and_one_that_goes_on_failing_disproves_it()
         for _ in 0..5 {
             assert_ne!(bench.round("AAA").verdict, Standing::NoQuorum);
         }
+
         let lost = bench.round("AAA");
         assert_eq!(
             (lost.verdict, lost.evidence.margin),
             (Standing::NoQuorum, -1)
         );
+
         // A member that claims to see a majority, while writes fail there.
         assert_eq!(bench.settled("a--").verdict, Standing::NoQuorum);
+
         // The write hangs at a member that does not even answer local queries: that proves nothing.
         let mut bench = Bench::new(3, true);
         bench.write = Some((&[2], result));
         assert_eq!(bench.settled("AA-").verdict, Standing::Degraded);
         assert_eq!(bench.settled("a--").verdict, Standing::Unknown);
     }
+
     let mut bench = Bench::new(3, true);
     bench.write = Some((&[0], LinearizableResult::Unmeasured("no such queue".into())));
     assert_eq!(bench.settled("AAA").verdict, Standing::Quorum);
@@ -168,6 +176,7 @@ fn what_hung_before_a_silence_counts_no_more() {
             judgement.reason
         );
     }
+
     assert_eq!(bench.settled("AAA").verdict, Standing::NoQuorum);
 }
 
@@ -189,6 +198,7 @@ fn only_the_region_that_is_cut_off_is_lost() {
         let standings: Vec<Standing> = regions.values().map(|(standing, _)| *standing).collect();
         assert_eq!(standings, expected, "{states}");
     }
+
     let mut bench = Bench::new(3, false);
     assert_eq!(
         bench.round("AAB").regions[&RegionId(2)].0,

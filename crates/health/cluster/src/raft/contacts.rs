@@ -65,9 +65,11 @@ impl ContactHistory {
                 now.since(last.at) > QUIET_MAX && !newcomer
             })
         };
+
         if !answered().any(is_deaf) {
             return None;
         }
+
         let mut round = round.clone();
         for view in &mut round.views {
             if let NodeView::Answered(Facts::Raft(facts)) = view
@@ -76,6 +78,7 @@ impl ContactHistory {
                 facts.leader = None;
             }
         }
+
         Some(round)
     }
 

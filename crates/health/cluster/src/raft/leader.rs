@@ -93,6 +93,7 @@ fn names((_, facts): &Voter<'_>, (term, leader): (u64, &str)) -> bool {
 /// The reason for a split brain: two voters that each claim to lead in the same term.
 pub(super) fn split(answered: &[Voter<'_>]) -> Option<String> {
     let mut claims: BTreeMap<u64, &str> = BTreeMap::new();
+
     // Without terms there is no telling whether both mean the same one.
     for (_, facts) in answered
         .iter()
@@ -106,5 +107,6 @@ pub(super) fn split(answered: &[Voter<'_>]) -> Option<String> {
             ));
         }
     }
+
     None
 }

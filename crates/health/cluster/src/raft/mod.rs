@@ -79,6 +79,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
     if let Some(leader) = &leader {
         note_removed(case, notes, leader, &answered);
     }
+
     if let Some(leader) = leader
         .as_ref()
         .filter(|leader| leader.confirmed_index.is_some())
@@ -87,6 +88,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
             .electorate
             .confirm(&leader.electorate, &leader.followers);
     }
+
     let may_vote = |position: &usize| {
         notes.electorate.may_vote(*position) && !notes.learners.contains(position)
     };
@@ -101,6 +103,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
                 .any(|(_, facts)| facts.relayed && facts.voters_elsewhere),
         );
     }
+
     // Until a leader reports its voters, they may be other machines than the members.
     let elsewhere = notes
         .elsewhere
@@ -121,6 +124,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
         .iter()
         .filter(|(position, _)| may_vote(position))
         .count();
+
     // Members that have never answered may have no vote: no more voters are gone than do not
     // answer.
     absent.refused = absent.refused.min(voters.saturating_sub(reached));
@@ -136,6 +140,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
     notes.proofs.note(case, |member| {
         proving.clone().any(|(position, _)| *position == member)
     });
+
     // A voter that names no leader does not claim to be in a quorum.
     let claiming = proving.filter(|(_, facts)| facts.leader.is_some());
     let hanging = notes
@@ -175,6 +180,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
     if !agreed || confirmed_index || notes.accepted_leader != named {
         notes.accepted_leader = None;
     }
+
     let settled = confirmed_index
         || notes.accepted_leader.is_some()
         || past
@@ -210,11 +216,13 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
             // Proven by the read alone: how many more may be lost is not known from here.
             evidence.margin = 0;
         }
+
         let itself = leader.as_ref().and_then(|leader| leader.itself(&answered));
         let stalled_since = notes.stall.since(itself, began);
         if read_passed || notes.stall.is_committing {
             past.losses.refute(Extent::Group, LossProof::WaitingCommits);
         }
+
         match stalled_since.filter(|since| !read_passed && case.has_lasted(*since)) {
             Some(_) => {
                 past.losses.cite(Extent::Group, LossProof::WaitingCommits);
@@ -255,6 +263,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
     } else {
         standing_without_answers("voter", &absent, &case.round.views)
     };
+
     if !verdict.is_measured() && answered.is_empty() {
         // Silence proves nothing: the time without a leader starts when a voter reports it.
         past.leaderless_since = None;
@@ -272,6 +281,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
         }
         _ => (verdict, reason, BTreeMap::new()),
     };
+
     let regions = match (verdict, &leader) {
         (Standing::Quorum | Standing::Degraded | Standing::Recovering, Some(leader))
             if case.group.inside.is_none() =>
@@ -280,6 +290,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut RaftHistory) -
         }
         _ => lost,
     };
+
     Judgement {
         verdict,
         reason,
@@ -296,6 +307,7 @@ fn answered<'a>(case: &Case<'a>, notes: &mut RaftHistory) -> Vec<Voter<'a>> {
             notes.learners.insert(position);
         }
     }
+
     let mut answers = case.answers(|facts| match facts {
         Facts::Raft(facts) => Some(facts),
         _ => None,
@@ -307,6 +319,7 @@ fn answered<'a>(case: &Case<'a>, notes: &mut RaftHistory) -> Vec<Voter<'a>> {
             notes.learners.remove(position);
         }
     }
+
     answers.retain(|(position, _)| !notes.learners.contains(position));
     of_one_cluster(&mut answers, |(_, facts)| &facts.cluster);
     answers
@@ -319,6 +332,7 @@ fn note_removed(case: &Case<'_>, notes: &mut RaftHistory, leader: &Leader, answe
     let Some(itself) = leader.itself(answered).filter(|facts| facts.listed > 0) else {
         return;
     };
+
     let following = case.answers(|facts| match facts {
         Facts::Raft(facts) if !facts.hidden && leader.leads(facts) => Some(()),
         _ => None,
@@ -353,12 +367,14 @@ fn committing(
             format!("there is a leader, and it takes no writes: {why}"),
         );
     }
+
     if answered
         .iter()
         .any(|(position, facts)| facts.leader.is_some() && following(position))
     {
         past.losses.refute(Extent::Group, LossProof::ReadOnly);
     }
+
     if let Some(catch_up) = past.catching_up {
         let end = answered
             .iter()
@@ -380,8 +396,10 @@ fn committing(
                 format!("quorum is back; {applied} voters have applied up to {target}");
             return (Standing::Recovering, description);
         }
+
         past.catching_up = None;
     }
+
     let who = match leader {
         Some(leader) => format!(
             "{} of {} {} {}{}",
@@ -397,10 +415,12 @@ fn committing(
         ),
         None => "a linearizable read succeeded".to_owned(),
     };
+
     // A set with an arbiter may have no copy to spare by design. If it stayed degraded, it would
     // never get clients back.
     let is_complete =
         evidence.agreeing == evidence.voters && answered.iter().all(|(_, facts)| !facts.syncing);
+
     // A system that has taken the vote from some members is not small by design.
     let has_shrunk = evidence.margin < 1 && case.group.members.len() > evidence.voters;
     if is_complete && answered.iter().any(|(_, facts)| facts.arbiter) {
@@ -440,6 +460,7 @@ fn leaderless(
             Standing::Unknown,
         ),
     };
+
     case.in_time(past.leaderless_for(case.now), description, then)
 }
 

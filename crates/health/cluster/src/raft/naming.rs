@@ -28,6 +28,7 @@ pub(super) fn resolved(round: &Round) -> Option<Round> {
     if !facts(round).any(left_out) {
         return None;
     }
+
     let claims: Vec<(u64, String)> = facts(round)
         .filter(|facts| facts.leads())
         .map(|facts| (facts.term, facts.member.clone()))
@@ -39,6 +40,7 @@ pub(super) fn resolved(round: &Round) -> Option<Round> {
             *latest = (*latest).max(facts.term);
         }
     }
+
     let newest = claims.iter().max();
     let end = facts(round).map(|facts| facts.index).max().unwrap_or(0);
     let mut round = round.clone();
@@ -49,6 +51,7 @@ pub(super) fn resolved(round: &Round) -> Option<Round> {
         let Some(followed) = &facts.leader else {
             continue;
         };
+
         if facts.term_of_log || termless(facts) {
             let claim = claims
                 .iter()
@@ -61,6 +64,7 @@ pub(super) fn resolved(round: &Round) -> Option<Round> {
                 facts.index = end;
                 facts.applied = end;
             }
+
             facts.term = facts.term.max(term);
         } else if let Some((term, leader)) = newest.filter(|(term, _)| facts.term <= *term)
             && followed.is_empty()
@@ -73,6 +77,7 @@ pub(super) fn resolved(round: &Round) -> Option<Round> {
             facts.leader = Some(leader.clone());
         }
     }
+
     if facts(&round).any(termless) {
         for view in &mut round.views {
             if let NodeView::Answered(Facts::Raft(facts)) = view {
@@ -80,6 +85,7 @@ pub(super) fn resolved(round: &Round) -> Option<Round> {
             }
         }
     }
+
     Some(round)
 }
 

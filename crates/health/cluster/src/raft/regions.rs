@@ -30,6 +30,7 @@ pub(super) fn stand(
             );
             continue;
         }
+
         let within = local
             .iter()
             .find(|position| leader.followers.contains(position));
@@ -69,8 +70,10 @@ pub(super) fn stand(
         } else {
             standing_without_reports(case.views_of(&local))
         };
+
         regions.insert(region, standing);
     }
+
     regions
 }
 
@@ -95,16 +98,19 @@ fn without_vote(
             .find(|cluster| !cluster.is_empty());
         !facts.cluster.is_empty() && known.is_some_and(|known| *known != facts.cluster)
     };
+
     let heard: Vec<(usize, &RaftFacts)> = local.iter().filter_map(reported).collect();
     if heard.is_empty() {
         return standing_without_reports(case.views_of(local));
     }
+
     if heard.iter().all(|(_, facts)| foreign(facts)) {
         return (
             Standing::Unknown,
             "its members answer for another cluster; the group is still working".to_owned(),
         );
     }
+
     if heard.iter().all(|(_, facts)| facts.outside) {
         // They were removed, or have not joined yet: that does not tell whether the region reaches
         // the others.
@@ -115,6 +121,7 @@ fn without_vote(
             format!("{description}; the group is still working"),
         );
     }
+
     match heard
         .iter()
         .find(|(_, facts)| !foreign(facts) && leader.leads(facts))
@@ -143,6 +150,7 @@ fn rejoined(
     let NodeView::Answered(Facts::Raft(facts)) = view else {
         return (verdict, reason.to_owned());
     };
+
     if let Some(catch_up) = past.rejoining.get_mut(&region) {
         let target = catch_up.target(facts.index);
         if facts.applied < target && !facts.arbiter {
@@ -152,5 +160,6 @@ fn rejoined(
         }
         past.rejoining.remove(&region);
     }
+
     (verdict, reason.to_owned())
 }

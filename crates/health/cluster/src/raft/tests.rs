@@ -63,6 +63,7 @@ impl Bench {
                     ..RaftFacts::default()
                 }))
             };
+
             match state {
                 'L' | 'f' | 'l' | 'r' => facts(Some(&leads), 5),
                 't' => facts(Some(&leads), 0),
@@ -128,6 +129,7 @@ fn a_member_without_a_term_gets_that_of_its_leader() {
             (Some(5), Some(0))
         );
     }
+
     // Cut off with a leader that no other member names, the region is found out; once back, its
     // member has no log position to report.
     assert_eq!(bench.settled("LfT"), Standing::Degraded);
@@ -150,10 +152,12 @@ fn a_list_of_voters_counts_once_a_majority_of_it_confirms_it() {
             if count('L') > 1 || (count('f') > 0 && count('L') == 0) {
                 continue;
             }
+
             number += 1;
             if !wanted(number) {
                 continue;
             }
+
             let mut bench = well(5);
             bench.electorate = voters.iter().map(|n| (n + 1).to_string()).collect();
             bench.round("Lffff");
@@ -177,6 +181,7 @@ fn a_list_of_voters_counts_once_a_majority_of_it_confirms_it() {
             } else {
                 Standing::Unreachable
             };
+
             let settled = bench.settled(&states);
             assert_eq!(settled, expected, "{states} of {voters:?}");
         }
@@ -186,12 +191,15 @@ fn a_list_of_voters_counts_once_a_majority_of_it_confirms_it() {
 #[test]
 fn a_list_that_nobody_confirms_changes_nothing() {
     let listed = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
+
     // A follower of a silent leader lists only itself.
     let mut bench = well(5);
     bench.electorate = listed(&["5"]);
     assert_eq!(bench.settled("----o"), Standing::Unknown);
+
     // A member that is cut off, and knows of no leader.
     assert_eq!(bench.settled("----n"), Standing::NoQuorum);
+
     // A leader lists voters that are none of the configured members: they may be anywhere.
     let mut bench = well(3);
     bench.electorate = listed(&["1", "2", "7", "8", "9"]);
@@ -202,6 +210,7 @@ fn a_list_that_nobody_confirms_changes_nothing() {
         Standing::Degraded,
         "three of five, and none to spare"
     );
+
     // The confirmed list holds while there is no leader, and members that left do not count again.
     let mut bench = well(5);
     bench.electorate = listed(&["1", "2", "3"]);
@@ -217,6 +226,7 @@ fn a_list_that_nobody_confirms_changes_nothing() {
         Standing::NoQuorum,
         "two of three voters refuse"
     );
+
     // Until a longer list is reported and confirmed.
     bench.electorate = listed(&["1", "2", "3", "4", "5"]);
     assert_eq!(bench.settled("Lffff"), Standing::Quorum);
@@ -228,6 +238,7 @@ fn a_voter_that_never_showed_up_may_be_any_of_the_listed() {
     let mut bench = Bench::new(&[0; 5], true);
     bench.memory = Memory::well();
     bench.electorate = (1..=3).map(|n: u8| n.to_string()).collect();
+
     // The third voter was never seen, so that any of the absent members may be it.
     let judged = bench.round("Lf--x");
     assert_eq!(
@@ -264,11 +275,14 @@ fn electing_has_its_time_and_no_more() {
             "after {second}s"
         );
     }
+
     assert_eq!(bench.round("xnn").verdict, Standing::NoQuorum);
+
     // A new leader within the time: nothing happened.
     let mut bench = well(3);
     bench.round("xnn");
     assert_eq!(bench.round("xLf").verdict, Standing::Degraded);
+
     // One of four may have been removed from the group long ago, so that two of three are electing.
     let mut bench = well(4);
     bench.read = Some(LinearizableResult::Passed);
@@ -303,6 +317,7 @@ fn a_linearizable_read_that_passed_overrules_and_a_hung_one_does_not() {
 fn never_sums_votes_over_terms_and_sees_two_leaders_of_one_term() {
     assert_eq!(well(5).settled("LfxOo"), Standing::Unknown);
     assert_eq!(well(5).settled("LffOo"), Standing::Degraded);
+
     // An old term does not win by numbers either.
     let judged = well(5).round("LfOoo");
     assert_eq!(
@@ -333,6 +348,7 @@ fn never_sums_votes_over_terms_and_sees_two_leaders_of_one_term() {
         )
         .verdict
     };
+
     assert_eq!(round([1, 2, 2]), Standing::SplitBrain);
 }
 
@@ -368,12 +384,14 @@ fn a_leader_that_does_not_tell_its_name_is_believed_in_time() {
             Standing::Electing
         );
     }
+
     for _ in 0..9 {
         assert_eq!(
             nameless(&mut bench, ["a", "a", "a"]).verdict,
             Standing::Quorum
         );
     }
+
     // An election is an election, however long the group was well before.
     for _ in 0..5 {
         assert_eq!(
@@ -381,6 +399,7 @@ fn a_leader_that_does_not_tell_its_name_is_believed_in_time() {
             Standing::Electing
         );
     }
+
     // The next leader has to be confirmed again, but the group is not called lost meanwhile.
     for _ in 0..3 {
         assert_ne!(
@@ -388,6 +407,7 @@ fn a_leader_that_does_not_tell_its_name_is_believed_in_time() {
             Standing::NoQuorum
         );
     }
+
     assert_eq!(
         nameless(&mut bench, ["b", "b", "b"]).verdict,
         Standing::Quorum
@@ -398,6 +418,7 @@ fn a_leader_that_does_not_tell_its_name_is_believed_in_time() {
             Standing::Electing
         );
     }
+
     assert_eq!(
         nameless(&mut bench, ["", "", ""]).verdict,
         Standing::NoQuorum
@@ -407,6 +428,7 @@ fn a_leader_that_does_not_tell_its_name_is_believed_in_time() {
 #[test]
 fn followers_that_do_not_say_whom_they_follow() {
     let mut bench = Bench::new(&[0, 0, 0], true);
+
     // A letter and a term for each voter: `L`eads, `f`ollows a leader without naming it, `n`o
     // leader, `-` silent.
     let mut round = |states: [(char, u64); 3]| {
@@ -442,27 +464,32 @@ fn followers_that_do_not_say_whom_they_follow() {
         );
         (judgement.verdict, judgement.evidence.agreeing)
     };
+
     // Nothing has been written in the new epoch yet: the followers still report the previous one.
     assert_eq!(round([('L', 1), ('f', 0), ('f', 0)]), (Standing::Quorum, 3));
     assert_eq!(
         round([('L', 1), ('f', 1), ('n', 0)]),
         (Standing::Degraded, 2)
     );
+
     // The old leader has not noticed that its followers have moved to another.
     assert_eq!(
         round([('L', 1), ('L', 2), ('f', 1)]),
         (Standing::Degraded, 2)
     );
+
     // It follows a leader that is newer than the only one that claims to lead.
     assert_eq!(
         round([('L', 1), ('-', 0), ('f', 2)]),
         (Standing::Electing, 1)
     );
+
     // Two follow a leader that we cannot reach: believed after the time to truth, but only in one
     // epoch.
     for _ in 0..6 {
         round([('-', 0), ('f', 2), ('f', 2)]);
     }
+
     assert_eq!(
         round([('-', 0), ('f', 2), ('f', 2)]),
         (Standing::Degraded, 2)
@@ -470,6 +497,7 @@ fn followers_that_do_not_say_whom_they_follow() {
     for _ in 0..8 {
         round([('-', 0), ('f', 2), ('f', 1)]);
     }
+
     assert_eq!(
         round([('-', 0), ('f', 2), ('f', 1)]),
         (Standing::Unknown, 1)
@@ -477,6 +505,7 @@ fn followers_that_do_not_say_whom_they_follow() {
     for _ in 0..8 {
         round([('n', 0), ('n', 0), ('-', 0)]);
     }
+
     assert_eq!(round([('n', 0), ('n', 0), ('-', 0)]).0, Standing::NoQuorum);
 }
 
@@ -556,6 +585,7 @@ fn a_follower_without_messages_from_its_leader_has_none() {
             );
             verdicts.push(judged.verdict);
         }
+
         assert_eq!(
             (verdicts[4], verdicts[5]),
             (Standing::Quorum, Standing::Electing)
@@ -591,6 +621,7 @@ fn an_old_leader_without_a_term_is_no_split() {
         );
         (judgement.verdict, judgement.evidence.leader)
     };
+
     assert_eq!(round(["a", "a", "a"]).0, Standing::Quorum);
     assert_eq!(
         round(["a", "b", "b"]),
@@ -649,6 +680,7 @@ fn catches_up_before_it_counts() {
             ..RaftFacts::default()
         }))
     };
+
     let mut round = |applied: [u64; 3]| {
         let views = applied
             .iter()
@@ -668,6 +700,7 @@ fn catches_up_before_it_counts() {
         )
         .verdict
     };
+
     assert_eq!(round([90, 50, 50]), Standing::Recovering);
     assert_eq!(round([90, 90, 50]), Standing::Quorum);
     assert_eq!(
@@ -687,6 +720,7 @@ fn only_the_region_that_is_cut_off_is_lost() {
             .map(|(standing, _)| *standing)
             .collect::<Vec<_>>()
     };
+
     let healthy = bench.round("Lff");
     assert_eq!(standings(&healthy), [Standing::Quorum; 3]);
     let cut = bench.round("nLf");
@@ -701,14 +735,18 @@ fn only_the_region_that_is_cut_off_is_lost() {
         standings(&cut),
         [Standing::NoQuorum, Standing::Degraded, Standing::Degraded]
     );
+
     // Neither a dead process nor silence shows that the partition is over.
     assert_eq!(standings(&bench.round("xLf"))[0], Standing::Unknown);
     assert_eq!(standings(&bench.round("-Lf"))[0], Standing::Unknown);
+
     // The first region is back in the group.
     bench.settled("fLf");
     assert_eq!(standings(&bench.round("fLf")), [Standing::Quorum; 3]);
+
     // A dead process is not a partition.
     assert_eq!(standings(&bench.round("xLf"))[0], Standing::Degraded);
+
     // A minority that knows of no leader says nothing about the others, which are silent.
     bench.settled("n--");
     assert_eq!(
@@ -716,6 +754,7 @@ fn only_the_region_that_is_cut_off_is_lost() {
         [Standing::NoQuorum, Standing::Unknown, Standing::Unknown]
     );
     bench.settled("Lff");
+
     // The group is lost as a whole, and every region with it.
     bench.settled("nxx");
     assert_eq!(standings(&bench.round("nxx")), [Standing::NoQuorum; 3]);
@@ -731,6 +770,7 @@ fn a_member_where_quorum_probes_hang_is_cut_off() {
             .map(|(standing, _)| *standing)
             .collect::<Vec<_>>()
     };
+
     let mut bench = well(3);
     assert_eq!(
         bench.settled("L--"),
@@ -739,6 +779,7 @@ fn a_member_where_quorum_probes_hang_is_cut_off() {
     );
     bench.read = Some(LinearizableResult::Hung);
     assert_eq!(bench.settled("L--"), Standing::NoQuorum);
+
     // Across regions the others may have elected another leader: the member speaks for its own
     // region alone.
     let mut bench = Bench::new(&[0, 1, 2], false);
@@ -751,6 +792,7 @@ fn a_member_where_quorum_probes_hang_is_cut_off() {
         standings(&judged),
         [Standing::NoQuorum, Standing::Unknown, Standing::Unknown]
     );
+
     // It hangs at one voter of three: the region of that voter is cut off until a read passes
     // there.
     bench.settled("fLf");
@@ -783,6 +825,7 @@ fn what_answers_for_another_cluster_is_no_partition() {
         term,
         ..RaftFacts::default()
     };
+
     for _ in 0..8 {
         bench.now = bench.now + SECOND;
         let answers = [
@@ -833,6 +876,7 @@ fn names_do_nothing_to_a_terminal() {
             bench.now,
         );
     }
+
     let judged = judge(
         &bench.cluster,
         &bench.group,
@@ -891,13 +935,16 @@ fn members_that_deny_access_may_be_the_majority() {
     for states in ["n??", "n!!", "n?!", "n?-"] {
         assert_eq!(well(3).settled(states), Standing::Unknown, "{states}");
     }
+
     // One that denies us is no majority of three.
     for states in ["nn?", "nx?", "xx?"] {
         assert_eq!(well(3).settled(states), Standing::NoQuorum, "{states}");
     }
+
     // The members that answer have tried to reach the silent ones as well, and nothing that we see
     // contradicts them.
     assert_eq!(well(3).settled("n--"), Standing::NoQuorum);
+
     // The same goes for one region: its other members may be in the group.
     let mut bench = Bench::new(&[0, 0, 1, 1, 1], false);
     bench.settled("fffLf");
@@ -988,6 +1035,7 @@ fn brokers(regions: &[u16], elsewhere: bool, rounds: &[&str]) -> Judgement {
             bench.now,
         ));
     }
+
     judged.unwrap()
 }
 
@@ -1000,6 +1048,7 @@ fn brokers_have_no_vote_on_the_controllers_leader() {
             .map(|(it, _)| *it)
             .collect::<Vec<_>>()
     };
+
     for (regions, well, dead) in [
         (&[0, 0, 0, 1, 1][..], "rrrrr", "xxxrr"),
         (&[0, 0, 1, 1], "rrrr", "xxrr"),
@@ -1014,6 +1063,7 @@ fn brokers_have_no_vote_on_the_controllers_leader() {
             );
         }
     }
+
     // A broker that is silent, or denies us, may still reach the leader.
     for left in ["xxxn-", "xxx--", "xxx??"] {
         let judged = brokers(&[0, 0, 0, 1, 1], true, &["rrrrr", left]);
@@ -1024,6 +1074,7 @@ fn brokers_have_no_vote_on_the_controllers_leader() {
         };
         assert_eq!(judged.verdict, expected, "{left}: {}", judged.reason);
     }
+
     for lost in ["xxxnn", "xxxxx", "nnnnn"] {
         let judged = brokers(&[0, 0, 0, 1, 1], true, &["rrrrr", lost]);
         assert_eq!(
@@ -1033,9 +1084,11 @@ fn brokers_have_no_vote_on_the_controllers_leader() {
             judged.reason
         );
     }
+
     // Where the brokers are the controllers, three of five cannot be spared.
     let judged = brokers(&[0, 0, 0, 1, 1], false, &["rrrrr", "xxxn-"]);
     assert_eq!(judged.verdict, Standing::NoQuorum, "{}", judged.reason);
+
     // No leader has reported since the start where the controllers are.
     let judged = brokers(&[0, 0, 1], true, &["xx-"]);
     assert_eq!(judged.verdict, Standing::Unreachable, "{}", judged.reason);

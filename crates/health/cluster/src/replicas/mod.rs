@@ -71,6 +71,7 @@ pub(super) fn judge(
         {
             worst = Some(tally);
         }
+
         if standing.serves()
             && past.losses.includes(region)
             && view_of_ring.has_untested_heartbeat()
@@ -81,6 +82,7 @@ pub(super) fn judge(
             regions.insert(region, (standing, description));
         }
     }
+
     where_nobody_is_left(case, &answered, &mut regions);
 
     let sides = view_of_ring.sides();
@@ -97,6 +99,7 @@ pub(super) fn judge(
         evidence.parts_lost = Some(tally.shards.lost);
         evidence.parts_critical = Some(tally.shards.critical);
     }
+
     let absent = Absent::count(&case.round.views);
     let (verdict, reason) =
         if answered.is_empty() && regions.values().all(|(it, _)| !it.is_measured()) {

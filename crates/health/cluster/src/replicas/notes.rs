@@ -55,6 +55,7 @@ impl Notes {
                 None => drop(self.locked_out.remove(member)),
             }
         }
+
         self.locked_out
             .retain(|member, _| answered.contains_key(member));
         self.learn_ring(case.group.majority(), answered);
@@ -77,6 +78,7 @@ impl Notes {
                 }
             }
         }
+
         self.beats
             .retain(|(of, host), _| *of != member || beats.contains_key(host));
         self.unchanged.retain(|key| self.beats.contains_key(key));
@@ -91,6 +93,7 @@ impl Notes {
         for (member, ring) in rings {
             reported.entry(ring).or_insert((0, member)).0 += 1;
         }
+
         if let Some((ring, (n, member))) = reported.into_iter().max_by_key(|(_, (n, _))| *n)
             && n >= majority
         {
@@ -132,6 +135,7 @@ impl Notes {
         let Some(read) = &case.round.linearizable else {
             return;
         };
+
         let failed = match &read.result {
             LinearizableResult::Passed => {
                 self.passed.insert(read.member, read.at);
@@ -141,6 +145,7 @@ impl Notes {
             LinearizableResult::Hung => format!("a read through {} hangs", case.place(read.member)),
             LinearizableResult::Unmeasured(_) => return,
         };
+
         // A failure at a member that does not answer local queries proves nothing.
         if answered.contains_key(&read.member) {
             self.passed.remove(&read.member);

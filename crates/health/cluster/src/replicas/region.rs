@@ -36,6 +36,7 @@ pub(super) fn stands(
             .filter_map(|member| view_of_ring.tally(Some(*member), local))
             .min_by_key(Tally::badness)
     };
+
     let absent = Absent::count(case.views_of(local)).describe();
     let absent = if absent.is_empty() {
         absent
@@ -61,10 +62,12 @@ pub(super) fn stands(
             );
             return (Standing::Degraded, description, Some(tally.clone()));
         }
+
         let description = format!("{description} at {}{absent}", view_of_ring.levels());
         let (standing, description) = lost_since(view_of_ring, past, region, began, description);
         return (standing, description, Some(tally.clone()));
     }
+
     let refuses = |view: &NodeView| matches!(view, NodeView::Refused(_));
     if tally.is_none() && past.seen_well && case.round.views.iter().all(refuses) {
         // The cluster is lost whichever ranges there are.
@@ -76,6 +79,7 @@ pub(super) fn stands(
         let (standing, description) = lost_since(view_of_ring, past, region, began, description);
         return (standing, description, None);
     }
+
     if view_of_ring.disproved(&coordinators) {
         past.rejoining.insert(region, CatchUp::ToBeSeen);
         let description = format!(
@@ -86,6 +90,7 @@ pub(super) fn stands(
         );
         return (Standing::NoQuorum, description, tally);
     }
+
     let doubt = match worst_case {
         Some(Found::TooMany(description)) => Some(format!(
             "if the members in doubt are down, {description} at {}",
@@ -97,6 +102,7 @@ pub(super) fn stands(
         ),
         _ => None,
     };
+
     if let Some(doubt) = doubt {
         past.cut_off.entry(region).or_insert(case.now);
         if let Some(member) = view_of_ring.proven(&coordinators, None) {
@@ -104,6 +110,7 @@ pub(super) fn stands(
             let description = format!("a read passes through {}{absent}", case.place(member));
             return (Standing::Degraded, description, tally);
         }
+
         if tally.is_some() && view_of_ring.all_locked_out(&coordinators) {
             past.rejoining.insert(region, CatchUp::ToBeSeen);
             let description = format!(
@@ -111,6 +118,7 @@ pub(super) fn stands(
             );
             return (Standing::NoQuorum, description, tally);
         }
+
         return (Standing::Unknown, format!("{doubt}{absent}"), tally);
     }
 
@@ -120,6 +128,7 @@ pub(super) fn stands(
             standing_without_reports(local.iter().map(|member| &case.round.views[*member]));
         return (standing, description, tally);
     }
+
     let hints = view_of_ring.hints(local);
     if past.rejoining.contains_key(&region) && hints > 0 {
         let description = format!(
@@ -128,6 +137,7 @@ pub(super) fn stands(
         );
         return (Standing::Recovering, description, tally);
     }
+
     past.rejoining.remove(&region);
     let whole = format!(
         "{} of {} members answer{absent}",
@@ -165,6 +175,7 @@ fn lost_since(
     if stands.0 == Standing::NoQuorum {
         past.rejoining.insert(region, CatchUp::ToBeSeen);
     }
+
     stands
 }
 
@@ -224,6 +235,7 @@ impl ReplicaView<'_> {
             }
             _ => false,
         };
+
         safe && self.lasting(local, |member| self.notes.locked_out.get(member).copied())
     }
 

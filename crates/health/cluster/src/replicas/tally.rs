@@ -67,6 +67,7 @@ impl ReplicaView<'_> {
                     up_margin = up_margin.min(up);
                     doubt_margin = doubt_margin.min(up + count(ReplicaState::Doubt));
                 }
+
                 let part = || format!("{name} up to {}", range.first);
                 tally.shards.total += range.count;
                 tally.margin = tally.margin.min(up_margin);
@@ -84,13 +85,16 @@ impl ReplicaView<'_> {
                 }
             }
         }
+
         tally.worst_case.total = tally.shards.total;
         if tally.shards.lost == 0 {
             tally.shards.names = critical;
         }
+
         for names in [&mut tally.shards.names, &mut tally.worst_case.names] {
             names.truncate(NAMES_MAX);
         }
+
         (tally.shards.total > 0).then_some(tally)
     }
 }
@@ -113,6 +117,7 @@ fn needed(
         };
         range.hosts.iter().filter(inside).copied().collect()
     };
+
     let all = || range.hosts.iter().copied().collect::<Vec<_>>();
     let local = || within(datacenter.unwrap_or_default());
     let local_majority = || match replication {
@@ -123,6 +128,7 @@ fn needed(
         ),
         other => majority(other.total()),
     };
+
     match (level, replication) {
         (Level::One, _) => vec![(1, all())],
         (Level::Two, _) => vec![(2, all())],

@@ -45,6 +45,7 @@ impl Bench {
                     region: RegionId(region),
                     endpoint: place(n),
                 });
+
                 // Neighbours on the ring are in different datacenters.
                 let host = RingHost {
                     datacenter: format!("dc{region}"),
@@ -55,6 +56,7 @@ impl Bench {
                 n += 1;
             }
         }
+
         let each: BTreeMap<String, u32> = (0..sizes.len()).map(|n| (format!("dc{n}"), 3)).collect();
         let replication = Replication::ByDatacenter(each);
         let keyspaces = [
@@ -195,12 +197,14 @@ fn every_combination_of_three() {
                     .count()
             };
             let judged = Bench::new(&[3], level).settled(&states);
+
             // Whether the best member that answers reaches enough replicas, for certain and at
             // most.
             let views = [('A', count("A?"), count("sr")), ('B', count("B"), 0)];
             let views = views
                 .into_iter()
                 .filter(|(letter, ..)| states.contains(*letter));
+
             // Members on the side of `B` neither hear nor reach those on the side of `A`.
             let best = views
                 .map(
@@ -229,6 +233,7 @@ fn every_combination_of_three() {
                 None if refused == 0 && denied == 0 => Unreachable,
                 None => Unknown,
             };
+
             if best.is_none() && expected != NoQuorum {
                 assert!(
                     !judged.verdict.is_measured(),
@@ -236,6 +241,7 @@ fn every_combination_of_three() {
                 );
                 continue;
             }
+
             let seen = judged.regions[&RegionId(0)].0;
             assert_eq!(seen, expected, "{level:?} {states}: {}", judged.reason);
             assert_eq!(
@@ -267,11 +273,13 @@ fn which_nodes_are_lost_decides_which_ranges_are() {
             assert_eq!(judged.evidence.parts_total, Some(5));
             assert_eq!(judged.evidence.parts_lost, Some(lost as u64), "{states}");
             assert_eq!(judged.verdict, NoQuorum, "{states}");
+
             // The same loss, where it is tolerated.
             bench.options().parts_lost_max = LostMax::Percent(60);
             assert_eq!(bench.settled(&states).verdict, Degraded, "{states}");
         }
     }
+
     // Without 4 of 5 nodes some ranges still have the one replica that level ONE takes, and others
     // have none.
     let mut bench = Bench::new(&[5], Level::One);
@@ -313,6 +321,7 @@ fn parted_datacenters() {
         } else {
             assert_eq!(judged.verdict, NoQuorum);
         }
+
         assert_eq!(
             bench.settled("AAAAAA").verdict,
             if level == Level::All {
@@ -322,6 +331,7 @@ fn parted_datacenters() {
             }
         );
     }
+
     // One of three datacenters has no majority of all replicas.
     let mut bench = Bench::new(&[3, 3, 3], Level::Quorum);
     assert_eq!(bench.regions("AAAAAABBB"), [Quorum, Quorum, NoQuorum]);
@@ -354,6 +364,7 @@ fn regions_by_level() {
             "{level:?} {states}"
         );
     }
+
     // Clients of every region use the second datacenter.
     let mut bench = Bench::new(&[3, 3], Level::LocalQuorum);
     bench
@@ -369,6 +380,7 @@ fn regions_by_level() {
 #[test]
 fn a_loss_counts_once_it_has_lasted() {
     let mut bench = Bench::new(&[3], Level::LocalQuorum);
+
     // Members that refuse may be restarting; the others still have a fresh heartbeat of them.
     let mut seen = Vec::new();
     for _ in 0..20 {
@@ -377,6 +389,7 @@ fn a_loss_counts_once_it_has_lasted() {
             seen.push(judged);
         }
     }
+
     assert_eq!(
         seen,
         [Unknown, NoQuorum],
@@ -389,6 +402,7 @@ fn a_loss_counts_once_it_has_lasted() {
     for _ in 0..6 {
         assert_eq!(bench.round("Axx").verdict, Electing);
     }
+
     assert_eq!(bench.round("Axx").verdict, NoQuorum);
 }
 
@@ -397,6 +411,7 @@ fn a_loss_counts_once_it_has_lasted() {
 fn a_login_that_fails_for_lack_of_replicas_is_no_denial() {
     let mut bench = Bench::new(&[3], Level::LocalQuorum);
     assert_eq!(bench.settled("lxx").verdict, NoQuorum);
+
     // If the roles have a single replica, its loss locks us out everywhere, and breaks nothing
     // else.
     let mut bench = Bench::new(&[3], Level::LocalQuorum);
@@ -407,6 +422,7 @@ fn a_login_that_fails_for_lack_of_replicas_is_no_denial() {
     bench.settled("AAA");
     assert_eq!(bench.settled("llx").verdict, Unknown);
     assert_eq!(bench.settled("lll").verdict, Unknown);
+
     // With three replicas of the roles, a node locks us out only if two of them are gone.
     let mut bench = Bench::new(&[3], Level::LocalQuorum);
     assert_eq!(bench.settled("lll").verdict, NoQuorum);
@@ -429,6 +445,7 @@ fn what_the_read_proves() {
         let mut bench = Bench::new(&[3], Level::LocalQuorum);
         bench.read = Some((0, failed.clone()));
         assert_eq!(bench.regions("Ass"), [NoQuorum]);
+
         // Three members answer and hear each other, and the read fails at one: that may be its own
         // trouble.
         assert_eq!(bench.settled("AAA").verdict, Quorum);
@@ -436,32 +453,39 @@ fn what_the_read_proves() {
             bench.read = Some((member, failed.clone()));
             bench.round("AAA");
         }
+
         let judged = bench.settled("AAA");
         assert_eq!(judged.verdict, NoQuorum, "{}", judged.reason);
+
         // The read passes again at one member.
         bench.read = Some((1, LinearizableResult::Passed));
         assert_eq!(bench.round("AAA").verdict, Quorum);
     }
+
     // A read that went through one range excuses no other that is lost.
     let mut bench = Bench::new(&[5], Level::LocalQuorum);
     bench.read = Some((0, LinearizableResult::Passed));
     assert_eq!(bench.settled("AAAxx").verdict, NoQuorum);
+
     // But if all ranges are reported as lost, and a read passes, the reports are wrong.
     let mut bench = Bench::new(&[3], Level::LocalQuorum);
     bench.silent_on_beats = true;
     bench.read = Some((0, LinearizableResult::Passed));
     assert_eq!(bench.settled("Axx").verdict, Degraded);
+
     // A pass in the other datacenter proves nothing.
     let mut bench = Bench::new(&[3, 3], Level::LocalQuorum);
     bench.read = Some((0, LinearizableResult::Passed));
     assert_eq!(bench.regions("AAAAss"), [Quorum, Unknown]);
     bench.read = Some((1, LinearizableResult::NoQuorum("Unavailable".into())));
     assert_eq!(bench.regions("AAAAAA"), [Quorum, Quorum]);
+
     // Nor does a pass there undo the failures in the first one.
     for member in 0..3 {
         bench.read = Some((member, LinearizableResult::NoQuorum("Unavailable".into())));
         bench.round("AAAAAA");
     }
+
     bench.read = Some((3, LinearizableResult::Passed));
     assert_eq!(bench.regions("AAAAAA"), [NoQuorum, Quorum]);
 }
@@ -481,6 +505,7 @@ fn before_there_were_beats_only_the_read_finds_a_partition() {
 #[test]
 fn a_stale_member_does_not_define_the_ring() {
     let mut bench = Bench::new(&[3], Level::LocalQuorum);
+
     // A single node reports another replication: it has missed a change, or has one that the others
     // lack.
     bench
@@ -492,10 +517,12 @@ fn a_stale_member_does_not_define_the_ring() {
         NoQuorum,
         "one of three does not say that one is enough"
     );
+
     // Without an earlier majority there is no ring to rely on.
     bench.memory = Memory::default();
     let judged = bench.settled("Axx");
     assert_eq!(judged.verdict, Unknown, "{}", judged.reason);
+
     // If all refuse, and an earlier process has seen the group with a quorum, no ring is needed.
     assert!(
         !bench.settled("xxx").verdict.is_measured(),
@@ -504,6 +531,7 @@ fn a_stale_member_does_not_define_the_ring() {
     bench.memory = Memory::well();
     assert_eq!(bench.settled("xxx").verdict, NoQuorum);
     assert_eq!(bench.settled("xx-").verdict, Unreachable);
+
     // The configuration overrides what the members report.
     let mut bench = Bench::new(&[3], Level::LocalQuorum);
     let replication = Some(BTreeMap::from([("dc0".to_owned(), 1)]));
@@ -522,9 +550,11 @@ fn back_once_nobody_keeps_hints_for_it() {
     assert_eq!(bench.regions("AAAAxx"), [Quorum, NoQuorum]);
     bench.hints = BTreeMap::from([(4, 2), (5, 1)]);
     assert_eq!(bench.regions("AAAAAA"), [Quorum, Recovering]);
+
     // Hints for a node that stays away delay nothing.
     bench.hints = BTreeMap::from([(5, 1)]);
     assert_eq!(bench.regions("AAAAAx"), [Quorum, Degraded]);
+
     // Nor do hints from a short absence, in a region that was never lost.
     bench.hints = BTreeMap::from([(0, 7)]);
     assert_eq!(bench.regions("AAAAAA"), [Quorum, Quorum]);

@@ -69,6 +69,7 @@ impl ReplicaView<'_> {
         if one == other {
             return ReplicaState::Up;
         }
+
         let hears = |one: usize, other: usize| self.hears(one, self.host(other)?);
         match (hears(one, other), hears(other, one)) {
             (Some(false), _) | (_, Some(false)) => ReplicaState::Down,
@@ -97,6 +98,7 @@ impl ReplicaView<'_> {
             sides = apart;
             sides.push(joined.into_iter().flatten().chain([*member]).collect());
         }
+
         sides.sort_unstable();
         sides
     }
@@ -126,6 +128,7 @@ impl ReplicaView<'_> {
             .keys()
             .map(|host| (*host, self.member_of(*host)))
             .collect();
+
         // Members that are not matched to a host yet: a host without a member may be any of them.
         let nameless: Vec<usize> = (0..self.case.group.members.len())
             .filter(|member| !of.values().any(|of| *of == Some(*member)))
@@ -147,8 +150,10 @@ impl ReplicaView<'_> {
                 Some(member) => self.absent(&[member], host),
                 None => self.absent(&nameless, host),
             };
+
             seen.insert(host, state);
         }
+
         seen
     }
 

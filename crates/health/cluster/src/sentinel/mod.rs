@@ -92,6 +92,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut SentinelHistor
             if servers_of(case) > 1 {
                 evidence.margin = evidence.margin.min(master.1.good_replicas as i64);
             }
+
             match left_behind(case, notes, master, &masters) {
                 Some(other) => {
                     let place = case.place(master.0);
@@ -151,6 +152,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut SentinelHistor
             }
         },
     };
+
     let turnout = Turnout::of(voters, sentinels.len());
     if verdict == Standing::NoQuorum && may_have_hidden_quorum(case, &absent, turnout) {
         let (verdict, reason, regions) = without_quorum(case, past, &absent, turnout, reason);
@@ -161,6 +163,7 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut SentinelHistor
             regions,
         };
     }
+
     let regions = match case.group.inside {
         Some(_) => BTreeMap::new(),
         None => regions::stand(case, past, agreed, (verdict, &reason)),
@@ -186,6 +189,7 @@ fn unseen_master(
             named.address
         ));
     }
+
     let views = case.group.members.iter().zip(&case.round.views);
     let views = views
         .filter(|(member, _)| !is_sentinel(&member.endpoint))
@@ -221,6 +225,7 @@ fn left_behind<'a>(
         notes.rival_since = None;
         return None;
     }
+
     let since = *notes.rival_since.get_or_insert(case.now);
     case.has_lasted(since).then(|| case.place(*other))
 }
@@ -241,12 +246,14 @@ fn standing_with_master(
             format!("{place} is the master and refuses writes: too few replicas"),
         );
     }
+
     if past.catching_up.is_some() && servers_of(case) > 1 && facts.good_replicas == 0 {
         return (
             Standing::Recovering,
             format!("{place} is the master again; no replica follows yet"),
         );
     }
+
     past.catching_up = None;
     let description = format!(
         "{} of {} Sentinels name {place} as the master of epoch {}, {} replicas follow",
@@ -299,12 +306,14 @@ fn standing_without_master(
                 Standing::Unknown,
             )
         };
+
         return case.in_time(
             past.leaderless_for(case.now),
             format!("{description}{others}"),
             then,
         );
     }
+
     let description = match cut_off().next() {
         Some((_, facts)) => {
             let message = facts.description.split('.').next().unwrap_or_default();
@@ -315,6 +324,7 @@ fn standing_without_master(
             absent.refused
         ),
     };
+
     match n {
         0 if !past.seen_well => past.refused(description),
         _ => case.in_time(

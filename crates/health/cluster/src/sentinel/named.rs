@@ -55,6 +55,7 @@ impl<'a> Named<'a> {
             });
             choice.by.push(*position);
         }
+
         choices
             .into_values()
             .max_by_key(|named| (named.by.len(), named.epoch))
@@ -72,6 +73,7 @@ impl<'a> Named<'a> {
                 .iter()
                 .find(|(server, _)| answered && *server == position)
         };
+
         by_id.or_else(by_address).copied()
     }
 

@@ -40,6 +40,7 @@ pub(super) fn stand(
             }
             continue;
         };
+
         let left_behind = servers().find(|(position, facts)| {
             let meant = facts.run_id == named.run_id || named.position(case) == Some(*position);
             facts.master && !facts.refuses_writes && !meant
@@ -70,6 +71,7 @@ pub(super) fn stand(
             if past.cut_off.remove(&region).is_some() {
                 past.rejoining.insert(region, CatchUp::ToBeSeen);
             }
+
             let behind = servers().find(|(_, facts)| !facts.master && !facts.linked);
             match behind {
                 Some((position, _)) if past.rejoining.contains_key(&region) => {
@@ -87,7 +89,9 @@ pub(super) fn stand(
         } else {
             standing_without_reports(case.views_of(&local))
         };
+
         regions.insert(region, standing);
     }
+
     regions
 }

@@ -28,6 +28,7 @@ impl Bench {
                 endpoint: Endpoint::Redis(RedisTarget { address, sentinel }),
             }
         };
+
         let members = (0..hosts).map(|host| member(host, true));
         let members = members.chain((0..hosts).map(|host| member(host, false)));
         Self {
@@ -60,6 +61,7 @@ impl Bench {
                 _ => NodeView::Answered(Facts::Sentinel(facts)),
             }
         };
+
         let server = |(n, state): (usize, char)| {
             let facts = RedisFacts {
                 run_id: n.to_string(),
@@ -76,6 +78,7 @@ impl Bench {
                 _ => NodeView::Answered(Facts::Redis(facts)),
             }
         };
+
         let views = sentinels
             .chars()
             .map(sentinel)
@@ -112,9 +115,11 @@ fn sentinels_and_replicas_are_both_needed() {
     assert_eq!(well(true).settled("00x", "Mrr"), Standing::Degraded);
     assert_eq!(well(true).settled("00-", "Mrr"), Standing::Degraded);
     assert_eq!(well(true).settled("000", "mxx"), Standing::Degraded);
+
     // A failover under way, and one that never comes.
     assert_eq!(well(true).round("000", "xrr").verdict, Standing::Electing);
     assert_eq!(well(true).settled("000", "xrr"), Standing::NoQuorum);
+
     // A master that is silent to us may be writing.
     assert_eq!(well(true).settled("000", "-rr"), Standing::Unknown);
     assert_eq!(well(true).settled("000", "rrr"), Standing::NoQuorum);
@@ -159,6 +164,7 @@ fn an_isolated_master_that_says_ok_to_every_write_has_no_quorum() {
     assert_eq!(well(true).settled("--c", "--r"), Standing::NoQuorum);
     assert_eq!(well(true).settled("---", "---"), Standing::Unreachable);
     assert_eq!(well(true).settled("0--", "M--"), Standing::Degraded);
+
     // The master outlives the Sentinels.
     assert_eq!(well(true).settled("xxx", "Mrr"), Standing::Degraded);
     assert_eq!(well(true).settled("0xx", "Mrr"), Standing::Degraded);
@@ -176,6 +182,7 @@ fn a_master_left_behind_is_the_split_brain_of_its_own_region() {
             .map(|(standing, _)| *standing)
             .collect::<Vec<_>>()
     };
+
     // The old master is cut off, and the others have elected a new one.
     let judgement = bench.round("c11", "mMr");
     assert_eq!(judgement.verdict, Standing::Degraded);
@@ -183,6 +190,7 @@ fn a_master_left_behind_is_the_split_brain_of_its_own_region() {
         standings(&judgement),
         [Standing::SplitBrain, Standing::Degraded, Standing::Degraded]
     );
+
     // Healed: every Sentinel agrees at once, and the old master takes writes for ten seconds more.
     let judgement = bench.round("111", "mMr");
     assert_eq!(judgement.verdict, Standing::Quorum);
@@ -195,6 +203,7 @@ fn a_master_left_behind_is_the_split_brain_of_its_own_region() {
         Standing::Recovering
     );
     assert_eq!(standings(&bench.round("111", "rMr")), [Standing::Quorum; 3]);
+
     // With `min-replicas-to-write` the old master is no split brain, but cut off all the same.
     bench.settled("c11", "wMr");
     assert_eq!(standings(&bench.round("c11", "wMr"))[0], Standing::NoQuorum);

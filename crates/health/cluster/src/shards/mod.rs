@@ -53,6 +53,7 @@ impl PartsHistory {
         if sum.scope == ShardScope::Whole {
             return 0;
         }
+
         let reporting: BTreeSet<usize> = reports(round, evidence)
             .map(|(position, _)| position)
             .collect();
@@ -125,6 +126,7 @@ fn gather(round: &Round, evidence: &Evidence) -> Option<Shards> {
             },
         }
     }
+
     own.or_else(|| whole.cloned())
 }
 
@@ -144,11 +146,13 @@ pub(super) fn weigh(
     let Some(shards) = gather(case.round, &judgement.evidence) else {
         return;
     };
+
     if let Some(why) = shards.unknown_reason {
         let lasting = case.now.since(*history.lost_since.get_or_insert(case.now));
         let (standing, description) = case.in_time(lasting, why.to_owned(), Standing::Unknown);
         return worsen_all(judgement, standing, &description);
     }
+
     judgement.evidence.parts_total = Some(shards.total);
     judgement.evidence.parts_lost = Some(shards.lost);
     judgement.evidence.parts_critical = Some(shards.critical);
@@ -160,6 +164,7 @@ pub(super) fn weigh(
     ) {
         losses.refute(Extent::Group, LossProof::LostParts);
     }
+
     if !losses.has(LossProof::LostParts) && !lost_max.exceeded(shards.lost, shards.total) {
         history.witnesses.clear();
         history.total = Some(shards.total);
@@ -181,6 +186,7 @@ pub(super) fn weigh(
             case.in_time(lasting, description, Standing::NoQuorum)
         }
     };
+
     let margin = &mut judgement.evidence.margin;
     *margin = (*margin).min(if standing == Standing::Degraded {
         0
@@ -248,6 +254,7 @@ pub(super) fn found(shards: &Shards, noun: &str, lost_max: LostMax) -> Found {
             format!(" ({}{more})", names.join(", "))
         }
     };
+
     let description = match (lost, critical) {
         (0, 0) => return Found::Well,
         (0, _) => format!("{critical} of {total} {noun} can lose no further member{names}"),

@@ -115,6 +115,7 @@ impl Bench {
         for _ in 0..7 {
             self.round(views());
         }
+
         self.round(views())
     }
 }
@@ -187,10 +188,12 @@ fn a_moment_without_leaders_is_no_loss() {
             Standing::Electing
         );
     }
+
     assert_eq!(
         bench.round(vec![follows(5, shards(9, 0, 0))]).verdict,
         Standing::Quorum
     );
+
     // The timer restarts.
     for _ in 0..6 {
         assert_eq!(
@@ -198,6 +201,7 @@ fn a_moment_without_leaders_is_no_loss() {
             Standing::Electing
         );
     }
+
     assert_eq!(
         bench.round(vec![follows(5, shards(9, 9, 0))]).verdict,
         Standing::NoQuorum
@@ -207,14 +211,17 @@ fn a_moment_without_leaders_is_no_loss() {
 #[test]
 fn the_worst_view_within_the_quorum_counts() {
     let mut bench = Bench::new(LostMax::Count(0));
+
     // The report of one member is old, and too good.
     assert_eq!(
         bench.settled(&[shards(9, 0, 0), shards(9, 4, 0)]).verdict,
         Standing::NoQuorum
     );
+
     // Four lost parts of 9 are worse than four of 100.
     let judged = bench.settled(&[shards(100, 4, 0), shards(9, 4, 0)]);
     assert_eq!(judged.evidence.parts_total, Some(9));
+
     // A deposed leader, and a member that knows of no leader, do not count, for better or worse.
     let judged = bench.round(vec![
         follows(5, shards(9, 0, 0)),
@@ -252,6 +259,7 @@ fn a_system_without_terms_has_parts_too() {
     assert!(within(&Facts::Raft(facts(0)), &evidence(None)));
     assert!(within(&Facts::Raft(facts(5)), &evidence(Some(5))));
     assert!(!within(&Facts::Raft(facts(4)), &evidence(Some(5))));
+
     // While it is upgraded, some members report a term and others do not.
     assert!(within(&Facts::Raft(facts(0)), &evidence(Some(5))));
     assert!(within(&Facts::Raft(facts(5)), &evidence(None)));
@@ -268,6 +276,7 @@ fn parts_of_ones_own_are_added_up() {
         });
         Shards::count(ShardScope::Own, parts)
     };
+
     let mut bench = Bench::new(LostMax::Percent(10));
     let judged = bench.settled(&[own(0), own(2), own(1)]);
     assert_eq!(
@@ -341,6 +350,7 @@ fn doubtful_parts_neither_prove_a_loss_nor_end_one() {
         });
         verdicts.last().unwrap()
     };
+
     let doubtful = || Shards {
         doubtful: 3,
         ..shards(9, 0, 0)

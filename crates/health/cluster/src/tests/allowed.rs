@@ -13,6 +13,7 @@ pub(super) fn of_group(system: &System, world: &World, across: bool) -> &'static
     let refused = world.count(Voter::Refused);
     let silent = world.unheard();
     let answering = (0..all).filter(|n| world.answers(*n)).count();
+
     // Inside one region other voters have tried to reach the silent ones, too; one that denies us
     // they have missed.
     let may_have_hidden_quorum = (across || world.count(Voter::Denied) > 0) && silent >= majority;
@@ -54,6 +55,7 @@ pub(super) fn of_group(system: &System, world: &World, across: bool) -> &'static
         }
         Notion::Voters | Notion::Parts | Notion::Writer => {}
     }
+
     if commits_here {
         if writer && standing_without_reports {
             // There is one writer, and if it is not seen it may be writing.
@@ -140,6 +142,7 @@ pub(super) fn of_region(
         }
         _ => {}
     }
+
     match group {
         Quorum | Degraded if takes_part => vec![group],
         // There is one master that is followed, whatever becomes of the Sentinels.

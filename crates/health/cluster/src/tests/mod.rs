@@ -85,6 +85,7 @@ impl Watch<'_> {
             (_, Voter::Silent) => NodeView::Silent("silent".to_owned()),
             _ => NodeView::Answered((self.system.facts)(world, member)),
         };
+
         let views: Vec<NodeView> = (0..machines * self.system.members).map(view).collect();
         let answering: Vec<usize> = (0..voters).filter(|n| world.answers(*n)).collect();
         let linearizable = (self.system.proofs && !answering.is_empty()).then(|| {
@@ -129,6 +130,7 @@ fn holds(system: &System, name: &str) -> usize {
     {
         let n: usize = sizes.iter().sum();
         let across = sizes.len() > 1;
+
         // Members without a vote are in the first region, or in one that has no other members.
         let apart = (across && !learners.is_empty() && turn.is_multiple_of(2))
             .then_some(sizes.len() as u16);
@@ -170,18 +172,21 @@ fn holds(system: &System, name: &str) -> usize {
                 "{judged:#?}"
             );
         }
+
         let mut told = Vec::new();
         let mut judgements = Vec::new();
         for mut world in World::all(sizes, system.states, |number| n < 5 || large(number)) {
             if !system.lasting() && world.count(Voter::Old) > 0 && !world.commits() {
                 continue;
             }
+
             worlds += 1;
             world.learners = learners.to_vec();
             let mut watch = Watch {
                 memory: well.memory.clone(),
                 ..well
             };
+
             // Long enough to ask every voter twice for what takes a quorum, and to outlast the time
             // to truth.
             let rounds = 1..=(2 * n).max(8) + system.patience + 1;
@@ -195,6 +200,7 @@ fn holds(system: &System, name: &str) -> usize {
                 judgements = asked.iter().map(|round| watch.hear(round)).collect();
                 told = asked;
             }
+
             let (judged, on_the_way) = judgements.split_last().expect("there are rounds");
             for judged in on_the_way {
                 let story = || format!("{world:?}: {judged:#?}");
@@ -213,6 +219,7 @@ fn holds(system: &System, name: &str) -> usize {
                         story()
                     );
                 }
+
                 if let Some(region) = apart
                     && learners.contains(&Voter::Up)
                     && world.commits()
@@ -226,6 +233,7 @@ fn holds(system: &System, name: &str) -> usize {
                     );
                 }
             }
+
             let allowed = of_group(system, &world, across);
             assert!(
                 allowed.contains(&judged.verdict),
@@ -239,6 +247,7 @@ fn holds(system: &System, name: &str) -> usize {
                     "learners not {allowed:?}: {world:?}: {judged:#?}"
                 );
             }
+
             if across {
                 for region in 0..sizes.len() as u16 {
                     let allowed = of_region(system, &world, region, judged.verdict);
@@ -251,6 +260,7 @@ fn holds(system: &System, name: &str) -> usize {
             }
         }
     }
+
     worlds
 }
 

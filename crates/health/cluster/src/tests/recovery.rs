@@ -62,6 +62,7 @@ impl Trial<'_> {
         for (position, view) in round.views.iter_mut().enumerate() {
             report_fault(view, position, self.fault);
         }
+
         obscure(&mut round);
 
         let views: Vec<&str> = round.views.iter().map(NodeView::as_str).collect();
@@ -192,6 +193,7 @@ fn play(seed: u64) -> BTreeSet<LossProof> {
             }
         }
     }
+
     let broken = trial.settle(|_| {});
     let lost: Vec<RegionId> = broken
         .regions
@@ -212,6 +214,7 @@ fn play(seed: u64) -> BTreeSet<LossProof> {
         if rng.u8(0..20) == 0 {
             trial.restart(&lost);
         }
+
         // A member that is out of the group may crash without changing the truth.
         let world = trial.world.clone();
         let may_crash = |position: usize| !world.takes_part(position % regions.len());

@@ -253,6 +253,7 @@ pub fn mongodb() -> System {
             ..facts
         })
     }
+
     let options = MongodbOptions {
         set: None,
         login: None,
@@ -282,6 +283,7 @@ pub fn component() -> System {
                 size,
             })
         };
+
         let all = world.voters.len();
         let view = match world.voters[n] {
             Voter::Up if world.takes_part(n) => {
@@ -292,6 +294,7 @@ pub fn component() -> System {
             Voter::Lagging | Voter::Old => view(6, all),
             _ => None,
         };
+
         Facts::Component(ComponentFacts {
             member: n.to_string(),
             ready: view.is_some(),
@@ -301,6 +304,7 @@ pub fn component() -> System {
             ..ComponentFacts::default()
         })
     }
+
     let kind = ClusterKind::Galera(GaleraOptions::default());
     System {
         kind,
@@ -330,6 +334,7 @@ pub fn peers() -> System {
             ..PeerFacts::default()
         })
     }
+
     let publish = RabbitmqPublish {
         queue: "pointsman".to_owned(),
         vhost: "/".to_owned(),
@@ -411,6 +416,7 @@ pub fn patroni() -> System {
             ..PatroniFacts::default()
         })
     }
+
     let kind = ClusterKind::Patroni(PatroniOptions::default());
     System {
         kind,
@@ -441,6 +447,7 @@ pub fn sentinel() -> System {
                 down: !inside && leader != n && !both_up,
             });
         }
+
         let left_behind = !inside && (n == world.first_leader() || world.voters[n] == Voter::Old);
         Facts::Redis(RedisFacts {
             run_id: n.to_string(),
@@ -452,6 +459,7 @@ pub fn sentinel() -> System {
             ..RedisFacts::default()
         })
     }
+
     fn endpoint(member: usize, voters: usize) -> Endpoint {
         let address = HostPort {
             host: format!("h{}", member % voters),
@@ -462,6 +470,7 @@ pub fn sentinel() -> System {
             sentinel: member < voters,
         })
     }
+
     let kind = ClusterKind::RedisSentinel(RedisSentinelOptions::default());
     System {
         kind,
@@ -497,6 +506,7 @@ pub fn cassandra() -> System {
                 },
             )
         };
+
         let along = matches!(world.unheard, Unheard::Along | Unheard::Ahead);
         let heard = |other: usize| {
             other == n
@@ -507,6 +517,7 @@ pub fn cassandra() -> System {
                         _ => false,
                     }
         };
+
         let beat = |other: usize| {
             (
                 other as HostId,
@@ -526,6 +537,7 @@ pub fn cassandra() -> System {
             ..ReplicaFacts::default()
         }))
     }
+
     let keyspace = Keyspace {
         level: Level::Quorum,
         ..Keyspace::default()
@@ -543,6 +555,7 @@ pub fn cassandra() -> System {
         ..CassandraOptions::default()
     };
     let kind = ClusterKind::Cassandra(options);
+
     // A heartbeat is old after ten seconds.
     System {
         kind,
@@ -564,6 +577,7 @@ pub fn canary() -> System {
             _ => CanaryFacts::Hung,
         })
     }
+
     let kind = ClusterKind::Canary(Box::new(Canary::Http(CanaryOptions::default())));
     System {
         kind,

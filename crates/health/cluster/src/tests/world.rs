@@ -207,11 +207,13 @@ impl World {
                 by_region.push(local.to_vec());
                 rest = others;
             }
+
             by_region.iter_mut().for_each(|local| local.sort_unstable());
             by_region.sort_unstable();
             if !known.insert(by_region) || !wanted(known.len()) {
                 continue;
             }
+
             let world = |unheard| Self {
                 voters: voters.clone(),
                 regions: regions.clone(),
@@ -219,6 +221,7 @@ impl World {
                 unheard,
                 round: 0,
             };
+
             let unheard = [
                 Unheard::Down,
                 Unheard::Along,
@@ -242,8 +245,10 @@ impl World {
                     }
                 }
             };
+
             worlds.extend(unheard.map(world).into_iter().filter(possible));
         }
+
         worlds
     }
 }

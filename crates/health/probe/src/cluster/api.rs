@@ -97,6 +97,7 @@ impl Api<'_> {
         if !body.is_empty() {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         }
+
         headers.extend(header);
         let trust = TrustFiles {
             ca: access.ca.clone(),
@@ -186,6 +187,7 @@ pub(crate) async fn credential_header(
             (AUTHORIZATION, basic(user, &read(password).await?), password)
         }
     };
+
     let mut value = HeaderValue::from_str(&text).map_err(|_| {
         Failure::unmeasured(format!("the secret in {place} cannot be sent in a header"))
     })?;

@@ -64,11 +64,13 @@ pub(super) async fn status(
             })));
         }
     };
+
     let questions = [LOCAL, PEERS, KEYSPACES, BEATS, HINTS];
     let mut answers = ask(&mut session, contact, &questions).await?;
     if matches!(&answers[1], Answer::Error(complaint) if complaint.code == ServerError::INVALID) {
         answers.splice(1..2, ask(&mut session, contact, &[OLD_PEERS]).await?);
     }
+
     facts(options, answers)
         .map(|facts| Facts::Replica(Box::new(facts)))
         .map_err(|(class, detail)| Failure {
@@ -126,6 +128,7 @@ fn facts(
         };
         (class, format!("does not answer: {}", complaint.line()))
     };
+
     let local = local.map_err(refused)?;
     let own = local
         .first()
@@ -144,6 +147,7 @@ fn facts(
         hosts.insert(host, peer);
         places.insert(host, place);
     }
+
     let matters = |name: &String| name == ROLES || options.keyspaces.contains_key(name);
     let keyspaces = keyspaces.map_err(refused)?;
     let keyspaces: BTreeMap<String, Replication> = keyspaces
@@ -174,6 +178,7 @@ fn facts(
             None
         }
     };
+
     let beats = optional(beats, "system_views.gossip_info");
     let hints = optional(hints, "system_views.pending_hints").unwrap_or_default();
     Ok(ReplicaFacts {
@@ -195,6 +200,7 @@ fn member(row: &[Option<Vec<u8>>]) -> Option<(HostId, RingHost, String)> {
     let tokens = elements(tokens, 1)?
         .into_iter()
         .map(|token| std::str::from_utf8(token).ok()?.parse().ok());
+
     // The tokens of ByteOrderedPartitioner are not numbers.
     let mut tokens = tokens.collect::<Option<Vec<i128>>>()?;
     tokens.sort_unstable();
@@ -288,6 +294,7 @@ async fn read(
     let Some(canary) = &options.canary else {
         return Err(Failure::unmeasured("no table is configured to read"));
     };
+
     let password = password(options, contact).await?;
     let trust = TrustFiles {
         ca: options.access.ca.clone(),
@@ -307,6 +314,7 @@ async fn read(
             )));
         }
     };
+
     let keyspace = &canary.keyspace;
     let table = &canary.table;
     let column = &canary.column;
@@ -502,6 +510,7 @@ mod tests {
                 "{code:x}"
             );
         }
+
         // Server error, overloaded, bootstrapping, unauthorized, invalid.
         for code in [0x0000, 0x1001, 0x1002, 0x2100, 0x2200] {
             assert!(

@@ -68,6 +68,7 @@ pub(super) async fn status(
             .collect::<String>();
         return Err(api.complaint(&answer, &description));
     }
+
     if answer.cut {
         let description = format!(
             "{} answers with more than {BODY_BYTES_MAX} bytes",
@@ -75,6 +76,7 @@ pub(super) async fn status(
         );
         return Err(Failure::rubbish(description));
     }
+
     let facts = facts(&api.place(), &String::from_utf8_lossy(&answer.body));
     facts
         .map(Facts::Peer)
@@ -109,6 +111,7 @@ fn metrics(text: &str) -> Metrics {
             _ => {}
         }
     }
+
     metrics
 }
 
@@ -147,6 +150,7 @@ pub(super) async fn linearizable(
     let (Some(sql), Some(place)) = (&options.sql, authority(url)) else {
         return LinearizableResult::Unmeasured("no read is configured".to_owned());
     };
+
     let address = HostPort {
         host: place.host,
         port: sql.port,
@@ -183,6 +187,7 @@ async fn read(
     let session = Session::open(contact, net, &login).await?;
     let deadline = contact.deadline();
     let limit = deadline.left().mul_f64(SERVER_SHARE).as_millis().max(1);
+
     // A write that was configured accidentally must fail.
     let bounds =
         format!("SET statement_timeout = '{limit}ms'; SET default_transaction_read_only = on");
@@ -228,6 +233,7 @@ mod tests {
                 text += &format!("{name}{{store=\"{}\"}} {}\n", store + 1, counts[n]);
             }
         }
+
         text + "ranges_overreplicated{store=\"1\"} 0\nrangevalbytes{store=\"1\"} 9.1e+08\n"
     }
 
@@ -247,6 +253,7 @@ mod tests {
             reported("3", [[40, 0, 0], [24, 0, 0]]),
             (Some(3), Some((64, 0, 0)))
         );
+
         // `underreplicated` includes the unavailable ranges.
         assert_eq!(
             reported("2", [[40, 1, 30], [24, 2, 20]]),
@@ -295,6 +302,7 @@ mod tests {
             let lost = says(of(Some(code), Failure::rubbish(message)), &connected);
             assert!(matches!(lost, LinearizableResult::NoQuorum(_)), "{code}");
         }
+
         assert_eq!(
             says(of(Some("57014"), Failure::silent("t")), &connected),
             LinearizableResult::Hung

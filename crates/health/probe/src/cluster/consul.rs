@@ -42,6 +42,7 @@ pub(super) async fn status(
         let answer = api.get(&mut contact, "/v1/status/leader").await?;
         return Ok(Facts::Raft(leader_only(&api, &answer)?));
     }
+
     let own: AgentSelf = api.json(&answer)?;
     own.facts(&api, &answer).map(Facts::Raft)
 }
@@ -136,6 +137,7 @@ impl AgentSelf {
                 api.place()
             )));
         };
+
         let OwnConfig {
             datacenter,
             node_id,
@@ -206,6 +208,7 @@ mod tests {
             (leader.as_deref(), term, learner),
             (Some("10.77.20.2:8300"), 2, false)
         );
+
         // Not `last_log_index`: entries that a lost leader could not commit are discarded later.
         assert_eq!((index, applied, errors.len()), (71, 71, 0));
         let leads = facts(&agent_self("Leader", 2, "10.77.20.1:8300", "0", "Voter")).unwrap();
@@ -231,6 +234,7 @@ mod tests {
             lost.errors,
             ["Candidate; last heard of a leader 57.639304622s ago"]
         );
+
         // Without the permission `agent:read` only the leader is known.
         let alone = |body| with_api(|api| leader_only(api, &answer(200, &[], body)));
         assert_eq!(alone("\"\"").unwrap().leader, None);
@@ -259,6 +263,7 @@ mod tests {
         let index = ("x-consul-index", "12");
         assert_eq!(read(404, &[index, known], ""), LinearizableResult::Passed);
         assert_eq!(read(200, &[index, known], "[]"), LinearizableResult::Passed);
+
         // Captured from the isolated old leader: a stale read, and below the consistent one.
         let stale = [
             ("x-consul-knownleader", "false"),
@@ -274,6 +279,7 @@ mod tests {
             read(500, &[], "No cluster leader"),
             LinearizableResult::NoQuorum(_)
         ));
+
         // A 404 of another server, an election, a missing permission.
         assert!(matches!(
             read(404, &[], "404 page not found"),

@@ -49,6 +49,7 @@ pub(super) async fn status(
         session.finish(&contact, net);
         Ok::<_, pointsman_io::mysql::MysqlFailure>((named(status), named(variables)))
     };
+
     let (status, variables) = asked.await.map_err(|error| error.failure)?;
     facts(&status, &variables)
         .map(Facts::Component)
@@ -79,6 +80,7 @@ pub(super) async fn linearizable(
             return failed(&error, &NO_QUORUM_CODES);
         }
     }
+
     LinearizableResult::Passed
 }
 
@@ -98,6 +100,7 @@ fn facts(
     } else {
         None
     };
+
     let rejects = variables
         .get("wsrep_reject_queries")
         .is_some_and(|which| which != "NONE");
@@ -180,6 +183,7 @@ mod tests {
         );
         assert!(facts.ready && facts.synced && !facts.stalled);
         assert_eq!((facts.committed, facts.queue), (135, 3));
+
         // A joiner belongs to the component before it accepts queries.
         let joiner = text
             .replace("state=4", "state=1")
@@ -188,6 +192,7 @@ mod tests {
         let facts = parse(&joiner).unwrap();
         assert!(facts.view.is_some() && !facts.ready && !facts.synced);
         assert_eq!(facts.state, "Joining");
+
         // A server without wsrep is not a Galera member.
         assert_eq!(parse("uptime=3"), None);
     }

@@ -40,10 +40,12 @@ impl RaftStats {
     ) -> Option<RaftFacts> {
         let own = servers(&self.latest_configuration).find(|server| server.id == id);
         let learner = own.is_some_and(|own| !own.votes());
+
         // Autopilot removes dead servers from the configuration, so two of originally five may end
         // up as a full quorum.
         let voters = servers(&self.latest_configuration).filter(Server::votes);
         let electorate = voters.map(|server| server.address.to_owned()).collect();
+
         // A leader names itself, by the address that raft knows.
         let leader = Some(leader).filter(|leader| !leader.is_empty());
         let mut errors = Vec::new();
@@ -53,6 +55,7 @@ impl RaftStats {
                 self.state, self.last_contact
             ));
         }
+
         Some(RaftFacts {
             cluster,
             member,

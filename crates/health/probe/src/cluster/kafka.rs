@@ -41,6 +41,7 @@ pub(super) async fn status(
         )),
         _ => None,
     };
+
     let target = Target {
         address,
         tls: options.tls.then_some(&trust),
@@ -69,6 +70,7 @@ pub(super) async fn status(
         Err(failure) if failure.class == FailureClass::Silent => None,
         Err(failure) => return Err(failure),
     };
+
     // The list of all topics silently omits those that we may not see. A broker without a leader
     // may not know them yet.
     let led = quorum.as_ref().is_some_and(|quorum| quorum.leader >= 0);
@@ -79,6 +81,7 @@ pub(super) async fn status(
             options.topics.join("`, `")
         )));
     }
+
     Ok(Facts::Raft(facts(
         address,
         &metadata,
@@ -123,6 +126,7 @@ fn facts(
             let majority = quorum.voters.len() / 2 + 1;
             facts.term = u64::try_from(quorum.epoch).unwrap_or(0);
             facts.index = u64::try_from(quorum.high_watermark).unwrap_or(0);
+
             // How far this broker has applied the log is not reported; what counts is that its
             // controller has.
             facts.applied = facts.index;
@@ -139,6 +143,7 @@ fn facts(
             } else {
                 facts.leader = Some(quorum.leader.to_string());
                 facts.relayed = true;
+
                 // A server that is both controller and broker has one id for both.
                 let known = |voter: &Voter| metadata.brokers.iter().any(|(id, ..)| *id == voter.id);
                 facts.voters_elsewhere = !quorum.voters.iter().any(known);
@@ -151,6 +156,7 @@ fn facts(
             }
         }
     }
+
     let mut doubtful = 0;
     for (topic, min_isr) in topics.iter().zip(min_isr) {
         for partition in &topic.partitions {
@@ -165,9 +171,11 @@ fn facts(
             if min_isr.is_none() && part != Part::Lost && partition.isr.len() < partition.replicas {
                 doubtful += 1;
             }
+
             parts.push((format!("{}-{}", topic.name, partition.number), part));
         }
     }
+
     facts.shards = Some(Shards {
         doubtful,
         ..Shards::count(ShardScope::Whole, parts)
@@ -316,6 +324,7 @@ mod tests {
         let facts = reported(&topic(&[]), None, Some(&quorum([6000, 90_000])));
         assert_eq!(facts.leader, None);
         assert_eq!(facts.errors, ["controller 1 leads 1 of 3 voters"]);
+
         // One of two followers is behind: the leader still has a majority, but can lose no further
         // voter.
         let facts = reported(&topic(&[]), None, Some(&quorum([10, 6000])));
@@ -323,6 +332,7 @@ mod tests {
             (facts.leader.as_deref(), counts(&facts)),
             (Some("1"), (1, 0, 1))
         );
+
         // A voter that never fetched.
         assert_eq!(
             counts(&reported(&topic(&[]), None, Some(&quorum([10, 100_001])))),
@@ -335,6 +345,7 @@ mod tests {
         let all: &[i32] = &[1, 2, 3];
         let topic = topic(&[(1, all), (1, &[1, 2]), (1, &[1]), (-1, &[3]), (-1, &[])]);
         let well = quorum([1, 1]);
+
         // The total includes the quorum itself as one more part.
         assert_eq!(counts(&reported(&topic, Some(2), Some(&well))), (6, 3, 1));
         assert_eq!(counts(&reported(&topic, Some(3), Some(&well))), (6, 4, 1));

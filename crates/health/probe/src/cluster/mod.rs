@@ -64,6 +64,7 @@ pub async fn views(
             )
         });
     }
+
     let mut views = vec![crashed(); group.members.len()];
     while let Some(asked) = asking.join_next().await {
         match asked {
@@ -71,6 +72,7 @@ pub async fn views(
             Err(why) => log_crash(&why),
         }
     }
+
     views
 }
 
@@ -94,10 +96,12 @@ pub(super) fn leader_stream(
     let (ClusterKind::Etcd(options), NodeView::Answered(Facts::Raft(facts))) = (kind, view) else {
         return None;
     };
+
     let url = member.endpoint.url()?;
     if facts.leader.is_none() || facts.learner {
         return None;
     }
+
     Some(Box::pin(etcd::watch::until_leader_lost(
         net,
         options.access.clone(),
@@ -121,6 +125,7 @@ pub(super) async fn view(
             kind.as_str()
         ))),
     };
+
     match asked {
         Ok(facts) => NodeView::Answered(facts),
         Err(Failure {

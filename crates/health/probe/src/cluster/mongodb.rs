@@ -84,6 +84,7 @@ async fn ask(
             facts.learner = !votes(&config, &facts.member);
         }
     }
+
     Ok(facts)
 }
 
@@ -104,6 +105,7 @@ pub(super) async fn linearizable(
         }
         Ok::<_, MongoFailure>(session)
     };
+
     let mut session = match ready.await {
         Ok(session) => session,
         Err(error) => return LinearizableResult::Unmeasured(error.failure.description),
@@ -172,6 +174,7 @@ async fn greet<'a>(
             Value::Text(format!("{database}.{user}")),
         );
     }
+
     let hello = session.command(contact, "admin", hello).await?;
     Ok((session, hello))
 }
@@ -208,6 +211,7 @@ fn facts(
             "{address} is a mongos: list the members of each shard instead"
         ));
     }
+
     let set = hello.text("setName");
     if let (Some(set), Some(wanted)) = (set, &options.set)
         && set != wanted
@@ -216,6 +220,7 @@ fn facts(
             "{address} belongs to the replica set `{set}`, not to `{wanted}`"
         ));
     }
+
     // Present only if the member has no configuration, or is not in the one that it has.
     if hello.is("isreplicaset") {
         return Ok(RaftFacts {
@@ -229,6 +234,7 @@ fn facts(
             ..RaftFacts::default()
         });
     }
+
     let set = set.ok_or_else(|| format!("{address} is not a member of a replica set"))?;
     let member = hello
         .text("me")
@@ -326,6 +332,7 @@ fn votes(config: &Document, name: &str) -> bool {
             .flat_map(Document::values);
         names(member.get("host").into_iter().chain(horizons)).any(|known| known == name)
     };
+
     !members.iter().any(|member| {
         matches!(member, Value::Document(member) if member.number("votes") == Some(0) && is_called(member))
     })
@@ -391,6 +398,7 @@ mod tests {
         for (name, value) in more {
             hello = hello.with(name, value.clone());
         }
+
         hello
     }
 
@@ -449,6 +457,7 @@ mod tests {
             &Document::default().with("term", Value::Number(6)),
         );
         assert_eq!((facts.term, facts.term_of_log), (6, false));
+
         // A primary that has stepped down since keeps its own term, not its successor's.
         let mut facts = reported(
             "db1:27017",
@@ -471,6 +480,7 @@ mod tests {
             ("secondary", Value::Bool(true)),
         ];
         assert_eq!(reported("db2:27017", &secondary).leader, None);
+
         // Elected, but still catching up.
         let mut elected = secondary.to_vec();
         elected.push(("primary", text("db2:27017")));
@@ -485,6 +495,7 @@ mod tests {
         ];
         let facts = reported("db3:27017", &arbiter);
         assert!(facts.arbiter && !facts.has_data() && !facts.learner);
+
         // Members in RECOVERING, STARTUP2 or ROLLBACK are neither primary nor secondary.
         let facts = reported(
             "db3:27017",
@@ -570,10 +581,12 @@ mod tests {
                     hello.with(name, value.clone())
                 })
         };
+
         let alone = of(&[("isWritablePrimary", Value::Bool(true))]);
         assert!(refused(&alone).contains("is not a member of a replica set"));
         assert!(refused(&of(&[("msg", text("isdbgrid"))])).contains("is a mongos"));
         assert!(refused(&of(&[("setName", text("rs1"))])).contains("not to `rs0`"));
+
         // An election id of protocol version 0 has no term.
         assert_eq!(term_of_election(&Value::Id([1; 12])), None);
     }

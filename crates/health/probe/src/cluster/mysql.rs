@@ -36,6 +36,7 @@ pub(super) async fn status(
         let is_unwritten =
             state.role() == ServerRole::Idle && has_logged_nothing(&mut session, &contact).await?;
         let resumed_at = is_unwritten.then(|| state.received.count());
+
         // The role is known by now, so a failure of this query must not fail the check.
         let semi_sync = match state.role() {
             ServerRole::Writer => session.semi_sync(&contact).await.map(Some),
@@ -44,12 +45,14 @@ pub(super) async fn status(
         if semi_sync.is_ok() {
             session.finish(&contact, net);
         }
+
         Ok::<_, MysqlFailure>(DatabaseFacts {
             semi_sync: semi_sync.unwrap_or_default(),
             resumed_at,
             ..facts(state, last_move.as_ref())
         })
     };
+
     asked
         .await
         .map(Facts::Database)
@@ -101,6 +104,7 @@ fn facts(state: ServerState, last_move: Option<&(u32, String)>) -> DatabaseFacts
         ),
         ServerRole::Idle | ServerRole::Writer | ServerRole::WritableReplica => None,
     };
+
     DatabaseFacts {
         name: state.id,
         host: state.host,

@@ -70,6 +70,7 @@ pub(super) async fn status(
         }
         Err(error) => return Err(error.failure),
     };
+
     facts(&rows).map(Facts::Component).ok_or_else(|| {
         Failure::rubbish(format!(
             "{address} is not a member of Group Replication: it lists no members"
@@ -101,6 +102,7 @@ pub(super) async fn linearizable(
     {
         return LinearizableResult::Hung;
     }
+
     match session.query(&contact, BEGIN).await {
         Ok(_) => LinearizableResult::Passed,
         Err(error) => failed(&error, &NO_QUORUM_CODES),
@@ -149,6 +151,7 @@ fn facts(rows: &[Row]) -> Option<ComponentFacts> {
         Some(_) if 2 * unreachable >= listed.len() => ("most members UNREACHABLE", None),
         Some(me) => (me.state, view(me.view, listed.len())),
     };
+
     let online = me.is_some_and(|me| me.state == "ONLINE");
     let primaries: Vec<&Listed<'_>> = listed
         .iter()
@@ -194,6 +197,7 @@ fn transactions(set: &str) -> u64 {
         }
         None => interval.parse::<u64>().ok().map(|_| 1),
     };
+
     let parts = set
         .split(',')
         .flat_map(|source| source.trim().split(':').skip(1));
@@ -246,6 +250,7 @@ mod tests {
             (facts.state.as_str(), facts.read_only),
             ("most members UNREACHABLE", false)
         );
+
         // One unreachable member of three is acceptable; two of four are not, because half is no
         // majority.
         let facts = says(
@@ -294,6 +299,7 @@ mod tests {
         );
         assert!(facts.view.is_some() && !facts.ready && !facts.synced);
         assert_eq!(facts.primary.as_deref(), Some(SECOND));
+
         // A restarted member that has not rejoined yet, while mysqld already answers.
         let facts = says("", &[(OWN, "OFFLINE", "")]);
         assert_eq!(facts.view, None);

@@ -57,6 +57,7 @@ pub(super) async fn status(
             api.place()
         )));
     };
+
     let mut facts = meta.facts(server.server_name);
     facts.server = server.server_id;
     let raft = api
@@ -72,6 +73,7 @@ pub(super) async fn status(
             facts.heard = api.parse::<Routez>(&routes)?.heard();
         }
     }
+
     if options.streams_lost_max.is_some() {
         let jsz: Jsz = api.json(
             &api.get(&mut contact, "/jsz?streams=true&config=true")
@@ -79,6 +81,7 @@ pub(super) async fn status(
         )?;
         facts.shards = Some(jsz.shards(&facts.member));
     }
+
     Ok(Facts::Raft(facts))
 }
 
@@ -135,6 +138,7 @@ impl Meta {
     fn facts(self, member: String) -> RaftFacts {
         let mut leader = Some(self.leader).filter(|leader| !leader.is_empty());
         let mut errors = Vec::new();
+
         // Only the leader knows the state of its replicas. It still calls itself the leader for a
         // while after losing them.
         if leader.as_ref() == Some(&member) && !is_majority(&self.replicas) {
@@ -143,6 +147,7 @@ impl Meta {
             errors.push(format!("it is the leader but has lost {}", gone.join(", ")));
             leader = None;
         }
+
         RaftFacts {
             cluster: self.name,
             member,
@@ -282,6 +287,7 @@ pub(super) async fn linearizable(
     let Some(place) = authority(url) else {
         return LinearizableResult::Unmeasured(format!("{url} has no host"));
     };
+
     let to = HostPort {
         host: place.host,
         port: publish.port,
@@ -320,6 +326,7 @@ async fn log_in<'a>(
             "{to} does not speak the NATS protocol"
         )));
     };
+
     let info: Info = serde_json::from_str(info)
         .map_err(|why| Failure::rubbish(format!("{to} sends an INFO that is not JSON: {why}")))?;
     match publish.tls {
@@ -337,6 +344,7 @@ async fn log_in<'a>(
         NatsTls::AfterInfo => wire = wire.secure(contact, net, &trust).await?,
         NatsTls::None | NatsTls::First => {}
     }
+
     wire.send(contact, format!("CONNECT {login}\r\nPING\r\n").as_bytes())
         .await?;
     for _ in 0..LINES_MAX {
@@ -348,6 +356,7 @@ async fn log_in<'a>(
             _ => {}
         }
     }
+
     Err(too_many_lines(to))
 }
 
@@ -389,6 +398,7 @@ async fn acknowledged(
             _ => {}
         }
     }
+
     Err(too_many_lines(to))
 }
 
@@ -408,11 +418,13 @@ fn ack(to: &HostPort, body: &str) -> LinearizableResult {
         seq: Option<u64>,
         error: Option<ErrorBody>,
     }
+
     #[derive(Deserialize)]
     struct ErrorBody {
         code: u16,
         description: String,
     }
+
     match serde_json::from_str(body) {
         Ok(Ack {
             error:
@@ -449,6 +461,7 @@ async fn login(publish: &NatsPublish, contact: &Contact) -> Result<serde_json::V
     if let Some(user) = &publish.user {
         login["user"] = user.as_str().into();
     }
+
     let secrets = [("pass", &publish.password), ("auth_token", &publish.token)];
     for (key, place) in secrets {
         if let Some(place) = place {
@@ -458,6 +471,7 @@ async fn login(publish: &NatsPublish, contact: &Contact) -> Result<serde_json::V
                 .into();
         }
     }
+
     Ok(login)
 }
 
@@ -482,6 +496,7 @@ mod tests {
             (leads.member.as_str(), leads.leader.as_deref()),
             ("n1", Some("n1"))
         );
+
         // Since 2.15 a follower lists replicas too, but does not know their state.
         let follows = meta(
             r#"{"name":"q","leader":"n2","peer":"x","replicas":[{"name":"n2","current":false,"active":9775201507,"peer":"a"},{"name":"n3","current":false,"active":0,"peer":"b"}],"cluster_size":3}"#,
@@ -502,6 +517,7 @@ mod tests {
                 vec!["it is the leader but has lost n2, n3".to_owned()]
             )
         );
+
         // Captured later from 2.15.1: the server's own row is among the replicas.
         let lost = meta(
             r#"{"name":"q","replicas":[{"name":"n1","current":true,"active":302372349,"peer":"f"},{"name":"n2","current":false,"active":0,"peer":"a"},{"name":"n3","current":false,"active":0,"peer":"b"}],"cluster_size":3}"#,
@@ -560,6 +576,7 @@ mod tests {
         assert_eq!(counts(jsz(&stream(us, 3, [off, off]))), (1, 1, 0));
         assert_eq!(counts(jsz(&stream(them, 3, [off, off]))), (1, 0, 0));
         assert_eq!(jsz(&stream("", 3, [on, off])).names, ["$G/Q"]);
+
         // A stream with a single copy has no quorum to lose.
         assert_eq!(counts(jsz(&stream("", 1, [on, off]))), (0, 0, 0));
     }
@@ -574,6 +591,7 @@ mod tests {
             ack(&at, r#"{"stream":"Q","seq":1}"#),
             LinearizableResult::Passed
         );
+
         // The API's answers about itself are not requested; if one arrives anyway, it proves
         // nothing.
         let unavailable = r#"{"type":"io.nats.jetstream.api.v1.account_info_response","error":{"code":503,"err_code":10008,"description":"JetStream system temporarily unavailable"}}"#;

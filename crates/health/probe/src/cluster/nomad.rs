@@ -49,12 +49,14 @@ fn facts(api: &Api<'_>, answer: &Answer) -> Result<RaftFacts, Failure> {
             api.place()
         )));
     };
+
     let Tags {
         id,
         region,
         rpc_addr,
         port,
     } = member.tags;
+
     // The name that raft uses for this server when it is the leader.
     let address = match rpc_addr.parse::<IpAddr>() {
         Ok(IpAddr::V6(address)) => format!("[{address}]:{port}"),
@@ -75,6 +77,7 @@ pub(super) async fn linearizable(
             "no variable is configured for the proof".to_owned(),
         );
     };
+
     let api = api(net, options, url);
     let mut contact = Contact::new(options.linearizable_timeout);
     match api
@@ -214,6 +217,7 @@ mod tests {
                 vec!["Candidate; last heard of a leader 7.2s ago".to_owned()]
             )
         );
+
         // A client agent, a missing permission, and another service.
         let client = facts(
             r#"{"config":{},"stats":{"client":{"known_servers":"10.0.0.1:4647"},"runtime":{}}}"#,
@@ -235,6 +239,7 @@ mod tests {
             proof(500, &[], "No cluster leader"),
             LinearizableResult::NoQuorum(_)
         ));
+
         // A 200 of another server, a missing permission, an election.
         for (status, headers, body) in [
             (200, [("x-nomad-index", "0")], "null"),

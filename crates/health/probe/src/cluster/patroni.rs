@@ -48,6 +48,7 @@ pub(super) async fn status(
     let answer = api.get(&mut contact, "/patroni").await?;
     let own: Own = api.json(&answer)?;
     let leads = own.is_primary() && own.is_running();
+
     // `/config` is answered from memory, unlike `/cluster`: request it first, so that a slow store
     // does not hide it.
     let config = if own.lacks_synchronous_standby() {
@@ -58,6 +59,7 @@ pub(super) async fn status(
     } else {
         None
     };
+
     let cluster = if leads || !own.cluster_unlocked {
         // Only from members that can reach the store: without it the answer is an error, comes too
         // late, or is outdated.
@@ -68,6 +70,7 @@ pub(super) async fn status(
     } else {
         None
     };
+
     facts(own, cluster, config)
         .map(Facts::Patroni)
         .ok_or_else(|| api.invalid_response(&answer))
@@ -86,9 +89,11 @@ fn facts(own: Own, cluster: Option<Cluster>, config: Option<Config>) -> Option<P
         pause,
         ..
     } = own;
+
     // Without the `patroni` block this is some other JSON API.
     own.patroni?;
     let listed = cluster.map_or_else(Vec::new, |cluster| cluster.members);
+
     // While a replica is being created, its base backup streams as well, but it cannot take over
     // yet and may never be able to.
     let copied = |name: &str| {
@@ -344,6 +349,7 @@ mod tests {
             );
             serde_json::from_str(&text).unwrap()
         };
+
         let facts = |state| {
             facts(
                 serde_json::from_str(text).unwrap(),
@@ -352,6 +358,7 @@ mod tests {
             )
             .unwrap()
         };
+
         let copying = facts("creating replica");
         assert_eq!((copying.streaming, copying.members[0].running), (1, false));
         for runs in ["running", "streaming", "in archive recovery"] {
@@ -361,6 +368,7 @@ mod tests {
                 "{runs}"
             );
         }
+
         // Without the member list of the store, only the name reveals a base backup.
         assert_eq!(parse(text).streaming, 2);
     }
@@ -376,6 +384,7 @@ mod tests {
                 .unwrap()
                 .commits_wait
         };
+
         let waits = |config: &str| waits_as("master", config);
         let strict = r#"{"ttl": 30, "synchronous_mode": true, "synchronous_mode_strict": true}"#;
         assert!(waits(strict) && !waits_as("standby_leader", strict));
@@ -390,6 +399,7 @@ mod tests {
         ] {
             assert!(!waits(goes_on), "{goes_on}");
         }
+
         let standby = |state: &str| {
             serde_json::from_str::<Standby>(&format!(r#"{{"sync_state": "{state}"}}"#))
         };

@@ -124,6 +124,7 @@ async fn ask(
         }
         asked => asked?,
     };
+
     let fenced = fenced(&session, &row, !roles.is_empty(), contact).await?;
     session.finish(net);
     facts(&row, fenced).ok_or_else(|| invalid_response(target).into())
@@ -153,12 +154,14 @@ async fn fenced(
     ) else {
         return Ok(None);
     };
+
     if free > 0 || in_recovery {
         return Ok(Some(false));
     }
     if listed || !has_fence {
         return Ok(Some(listed && found > 0));
     }
+
     let asked = session
         .row(
             "SELECT EXISTS (SELECT FROM pointsman.fenced_role) AS any",

@@ -51,10 +51,12 @@ pub(super) async fn status(
         system: "RabbitMQ",
         body_bytes_max: BODY_BYTES_MAX,
     };
+
     // This is answered at once, and with wrong credentials there is only one failed login instead
     // of several.
     let contact = &mut Contact::new(timeout);
     api.json::<IgnoredAny>(&api.get(contact, "/api/whoami").await?)?;
+
     // These requests run in parallel, because each may take as long as the node waits for another
     // one.
     let left = contact.deadline().left();
@@ -108,6 +110,7 @@ async fn get<T: serde::de::DeserializeOwned>(
                      that",
                 );
             }
+
             Err(failure)
         }
     }
@@ -124,6 +127,7 @@ fn facts(
         .iter()
         .filter(|queue| queue.kind == "quorum")
         .collect();
+
     // Whether a node is alive is derived from the queues, whose members are queried again each
     // time. `running` is unreliable: it stays true for a node that has just gone, for up to the net
     // tick time and a quarter (75 s by default), and stays false for a node that came back after a
@@ -183,6 +187,7 @@ pub(super) async fn linearizable(
     let (Some(publish), Some(place)) = (&options.publish, authority(url)) else {
         return LinearizableResult::Unmeasured("no queue is configured to publish to".to_owned());
     };
+
     let mut contact = Contact::new(publish.timeout);
     match confirmed(net, options, publish, place, &mut contact).await {
         Ok(result) => result,
@@ -201,6 +206,7 @@ async fn confirmed(
     let Some(Credential::Basic { user, password }) = &options.access.credential else {
         return Err(Failure::unmeasured("no user is configured"));
     };
+
     let password = read_secret(password, contact.deadline()).await?;
     let trust = TrustFiles {
         ca: options.access.ca.clone(),
@@ -336,10 +342,12 @@ impl<'de> Deserialize<'de> for Queue {
                         _ => drop(map.next_value::<IgnoredAny>()?),
                     }
                 }
+
                 queue.online = online.unwrap_or_default();
                 Ok(queue)
             }
         }
+
         deserializer.deserialize_map(Object)
     }
 }
@@ -395,12 +403,14 @@ mod tests {
         let facts = reported("rabbit@qn1", nodes, queues);
         assert_eq!(facts.sees, BTreeSet::from(["rabbit@qn1".to_owned()]));
         assert_eq!(counts(&facts), (1, 1, 0));
+
         // The other two at the same time: they still list the isolated node as running, and are
         // electing a leader.
         let queues = r#"[{"leader":null,"members":["rabbit@qn1","rabbit@qn3","rabbit@qn2"],"name":"qq","online":["rabbit@qn3","rabbit@qn2"],"type":"quorum","vhost":"/"}]"#;
         let facts = reported("rabbit@qn2", nodes, queues);
         assert_eq!(facts.sees.len(), 2);
         assert_eq!(counts(&facts), (1, 1, 0));
+
         // The same two after their election.
         let queues = queues.replace("\"leader\":null", "\"leader\":\"rabbit@qn3\"");
         assert_eq!(counts(&reported("rabbit@qn2", nodes, &queues)), (1, 0, 1));
@@ -413,6 +423,7 @@ mod tests {
         let queues = r#"[{"name":"qq","type":"quorum","vhost":"/","state":"running","leader":"rabbit@qn1","members":["rabbit@qn1","rabbit@qn2","rabbit@qn3"],"online":["rabbit@qn1"],"messages":104}]"#;
         let facts = reported("rabbit@qn1", nodes, queues);
         assert_eq!((facts.sees.len(), counts(&facts)), (1, (1, 1, 0)));
+
         // The survivor after the other two were killed.
         let queues = r#"[{"name":"qq","type":"quorum","vhost":"/","state":null,"leader":null,"members":["rabbit@qn1","rabbit@qn2","rabbit@qn3"],"online":["rabbit@qn2"],"messages":null}]"#;
         let facts = reported(
@@ -448,6 +459,7 @@ mod tests {
             |leader: &str, online: &str| reported("rabbit1@qn1", nodes, &queue(leader, online));
         let alone = reported("rabbit1@qn1", r#"["rabbit1@qn1"]"#);
         assert_eq!((alone.sees.len(), counts(&alone)), (1, (1, 1, 0)));
+
         // One node of three hangs, which was the leader: the queue is lost until the others have
         // elected a new one.
         let two = r#"["rabbit1@qn1","rabbit2@qn2"]"#;
@@ -483,6 +495,7 @@ mod tests {
                         ),
                         _ => (WAIT, "[]"),
                     };
+
                     tokio::time::sleep(wait).await;
                     let answer = format!(
                         "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}",
@@ -494,10 +507,12 @@ mod tests {
         });
         let asked =
             async |timeout| status(&Net::new(), &RabbitmqOptions::default(), &url, timeout).await;
+
         // One after the other the requests would take three waits.
         let Ok(Facts::Peer(facts)) = asked(WAIT * 5 / 2).await else {
             panic!("no answer")
         };
+
         assert_eq!((facts.member.as_str(), facts.sees.len()), ("a", 1));
         let failure = asked(WAIT / 2).await.unwrap_err();
         assert!(
@@ -545,6 +560,7 @@ mod tests {
                 .unwrap()
                 .names
         };
+
         assert_eq!(
             lost(None, &[]),
             ["orders.eu", "shop/orders.us", "shop/mail"]

@@ -66,6 +66,7 @@ fn facts(api: &Api<'_>, options: &RaftHttpOptions, answer: &Answer) -> Result<Ra
     {
         return Err(api.invalid_response(answer));
     }
+
     let Pointers {
         cluster,
         member,
@@ -81,6 +82,7 @@ fn facts(api: &Api<'_>, options: &RaftHttpOptions, answer: &Answer) -> Result<Ra
             .as_ref()
             .and_then(|pointer| reported.pointer(pointer))
     };
+
     // A fact that is configured but missing from the answer makes the answer invalid. Only the
     // leader may be missing, because many systems mean "none" by that; but then something else must
     // be present, or any JSON of another service would pass for a member without a leader.
@@ -94,6 +96,7 @@ fn facts(api: &Api<'_>, options: &RaftHttpOptions, answer: &Answer) -> Result<Ra
     {
         return Err(api.invalid_response(answer));
     }
+
     let number = |pointer| match at(pointer) {
         None => Ok(0),
         Some(value) => whole(value).ok_or_else(|| api.invalid_response(answer)),
@@ -157,6 +160,7 @@ pub(super) async fn linearizable(
             "no request that needs a quorum is configured".to_owned(),
         );
     };
+
     let api = api(net, options, url);
     let mut contact = Contact::new(options.linearizable_timeout);
     match ask(&api, &mut contact, &quorum.path, quorum.body.as_deref()).await {
@@ -173,6 +177,7 @@ fn proof(api: &Api<'_>, quorum: &RaftHttpQuorum, answer: &Answer) -> Linearizabl
     {
         return LinearizableResult::NoQuorum(format!("{} says: {}", api.place(), excerpt(answer)));
     }
+
     let status = answer.status.as_u16();
     if !quorum
         .status
@@ -181,6 +186,7 @@ fn proof(api: &Api<'_>, quorum: &RaftHttpQuorum, answer: &Answer) -> Linearizabl
     {
         return LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).description);
     }
+
     if quorum
         .expect
         .as_ref()

@@ -59,6 +59,7 @@ pub(super) async fn status(
                 ))
             });
     }
+
     let replies = ask(&mut contact, net, &login, &[&["INFO"]]).await?;
     let facts = match replies.first() {
         Some(Reply::Text(info)) => server_facts(info),
@@ -79,6 +80,7 @@ fn sentinel_facts(replies: &[Reply]) -> Result<SentinelFacts, String> {
         });
         return Err(detail.unwrap_or_else(|| "something else".to_owned()));
     };
+
     let texts: Vec<&str> = fields
         .iter()
         .map(|field| match field {
@@ -103,6 +105,7 @@ fn sentinel_facts(replies: &[Reply]) -> Result<SentinelFacts, String> {
         Reply::Error(detail) => (false, detail.clone()),
         _ => return Err("something else".to_owned()),
     };
+
     Ok(SentinelFacts {
         reaches,
         description: detail,
@@ -128,6 +131,7 @@ fn server_facts(info: &str) -> Option<RedisFacts> {
         "slave" => false,
         _ => return None,
     };
+
     // slave0:ip=10.77.50.2,port=6379,state=online,offset=6142,lag=22
     let replicas = fields.iter().filter(|(name, value)| {
         let numbered = name
@@ -226,6 +230,7 @@ mod tests {
         assert!(!facts.refuses_writes);
         let facts = server_facts(&info.replace("lag=22", "lag=1")).unwrap();
         assert_eq!(facts.good_replicas, 2);
+
         // With `min-replicas-to-write` the master refuses writes instead.
         let facts = server_facts(&format!("{info}min_slaves_good_slaves:0\r\n")).unwrap();
         assert!(facts.refuses_writes);
@@ -237,6 +242,7 @@ mod tests {
             (false, false, 9)
         );
         assert!(server_facts(&replica.replace("down", "up")).unwrap().linked);
+
         // A Sentinel answers INFO too.
         assert_eq!(server_facts("run_id:c\r\nredis_mode:sentinel\r\n"), None);
     }

@@ -87,10 +87,12 @@ impl<'a> Node<'a> {
         else {
             return None;
         };
+
         let size = |range: &&str| {
             let (first, last) = range.split_once('-').unwrap_or((range, range));
             Some(u64::from(last.parse::<u16>().ok()?.checked_sub(first.parse().ok()?)?) + 1)
         };
+
         // A slot in brackets is being migrated, and is also listed with its present owner.
         let slots = ranges
             .iter()
@@ -129,6 +131,7 @@ fn facts(info: &str, nodes: &str) -> Option<PeerFacts> {
     let (failed, working): (Vec<&Node<'_>>, Vec<&Node<'_>>) =
         masters().partition(|master| master.has("fail"));
     let covered: u64 = working.iter().map(|master| master.slots).sum();
+
     // A cluster that was built without replicas must not be permanently degraded.
     let has_lost_a_node = nodes.iter().any(|node| node.has("fail"));
     let has_replica = |master: &Node<'_>| {
@@ -208,6 +211,7 @@ e 10.0.0.5:6379@16379 slave b 0 1 2 connected
         assert_eq!(seen("ok", &[failed]), (true, 5461, 0));
         assert_eq!(seen("fail", &[failed]), (true, SLOTS, 0));
         assert_eq!(seen("ok", &[(" 10923", "")]), (true, 1, 0));
+
         // Three of five nodes are left, but only one of three masters.
         assert!(!seen("ok", &[("2 connected 5461", "2 disconnected 5461"), failed]).0);
         assert_eq!(facts("cluster_state:ok", "a b c"), None);

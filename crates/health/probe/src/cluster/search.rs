@@ -98,6 +98,7 @@ fn facts(options: &SearchOptions, own: Own, state: State, health: Health) -> Opt
     let (Some((member, node)), None) = (nodes.next(), nodes.next()) else {
         return None;
     };
+
     let coordination = state.metadata.cluster_coordination;
     let blocks = state.blocks.global;
     let blocked = blocks
@@ -162,6 +163,7 @@ pub(super) async fn linearizable(
     let Some(index) = &options.proof_index else {
         return LinearizableResult::Unmeasured("no index is configured for the proof".to_owned());
     };
+
     // The value must differ each time: a change without effect is acknowledged even by a leader
     // without a majority.
     let body = format!(
@@ -172,6 +174,7 @@ pub(super) async fn linearizable(
         SearchDialect::Elasticsearch => "master",
         SearchDialect::Opensearch => "cluster_manager",
     };
+
     // Shorter than our own timeout, so that the node can report why it gave up.
     let server_timeout = options.linearizable_timeout.as_millis() * 3 / 4;
     let path =
@@ -196,9 +199,11 @@ fn proof(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
             Err(failure) => LinearizableResult::Unmeasured(failure.description),
         };
     }
+
     let Ok(ErrorBody { error }) = api.parse::<ErrorBody>(answer) else {
         return LinearizableResult::Unmeasured(api.invalid_response(answer).description);
     };
+
     let description = match &error.reason {
         Some(reason) => format!("{}: {reason}", error.kind),
         None => error.kind.clone(),
@@ -380,6 +385,7 @@ mod tests {
             (facts.electorate.len(), facts.learner, counts(&facts)),
             (3, false, (4, 0, 0))
         );
+
         // From Elasticsearch 7.17.28, before the node has found the others.
         let fresh = r#"{"cluster_name":"t","cluster_uuid":"_na_","version":0,"master_node":null,"blocks":{"global":{"1":{"description":"state not recovered / initialized","retryable":true,"disable_state_persistence":true,"levels":["read","write","metadata_read","metadata_write"]},"2":{"description":"no master","retryable":true,"levels":["write","metadata_write"]}}},"metadata":{"cluster_coordination":{"term":0,"last_committed_config":[],"last_accepted_config":[],"voting_config_exclusions":[]}}}"#;
         let facts = reported(&SearchOptions::default(), fresh, r#"{"cluster_name":"t"}"#);
@@ -401,6 +407,7 @@ mod tests {
                 GREEN,
             )
         };
+
         let facts = blocked(r#""write","metadata_write""#);
         assert!(
             facts.refuses_writes && facts.errors == ["cluster read-only (api)"],
@@ -485,6 +492,7 @@ mod tests {
                 "{state}"
             );
         }
+
         assert!(read::<Own>(r#"{"cluster_name":"t"}"#).is_err());
         let two = r#"{"nodes":{"a":{"roles":[]},"b":{"roles":[]}}}"#;
         let state = read(FOLLOWS).unwrap();
@@ -535,6 +543,7 @@ mod tests {
                 &reason[1..reason.len() - 1]
             )
         };
+
         assert_eq!(
             result(200, r#"{"acknowledged":true}"#),
             LinearizableResult::Passed
@@ -548,6 +557,7 @@ mod tests {
                 "{required_option}"
             );
         }
+
         for kind in [
             "master_not_discovered_exception",
             "cluster_manager_not_discovered_exception",
@@ -557,6 +567,7 @@ mod tests {
                 LinearizableResult::NoQuorum(_)
             ));
         }
+
         // Captured from an isolated leader.
         let stuck = r#""failed to process cluster event (put-mapping [pointsman/Htt-MyYrSNWBqCfzynztRg]) within 2s""#;
         let stuck = error("process_cluster_event_timeout_exception", stuck);

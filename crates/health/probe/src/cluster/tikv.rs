@@ -63,6 +63,7 @@ pub(super) async fn status(
             Err(failure) => facts.errors.push(failure.description),
         }
     }
+
     Ok(Facts::Raft(facts))
 }
 
@@ -82,6 +83,7 @@ async fn data(
         }
         answer => answer?,
     };
+
     if answer.status == StatusCode::SERVICE_UNAVAILABLE {
         // Its etcd has a leader, but PD has none or has just lost it: there are no timestamps.
         errors.push(api.complaint(&answer, &excerpt(&answer)).description);
@@ -90,7 +92,9 @@ async fn data(
             [("all, because PD has no leader", Part::Lost)],
         ));
     }
+
     let stores: Stores = api.json(&answer)?;
+
     // Without `count` the request examines every region, as older versions always do.
     let total: Count = api.json(&api.get(contact, "/pd/api/v1/stats/region?count").await?)?;
     let replication: Replication =
@@ -99,6 +103,7 @@ async fn data(
     if !down.ids.is_empty() {
         errors.push(format!("{} stores send no heartbeat", down.ids.len()));
     }
+
     let mut listed = BTreeMap::new();
     let mut is_complete = true;
     if down.ids.len() > replication.tolerated_losses() {
@@ -118,6 +123,7 @@ async fn data(
                 listed.clear();
                 break;
             }
+
             let regions: Regions = api.json(&answer)?;
             listed.extend(
                 regions
@@ -132,6 +138,7 @@ async fn data(
     if !is_complete {
         shards.doubtful = down.replicas.min(shards.total).saturating_sub(shards.lost);
     }
+
     Ok(shards)
 }
 
@@ -280,6 +287,7 @@ fn shards(
             ..Shards::default()
         };
     }
+
     let parts = listed.values().map(|region| {
         let voters: Vec<_> = region
             .peers
@@ -320,6 +328,7 @@ mod tests {
                 "status": {"capacity": "100GiB", "available": "90GiB", "leader_count": 1, "region_count": regions,
                            "last_heartbeat_ts": "2024-01-01T00:00:00Z", "uptime": "1h0m0s"}})
         };
+
         let entries: Vec<_> = states.iter().enumerate().map(entry).collect();
         serde_json::from_value(serde_json::json!({"count": entries.len(), "stores": entries}))
             .unwrap()
@@ -373,11 +382,13 @@ mod tests {
             .2,
             0
         );
+
         // A store that is being removed, or was removed, is not a loss.
         assert_eq!(
             counted(3, &[("Up", 90), ("Offline", 70), ("Tombstone", 0)], &[]),
             (90, 0, 0)
         );
+
         // With a single replica, all regions of a lost store are lost.
         assert_eq!(
             counted(1, &[("Up", 45), ("Down", 45)], &[&[2], &[2]]),
@@ -410,6 +421,7 @@ mod tests {
                 value: "tiflash".to_owned(),
             });
         }
+
         let down = DownStores::of(&stores);
         assert_eq!((down.ids, down.replicas), (BTreeSet::from([3]), 70));
     }
@@ -423,6 +435,7 @@ mod tests {
             ("Up", 60),
             ("Up", 60),
         ];
+
         // In turn: two of three voters are gone; one is; only a learner is; two of five voters are,
         // and in another region both voters.
         assert_eq!(counted(3, &states, &[&[1, 2, 3]]).1, 1);
@@ -432,6 +445,7 @@ mod tests {
             counted(3, &states, &[&[1, 2, 3, 4, 5], &[2, 3, -1]]),
             (90, 1, 1)
         );
+
         // While members are being exchanged a region may have four voters: two are no majority.
         assert_eq!(counted(3, &states, &[&[1, 2, 3, 4]]).1, 1);
     }

@@ -48,6 +48,7 @@ pub(super) async fn status(
     if let Some(facts) = health.out_of_the_group() {
         return Ok(Facts::Raft(facts));
     }
+
     let answer = api.get(contact, "/v1/sys/leader").await?;
     let leader: Leader = api.json(&answer)?;
     if !leader.ha_enabled {
@@ -56,6 +57,7 @@ pub(super) async fn status(
             api.place()
         )));
     }
+
     Ok(Facts::Raft(facts(health, leader)))
 }
 
@@ -94,6 +96,7 @@ fn facts(health: Health, reported: Leader) -> RaftFacts {
             }
         }
     };
+
     let mut errors = Vec::new();
     if !active && leader.is_none() {
         errors.push("its heartbeats do not reach an active node".to_owned());
@@ -101,6 +104,7 @@ fn facts(health: Health, reported: Leader) -> RaftFacts {
     if health.replication_dr_mode == "secondary" {
         errors.push("a DR secondary, which serves no clients".to_owned());
     }
+
     RaftFacts {
         cluster: health.cluster_id,
         // A standby does not report its own name.
@@ -126,6 +130,7 @@ pub(super) async fn linearizable(
     let Some(token) = &options.token else {
         return LinearizableResult::Unmeasured("no token is configured for the proof".to_owned());
     };
+
     let credential = Some(Credential::Header("x-vault-token", token.clone()));
     let access = Access {
         credential,
@@ -149,7 +154,9 @@ fn proof(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
     let Ok(ErrorBody { errors }) = api.parse::<ErrorBody>(answer) else {
         return LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).description);
     };
+
     let description = errors.join("; ");
+
     // The last two come from a node that has lost its Raft majority and still reports itself as
     // active.
     let nobody = [
@@ -291,17 +298,20 @@ mod tests {
         );
         let facts = reported(474, &alone, FOLLOWS);
         assert_eq!((facts.leader, facts.errors.len()), (None, 1));
+
         // A standby that was started since has never had a heartbeat, so the field is absent.
         assert_eq!(
             reported(429, &STANDBY.replace(HEALTHY, ""), FOLLOWS).leader,
             None
         );
+
         // It is also absent after the active node has stepped down, and then no active node is
         // named.
         assert_eq!(
             reported(429, &STANDBY.replace(HEALTHY, ""), NOBODY).leader,
             None
         );
+
         // Before 1.19 there is no better information.
         let old = STANDBY
             .replace(HEALTHY, "")
@@ -382,6 +392,7 @@ mod tests {
                 "{body}"
             );
         }
+
         for (status, body) in [
             (200, "{}"),
             (307, ""),

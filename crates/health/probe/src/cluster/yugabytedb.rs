@@ -78,6 +78,7 @@ pub(super) async fn status(
         let lost: Replication = api.json(&api.get(contact, "/api/v1/tablet-replication").await?)?;
         let health: Health = api.json(&api.get(contact, "/api/v1/health-check").await?)?;
         let servers: Servers = api.json(&api.get(contact, "/api/v1/tablet-servers").await?)?;
+
         // Before 2.13 this list does not exist; then the replication factor of the cluster is used.
         let under_replicated = api.get(contact, "/api/v1/tablet-under-replication").await?;
         let mut under_replicated: Option<UnderReplicated> = api.json(&under_replicated).ok();
@@ -89,6 +90,7 @@ pub(super) async fn status(
                 api.json(&api.get(contact, "/api/v1/cluster-config").await?)?;
             under_replicated.retain_voters(&config);
         }
+
         facts.shards = Some(shards(&lost, &health, under_replicated.as_ref(), &servers));
         if !health.dead_nodes.is_empty() {
             facts.errors.push(format!(
@@ -97,6 +99,7 @@ pub(super) async fn status(
             ));
         }
     }
+
     Ok(Facts::Raft(facts))
 }
 
@@ -141,6 +144,7 @@ fn facts(itself: &str, leads: bool, masters: &Masters) -> Option<RaftFacts> {
     if masters.masters.is_empty() {
         return None;
     }
+
     let leaders: Vec<String> = masters
         .masters
         .iter()
@@ -171,6 +175,7 @@ fn facts(itself: &str, leads: bool, masters: &Masters) -> Option<RaftFacts> {
             (itself.to_owned(), None)
         }
     };
+
     let learner = own
         .and_then(|own| own.role.as_deref())
         .is_some_and(|role| matches!(role, "LEARNER" | "NON_PARTICIPANT" | "READ_REPLICA"));
@@ -274,16 +279,20 @@ fn shards(
                 .map(|tablet| (tablet.as_str(), Part::Critical)),
         );
     }
+
     for tablet in under_replicated
         .into_iter()
         .flat_map(|under_replicated| &under_replicated.underreplicated_tablets)
     {
         parts.insert(&tablet.tablet_uuid, Part::Critical);
     }
+
     for tablet in &lost.leaderless_tablets {
         parts.insert(&tablet.tablet_uuid, Part::Lost);
     }
+
     let leaderless = lost.leaderless_tablets.len() as u64;
+
     // A dead server is still listed with the leaders that it last had.
     let alive = servers
         .values()
@@ -317,6 +326,7 @@ mod tests {
             None => serde_json::json!({
                 "error": {"code": "NETWORK_ERROR", "message": "Unable to get registration information"}}),
         };
+
         let entries: Vec<_> = roles.iter().map(entry).collect();
         serde_json::from_value(serde_json::json!({"masters": entries})).unwrap()
     }
@@ -347,6 +357,7 @@ mod tests {
             reported("yb-2.local:7000", false, &WELL),
             ("yb-2.local:7000".into(), leader.clone(), 0)
         );
+
         // The configuration has an address that the masters do not use.
         assert_eq!(
             reported("10.0.0.1:7000", true, &WELL),
@@ -366,6 +377,7 @@ mod tests {
             reported("yb-1.local:7000", false, &alone),
             ("yb-1.local:7000".into(), None, 1)
         );
+
         // The others have elected a new leader, and the old one is back and has not noticed yet.
         let both = [
             (1, Some("LEADER")),
@@ -425,6 +437,7 @@ mod tests {
             counts(some),
             (10, 0, 2, vec!["a".to_owned(), "b".to_owned()])
         );
+
         // A tablet without a leader also has too few replicas, but is counted once.
         let some = shards(&lost, &health(&["a", "b"]), None, &servers);
         assert_eq!(counts(some), (11, 1, 1, vec!["b".to_owned()]));
@@ -443,9 +456,11 @@ mod tests {
         let critical =
             |health: &Health| shards(&none, health, Some(&under_replicated), &servers).names;
         assert_eq!(critical(&health), ["c"]);
+
         // Then a server dies, which only `health-check` reports.
         health.dead_nodes.push("yb-2".to_owned());
         assert_eq!(critical(&health), ["a", "b", "c"]);
+
         // A truncated answer, or an error, is not taken for a list.
         assert!(serde_json::from_str::<Health>(r#"{"error":"Not found"#).is_err());
         assert!(serde_json::from_str::<Health>(r#"{"error":"Not found"}"#).is_err());

@@ -69,6 +69,7 @@ fn facts(place: &str, answer: &str) -> Result<RaftFacts, Failure> {
             .collect();
         Failure::rubbish(format!("{place} does not answer like ZooKeeper: {excerpt}"))
     };
+
     let member = place.to_owned();
     if answer.starts_with("This ZooKeeper instance is not currently serving requests") {
         let errors = vec!["not currently serving requests".to_owned()];
@@ -79,14 +80,17 @@ fn facts(place: &str, answer: &str) -> Result<RaftFacts, Failure> {
             ..RaftFacts::default()
         });
     }
+
     if answer.starts_with("srvr is not executed") {
         return Err(Failure::denied(format!(
             "{place} does not answer `srvr`: add it to 4lw.commands.whitelist"
         )));
     }
+
     if !answer.starts_with("Zookeeper version:") {
         return Err(invalid_response());
     }
+
     let value = |key: &str| {
         answer
             .lines()
@@ -97,6 +101,7 @@ fn facts(place: &str, answer: &str) -> Result<RaftFacts, Failure> {
         .and_then(|zxid| u64::from_str_radix(zxid, 16).ok())
         .ok_or_else(invalid_response)?;
     let mode = value("Mode:").ok_or_else(invalid_response)?;
+
     // Followers and observers do not report which server they follow.
     let leader = match mode {
         "leader" | "standalone" => Some(member.clone()),
@@ -141,13 +146,16 @@ async fn session(
     wire.send(contact, &connect_request()).await?;
     let length = wire.take(contact, 4).await?;
     let length = length.try_into().map_or(0, i32::from_be_bytes);
+
     // A server in read-only mode answers with only the header of an error (16 bytes).
     if !(36..=64).contains(&length) {
         return Ok(false);
     }
+
     let response = wire
         .take(contact, usize::try_from(length).unwrap_or_default())
         .await?;
+
     // protocol version (4), timeout (4), session (8), password: a timeout of zero means that no
     // session was opened.
     let opened = response[4..8].iter().any(|byte| *byte != 0);
@@ -158,6 +166,7 @@ async fn session(
             .await?;
         let _ = wire.take(contact, 4).await;
     }
+
     Ok(opened)
 }
 
@@ -204,6 +213,7 @@ mod tests {
         );
         assert_eq!(leads.leader.as_deref(), Some("zk1.example:2181"));
         assert_eq!(leads.member, "zk1.example:2181");
+
         // It follows a leader, but has no transaction of the new epoch yet.
         let follows = read(&srvr("0x0", "follower")).unwrap();
         assert_eq!((follows.leader.as_deref(), follows.term), (Some(""), 0));
@@ -217,6 +227,7 @@ mod tests {
             (lost.leader, lost.errors.len(), lost.vote_unknown),
             (None, 1, true)
         );
+
         // With read-only mode enabled an isolated server keeps serving, and its `ruok` reports no
         // error.
         let read_only = "Zookeeper version: 3.8.0-${mvngit.commit.id}, built on 2024-12-29 17:54 \
@@ -226,6 +237,7 @@ mod tests {
              Mode: read-only\nNode count: 5\n";
         let isolated = read(read_only).unwrap();
         assert_eq!((isolated.leader, isolated.vote_unknown), (None, true));
+
         // These answers show that a process is there, and nothing more.
         for no_answer in [
             "imok",
@@ -241,6 +253,7 @@ mod tests {
                 "{no_answer}"
             );
         }
+
         let denied =
             read("srvr is not executed because it is not in the whitelist.\n").unwrap_err();
         assert_eq!(denied.class, FailureClass::Denied);

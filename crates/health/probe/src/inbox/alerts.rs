@@ -170,6 +170,7 @@ impl Alerts {
                 }
             }
         }
+
         self.cut.retain(|_, cut| now.since(cut.at) <= round(rule));
         match notification.truncated_alerts {
             0 => drop(self.cut.remove(&notification.group_key)),
@@ -224,6 +225,7 @@ impl Alerts {
             .iter()
             .filter(|(labels, _)| matches(labels))
             .collect();
+
         // Latest first: an alert that was not repeated in time is weaker evidence.
         firing.sort_by_key(|(_, firing)| std::cmp::Reverse(firing.at));
         let fresh = firing
@@ -240,6 +242,7 @@ impl Alerts {
             };
             return Finding::Fail(format!("{} fires{}{more}", shown(labels), first.describe()));
         }
+
         let Some(heard) = self.heard else {
             let waited = show_age(now.since(since));
             return Finding::Unknown(format!(
@@ -248,6 +251,7 @@ impl Alerts {
                 self.refused.describe(now)
             ));
         };
+
         if !stands(heard.at) {
             let silent = show_age(now.since(heard.at));
             let alert_ttl = show_span(alert_ttl);
@@ -260,6 +264,7 @@ impl Alerts {
                 self.refused.describe(now)
             ));
         }
+
         if let Some((labels, lapsed)) = firing.first() {
             let silent = show_age(now.since(lapsed.at));
             return Finding::Unknown(format!(
@@ -268,6 +273,7 @@ impl Alerts {
                 shown(labels)
             ));
         }
+
         let may_match = |group: &Labels| {
             matchers
                 .iter()
@@ -284,12 +290,14 @@ impl Alerts {
                 shown(&cut.labels)
             ));
         }
+
         if let Some((_, description)) = self.missed.as_ref().filter(|(at, _)| is_recent(*at)) {
             return Finding::Unknown(format!(
                 "Alertmanager `{name}` sent a notification that could not be processed: \
                  {description}"
             ));
         }
+
         let listened = now.since(since.max(heard.steady));
         if listened < round {
             let listened = show_age(listened);
@@ -299,6 +307,7 @@ impl Alerts {
                  before is repeated within {round}"
             ));
         }
+
         let ago = show_age(now.since(heard.at));
         Finding::Pass(format!(
             "no such alert fires (Alertmanager `{name}` was heard {ago} ago)"
@@ -425,6 +434,7 @@ mod tests {
                 .level(5)
                 .starts_with("unknown: Alertmanager `prod` has sent nothing yet, for 5s")
         );
+
         // The alert may have fired before we started; it would be repeated within 80 s.
         fixture.notify(10, &["Watchdog!"]);
         assert!(
@@ -446,6 +456,7 @@ mod tests {
         );
         fixture.notify(92, &["Down!"]);
         assert_eq!(fixture.level(92), "fail: `Down` fires: it is so");
+
         // A resend changes nothing.
         fixture.notify(95, &["Down!"]);
         assert_eq!(fixture.level(96), "fail: `Down` fires: it is so");
@@ -501,6 +512,7 @@ mod tests {
         for second in [200, 260, 320] {
             fixture.notify(second, &["Watchdog!"]);
         }
+
         assert!(
             fixture.level(330).starts_with("unknown: `Down` fired"),
             "time heals nothing here"
@@ -511,6 +523,7 @@ mod tests {
             "{}",
             fixture.level(332)
         );
+
         // After a gap, alerts that began during it are not known yet.
         fixture.notify(500, &["Watchdog!"]);
         assert!(
@@ -536,6 +549,7 @@ mod tests {
             [0, 70, 140]
                 .into_iter()
                 .for_each(|second| fixture.notify(second, alerts));
+
             // The delivery at second 210 is lost, and that of second 280 comes ten seconds late.
             assert!((140..=290).all(|second| fixture.level(second).starts_with(level)));
             fixture.notify(290, alerts);
@@ -556,6 +570,7 @@ mod tests {
         for second in [0, 60, 120] {
             fixture.notify(second, &["Watchdog!"]);
         }
+
         assert!(fixture.level(121).starts_with("pass: "));
         fixture.notify_truncated(122, &["Other!"], 3, "Other");
         assert!(
@@ -601,6 +616,7 @@ mod tests {
                 .into(),
             annotations: Labels::new(),
         };
+
         message.alerts = (0..=FIRING_MAX).map(|n| alert(n, Status::Firing)).collect();
         fixture
             .alerts

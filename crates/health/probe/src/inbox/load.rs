@@ -64,6 +64,7 @@ impl LoadReporters {
             let LoadSource::Push { token } = &spec.load.as_ref()?.source else {
                 return None;
             };
+
             let reporter = LoadReporter {
                 region,
                 token: token.clone(),
@@ -95,6 +96,7 @@ impl LoadReporters {
         if reporter.accepted.is_some_and(|at| now.since(at) < GAP_MIN) {
             return Err(InboxRefusal::TooSoon);
         }
+
         reporter.accepted = Some(now);
         Ok(LoadSample {
             region: reporter.region,
@@ -112,6 +114,7 @@ impl LoadReporters {
         {
             return None;
         }
+
         reporter.refused = Some(now);
         Some(LoadSample {
             region: reporter.region,

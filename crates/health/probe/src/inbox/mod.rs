@@ -119,6 +119,7 @@ impl Inbox {
             let (CheckKind::Push(push), Some(region)) = (&spec.kind, spec.region) else {
                 continue;
             };
+
             let shown = config.checks.name(check).to_string();
             let rule = push.clone();
             let known = before
@@ -138,6 +139,7 @@ impl Inbox {
                 },
             );
         }
+
         // The new configuration may number the regions differently.
         let arrivals = state
             .reporters
@@ -148,6 +150,7 @@ impl Inbox {
             let newest = arrived.entry(region).or_insert(at);
             *newest = at.max(*newest);
         }
+
         state.arrived = arrived;
     }
 
@@ -309,10 +312,12 @@ impl Inbox {
                 return Some(sample(check, finding, true, Duration::ZERO));
             }
         };
+
         let reporter = state.reporters.get(name)?;
         let Validity::Silent { description, fails } = reporter.validity(state.awake, now) else {
             return None;
         };
+
         let finding = match (fails, state.hears_others(reporter, now)) {
             (false, _) => Finding::Unknown(description),
             (true, Some(false)) => Finding::Unknown(format!(
@@ -321,6 +326,7 @@ impl Inbox {
             )),
             (true, _) => Finding::Fail(description),
         };
+
         // The target was silent for its ttl, so other targets must have answered for that long to
         // prove that our site is not cut off.
         Some(sample(check, finding, false, reporter.rule.ttl))
@@ -336,6 +342,7 @@ impl Inbox {
                     .set(age.as_secs_f64());
             }
         }
+
         for reporter in state.reporters.values() {
             if let Some(age) = reporter.age(now) {
                 let shown = reporter.shown.clone();
@@ -376,6 +383,7 @@ impl InboxState {
                 if own.from != *name {
                     continue;
                 }
+
                 // With other matchers than before the check has not seen any alerts yet.
                 let same = |other: &&Listener| {
                     format!("{:?}", other.matchers) == format!("{:?}", own.matchers)
@@ -391,6 +399,7 @@ impl InboxState {
                 self.checks
                     .insert(check, CheckSource::Alertmanager(name.clone()));
             }
+
             let mut known = std::mem::take(&mut feed.known);
             known.prune(|labels| feed.wants(labels));
             feed.known = known;

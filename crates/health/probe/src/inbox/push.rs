@@ -71,6 +71,7 @@ impl PushReport {
                 message.facts.len()
             ));
         }
+
         let fine = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
         let is_name =
             |name: &str| !name.is_empty() && name.len() <= FACT_NAME_MAX && name.bytes().all(fine);
@@ -98,6 +99,7 @@ impl PushReport {
                 .collect();
             description.push_str(&format!(" ({})", facts.join(", ")));
         }
+
         match self.says {
             PushStatus::Pass => Finding::Pass(description),
             PushStatus::Fail => Finding::Fail(description),
@@ -116,6 +118,7 @@ pub(super) fn single_line(text: &str) -> String {
     if chars.next().is_some() {
         out.push('…');
     }
+
     out
 }
 

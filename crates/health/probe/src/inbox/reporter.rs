@@ -156,6 +156,7 @@ impl Reporter {
             .as_ref()
             .map_or(self.known.since, |newest| newest.at);
         let silent = now.since(heard);
+
         // After the start the first report may still come, unless reports have already been
         // refused.
         let is_refused = self.known.newest.is_none() && !self.known.refused.is_empty();
@@ -163,6 +164,7 @@ impl Reporter {
         if !is_over && !is_refused {
             return Validity::Valid;
         }
+
         let silent = show_age(silent);
         let ttl = show_span(self.rule.ttl);
         let mut description = match &self.known.newest {
@@ -176,7 +178,9 @@ impl Reporter {
                 format!("no report yet, {silent} after the start (a report is valid for {ttl})")
             }
         };
+
         description.push_str(&self.known.refused.describe(now));
+
         // The reporter is alive and presents the right token: whatever is wrong, it is not silent.
         let is_reporting = self
             .known

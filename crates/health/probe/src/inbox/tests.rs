@@ -185,6 +185,7 @@ fn what_is_old_or_too_much_is_refused() {
             })
         );
     }
+
     bench.say("a", &with(8), 3.0).unwrap();
     assert_eq!(
         bench.say("a", &with(9), 4.0),
@@ -224,14 +225,18 @@ fn a_restarted_sequence_is_accepted_after_one_ttl() {
         if let Err(why) = &told {
             bench.inbox.refused("a", &why.to_string(), at(now));
         }
+
         told.is_ok()
     };
+
     assert!(say(3_600_000, 0.0), "its clock is an hour ahead");
+
     // The clock is set right: each report has a greater sequence number than the one before, but
     // none reaches the first.
     for second in 1..=7 {
         assert!(!say(second, second as f64), "{second}");
     }
+
     let told = bench.poll(0, 7.5).unwrap();
     assert!(
         told.starts_with("unknown: no report for 7s") && told.contains("grown for 6s"),
@@ -250,11 +255,14 @@ fn a_restarted_sequence_is_accepted_after_one_ttl() {
     for second in 21..60 {
         assert!(!say(50 + second % 3, second as f64), "{second}");
     }
+
     assert!(bench.poll(0, 59.5).unwrap().starts_with("unknown: "));
+
     // … nor do a few with long pauses between them.
     for (sequence, second) in [(60, 70.0), (61, 77.0), (62, 84.0)] {
         assert!(!say(sequence, second), "{sequence}");
     }
+
     assert!(bench.poll(0, 91.0).unwrap().starts_with("fail: "));
 }
 

@@ -21,6 +21,7 @@ pub(crate) async fn query(
         url: &source.url,
         access: &source.access,
     };
+
     // The age comes first, so that a scrape between the two queries cannot make an old value look
     // new.
     let aged = match ages(&source.query) {
@@ -29,6 +30,7 @@ pub(crate) async fn query(
     };
     let answer = ask(net, server, &source.query, contact).await?;
     let value = only_value(read(&answer, Some(stale_after), now())?)?;
+
     // A server that does not understand the query for the age has still evaluated the other one
     // just now.
     let not_understood = [StatusCode::BAD_REQUEST, StatusCode::UNPROCESSABLE_ENTITY];
@@ -41,6 +43,7 @@ pub(crate) async fn query(
         }
         None => Duration::ZERO,
     };
+
     Reading { value, age }.checked()
 }
 
@@ -86,6 +89,7 @@ fn has_alternative(query: &str) -> bool {
 fn oldest(ages: &[Series], some_may_end: bool) -> Result<Duration, String> {
     let mut ages = ages.iter().map(number).collect::<Result<Vec<_>, _>>()?;
     ages.retain(|age| age.is_finite() || !some_may_end);
+
     // Without this, `or vector(0)` and the decaying rate of a target that is gone would look like
     // an idle region.
     let oldest = ages
@@ -117,6 +121,7 @@ mod tests {
             };
             only_value(read(&answer, None, 9.0)?)
         };
+
         assert_eq!(
             value(r#""warnings":["PromQL info: not a counter"],"isPartial":false"#),
             Ok(7.0)

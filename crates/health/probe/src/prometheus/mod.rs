@@ -63,6 +63,7 @@ async fn examine(
     let Some(question) = question else {
         return judge(check, found);
     };
+
     // If this second query is refused, that says nothing about the target and does not invalidate
     // the first answer.
     let old = read(
@@ -108,6 +109,7 @@ async fn ask(
         debug_assert_eq!(name, AUTHORIZATION);
         headers.insert(name, value);
     }
+
     let trust = TrustFiles {
         ca: server.access.ca.clone(),
         identity: server.access.identity.clone(),
@@ -193,6 +195,7 @@ impl Found {
                 return Ok(self);
             }
         };
+
         let before = self.series.len();
         let speaks_of = |old: &Series, series: &Series| {
             old.metric
@@ -209,12 +212,14 @@ impl Found {
                  scraped less often"
             ));
         }
+
         if left < before {
             self.note += &format!(
                 "; {} of {before} series have no sample newer than {bound}",
                 before - left
             );
         }
+
         Ok(self)
     }
 }
@@ -240,6 +245,7 @@ fn read(answer: &Answer, stale_after: Option<Duration>, now: f64) -> Result<Foun
             "Prometheus refuses the query (status {status}): {why}"
         ));
     }
+
     let Data { kind, result } = body.data.ok_or("the answer has no data")?;
     let series = match kind.as_str() {
         "vector" => serde_json::from_value::<Vec<Series>>(result),
@@ -252,6 +258,7 @@ fn read(answer: &Answer, stale_after: Option<Duration>, now: f64) -> Result<Foun
         "matrix" => return Err("the query gives ranges, not values".to_owned()),
         _ => return Err("the query gives a text, not a value".to_owned()),
     };
+
     let series = series.map_err(|_| "the answer is not Prometheus's")?;
     let bound = stale_after.unwrap_or(ANSWER_AGE_MAX);
     if let Some(age) = series
@@ -266,9 +273,11 @@ fn read(answer: &Answer, stale_after: Option<Duration>, now: f64) -> Result<Foun
             show_span(bound)
         ));
     }
+
     let note = body.warnings.first().map_or(String::new(), |description| {
         format!("; warning: {}", excerpt(description))
     });
+
     // Warnings about the query itself have this prefix. The others come from a store that has
     // failed.
     let of_store = body
@@ -293,14 +302,17 @@ fn judge(check: &PrometheusCheck, Found { series, note, .. }: Found) -> Result<F
         let Some((_, text)) = &one.value else {
             continue;
         };
+
         let value = text
             .parse::<f64>()
             .map_err(|_| format!("`{}` is not a value", excerpt(text)))?;
+
         // NaN, as from a division by zero, is not a value.
         if !value.is_nan() {
             values.push((value, one));
         }
     }
+
     let finding = |failed: bool, description: String| {
         if failed {
             Finding::Fail(description + &note)
@@ -308,6 +320,7 @@ fn judge(check: &PrometheusCheck, Found { series, note, .. }: Found) -> Result<F
             Finding::Pass(description + &note)
         }
     };
+
     let order = |a: f64, b: f64| match check.beyond {
         Beyond::Above(_) => a > b,
         Beyond::Below(_) => a < b,
@@ -324,6 +337,7 @@ fn judge(check: &PrometheusCheck, Found { series, note, .. }: Found) -> Result<F
             NoData::Fail => Ok(finding(true, description)),
         };
     };
+
     let (bound, beyond_word, within_word) = match check.beyond {
         Beyond::Above(bound) => (bound, "above", "not above"),
         Beyond::Below(bound) => (bound, "below", "not below"),
@@ -348,6 +362,7 @@ fn judge(check: &PrometheusCheck, Found { series, note, .. }: Found) -> Result<F
             labels(at)
         ),
     };
+
     Ok(finding(
         failed,
         format!("{worst} is {relation} {bound}{of}"),
@@ -437,6 +452,7 @@ mod tests {
                 &vector(values),
             )
         };
+
         assert_eq!(any(&["0.25"]), "pass: 0.25 is not above 0.5");
         assert_eq!(any(&["0.5"]), "pass: 0.5 is not above 0.5");
         assert_eq!(any(&["0.75"]), "fail: 0.75 is above 0.5");
@@ -454,6 +470,7 @@ mod tests {
                 &vector(values),
             )
         };
+
         assert!(
             all(&["0.1", "0.9"]).starts_with("pass: 0.9 is above 0.5 (1 of 2 series"),
             "{}",
@@ -469,6 +486,7 @@ mod tests {
                 &vector(&[value]),
             )
         };
+
         assert_eq!(
             (below("2"), below("3")),
             ("fail: 2 is below 3".into(), "pass: 3 is not below 3".into())
@@ -534,6 +552,7 @@ mod tests {
                 "{body}: {messages}"
             );
         }
+
         let warned = r#"{"status":"success","warnings":["a store is gone"],"data":{"resultType":"scalar","result":[1000,"9"]}}"#;
         assert_eq!(
             ask(200, warned),
@@ -554,6 +573,7 @@ mod tests {
                 .unwrap_or_else(Finding::Unknown);
             format!("{}: {}", finding.as_str(), finding.describe())
         };
+
         let old = |metrics: &str| {
             read(&format!(
                 r#"{{"status":"success","data":{{"resultType":"vector","result":[{metrics}]}}}}"#
@@ -571,6 +591,7 @@ mod tests {
         );
         let none = "unknown: no sample is newer than 10s (`stale_after`)";
         assert!(messages(&["0.1", "0.9"], old(all)).starts_with(none));
+
         // Without labels the series cannot be told apart: the one that the query leaves out may
         // have ended.
         assert!(messages(&[], old(all)).starts_with(none));

@@ -87,6 +87,7 @@ pub(super) fn selectors(query: &str) -> Vec<Selector<'_>> {
                     at += 1;
                     end = matchers.end();
                 }
+
                 let series = &query[token.at..end];
                 let brackets = tokens.get(at).filter(|next| next.kind == Kind::Brackets);
                 let range =
@@ -100,6 +101,7 @@ pub(super) fn selectors(query: &str) -> Vec<Selector<'_>> {
                     });
                     continue;
                 }
+
                 at += usize::from(range.is_some());
                 let shifts = shifts(&tokens[at..]);
                 let shift = match (tokens.get(at), tokens[at..].get(shifts.wrapping_sub(1))) {
@@ -116,6 +118,7 @@ pub(super) fn selectors(query: &str) -> Vec<Selector<'_>> {
             Kind::Number | Kind::Brackets | Kind::Text | Kind::Sign => {}
         }
     }
+
     found
 }
 
@@ -131,6 +134,7 @@ fn shifts(tokens: &[Token<'_>]) -> usize {
             .iter()
             .take_while(|token| matches!(token.text, "-" | "+"))
             .count();
+
         // `start()` and `end()` consist of three tokens.
         at += if tokens.get(at).is_some_and(|token| token.kind == Kind::Word) {
             3
@@ -138,6 +142,7 @@ fn shifts(tokens: &[Token<'_>]) -> usize {
             1
         };
     }
+
     at.min(tokens.len())
 }
 
@@ -170,6 +175,7 @@ fn tokens(query: &str) -> Vec<Token<'_>> {
             ),
             other => (Kind::Sign, other.len_utf8()),
         };
+
         tokens.push(Token {
             kind,
             at,
@@ -177,6 +183,7 @@ fn tokens(query: &str) -> Vec<Token<'_>> {
         });
         at += len;
     }
+
     tokens
 }
 
@@ -186,6 +193,7 @@ fn text_len(text: &str) -> usize {
     let Some((_, quote)) = letters.next() else {
         return 0;
     };
+
     while let Some((at, letter)) = letters.next() {
         match letter {
             '\\' if quote != '`' => drop(letters.next()),
@@ -193,6 +201,7 @@ fn text_len(text: &str) -> usize {
             _ => {}
         }
     }
+
     text.len()
 }
 
@@ -206,6 +215,7 @@ fn enclosed_len(text: &str, close: char) -> usize {
             letter => at += letter.len_utf8(),
         }
     }
+
     text.len()
 }
 

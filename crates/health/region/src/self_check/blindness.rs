@@ -28,6 +28,7 @@ impl SelfCheckState {
                 } else {
                     None
                 };
+
                 // Enough must answer for as long as it takes to probe every target once.
                 let over = blind
                     .back
@@ -35,6 +36,7 @@ impl SelfCheckState {
                 if !over {
                     self.blind = Some(blind);
                 }
+
                 over
             }
         }
@@ -73,6 +75,7 @@ impl SelfCheckState {
                 return Some((description, true));
             }
         }
+
         let all = dark.len() == self.domains.len();
         let dark: Vec<_> = dark
             .into_iter()
@@ -82,6 +85,7 @@ impl SelfCheckState {
         if self.anchors_decide(newest) || !(all || dark.len() == self.targets.asked.len()) {
             return None;
         }
+
         let with: Vec<&str> = dark
             .iter()
             .filter(|(_, since)| apart(*since, newest) <= self.together)

@@ -19,11 +19,13 @@ impl SelfCheckState {
         let Some(state) = self.states.get(&source) else {
             return true;
         };
+
         if self.targets.anchors.is_none()
             || !matches!(state.target.who, TargetOwner::FailureDomain(_))
         {
             return true;
         }
+
         let since = state.failing.map_or(started, |failing| failing.since);
         state.failing.is_some_and(|failing| failing.own)
             || (self.blind.is_none()
@@ -96,10 +98,12 @@ impl SelfCheckState {
         else {
             return Vec::new();
         };
+
         if self.anchors_decide(started) {
             let unheard = |source: &&ProbeSource| self.states[*source].asked < Some(started);
             return self.anchors.iter().filter(unheard).copied().collect();
         }
+
         let mut others: Vec<usize> = self
             .clear
             .keys()
@@ -112,6 +116,7 @@ impl SelfCheckState {
         {
             return Vec::new();
         }
+
         others.sort_by_key(|domain| std::cmp::Reverse(self.domains[*domain].heard));
         others
             .into_iter()
@@ -125,11 +130,13 @@ impl SelfCheckState {
         let Some(own) = self.owner_of(source) else {
             return false;
         };
+
         let others = self
             .domains
             .iter()
             .enumerate()
             .filter(|(id, _)| self.targets.can_confirm(*id, own));
+
         // The remaining anchors do not count if their quorum was lost long ago.
         let is_recent = |at: Option<Mono>| at.is_some_and(|at| at >= ended);
         let anchor_answered =
@@ -165,12 +172,14 @@ impl SelfCheckState {
         else {
             return true;
         };
+
         let SilentVoters { since, own } = silent_voters.unwrap_or(SilentVoters {
             since: started,
             own: false,
         });
         let answer_now = self.is_confirmed_by(source, now, |_, _| true);
         let answered_then = self.is_confirmed_by(source, since, |clear, _| clear <= since);
+
         // If those that answer now were silent at that time, too, the round was not measured.
         let since = if answer_now && !answered_then {
             started
@@ -196,6 +205,7 @@ impl SelfCheckState {
                 own: own || counts,
             });
         }
+
         counts
     }
 
@@ -231,6 +241,7 @@ impl SelfCheckState {
             .filter_map(|state| state.since)
             .collect();
         dark.sort_unstable();
+
         // The anchor whose failure ended the quorum.
         dark.get(count - at_least).copied()
     }
@@ -260,6 +271,7 @@ impl SelfCheckState {
         let Some((_, at_least)) = self.targets.anchors else {
             return false;
         };
+
         let passing = |since: Mono| {
             self.anchors()
                 .filter(|state| state.streak.is_some_and(|at| at <= since))

@@ -62,6 +62,7 @@ impl FailureDomain {
         if !fails {
             self.passed = self.passed.max(Some(started));
         }
+
         self.dark = None;
         std::mem::take(&mut self.silent)
     }

@@ -68,12 +68,14 @@ impl SelfCheckState {
         let source = ProbeSource::Check(sample.check);
         let started = Mono(now.0.saturating_sub(sample.took));
         let fails = matches!(sample.finding, Finding::Fail(_));
+
         // A Prometheus server that reports a failure may have lost contact with the region together
         // with us.
         let is_indirect = self.is_indirect(source);
         if fails && sample.heard && is_indirect {
             sample.to_mut().heard = false;
         }
+
         // A middlebox may answer in an anchor's place, so only a pass counts as the anchor's
         // answer.
         let answered = if self.is_anchor(source) || is_indirect {
@@ -88,13 +90,16 @@ impl SelfCheckState {
         } else {
             ProbeEcho::Answer
         };
+
         let was_dark = self.is_dark(source);
+
         // A reporter that has never had a result, such as an Alertmanager in its first hours, is
         // not silent.
         let is_new = is_indirect && sample.heard && !answered && !self.was_heard(source);
         if !is_new {
             self.record(source, echo, started, now);
         }
+
         let is_doubtful = fails && (!sample.heard || !self.confirms(source, started));
         let is_news = is_doubtful && !settled;
         let settles = || {
@@ -120,6 +125,7 @@ impl SelfCheckState {
                 doubt: None,
             };
         }
+
         if self.is_alone(source) {
             return Intake {
                 earlier: Vec::new(),
@@ -128,10 +134,12 @@ impl SelfCheckState {
                 doubt: None,
             };
         }
+
         let waiting = self.pending.by_check.entry(sample.check).or_default();
         if waiting.len() >= PENDING_MAX {
             waiting.pop_front();
         }
+
         waiting.push_back(PendingFailure {
             sample: sample.into_owned(),
             started,
@@ -145,6 +153,7 @@ impl SelfCheckState {
         if is_news {
             self.pending.awaited.extend(self.owner_of(source));
         }
+
         Intake {
             earlier: Vec::new(),
             counted: None,
@@ -170,6 +179,7 @@ impl SelfCheckState {
                 }
                 self.counts(source, failure.started, failure.ended, now)
             };
+
             // An undecided failure keeps waiting, unless a later one is decided: then it can never
             // be confirmed.
             let count = match self.blind {
@@ -183,6 +193,7 @@ impl SelfCheckState {
                 decided.push((if counts { sample } else { unconfirmed(sample) }, ended));
             }
         }
+
         by_check.retain(|_, waiting| !waiting.is_empty());
         self.pending.by_check = by_check;
         decided
@@ -233,6 +244,7 @@ impl SelfCheckState {
             } else {
                 ProbeEcho::Silence
             };
+
             self.record(source, echo, started, now);
             match echo {
                 ProbeEcho::Failure if !self.confirms(source, started) => {
@@ -247,6 +259,7 @@ impl SelfCheckState {
                 _ => {}
             }
         }
+
         doubt
     }
 }

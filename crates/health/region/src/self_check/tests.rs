@@ -53,6 +53,7 @@ fn regions_that_share_an_address_are_one_failure_domain() {
     ]
     .concat();
     assert_eq!(targets(&own), [3], "all of them are this machine");
+
     // a and b share one address, b and c another: they form one failure domain.
     let both = "  b: {layers: {reach: [{tcp: {address: \"192.0.2.1:80\"}}, {tcp: {address: \
                 \"c.example:80\"}}]}}\n";
@@ -111,6 +112,7 @@ fn indirect_reports_need_confirmation_and_confirm_only_where_nothing_else_is_pro
             !self_check.is_confirmed_silence(indirect, at(3)),
             "and not before"
         );
+
         // A good indirect report confirms no silence while another region is probed directly.
         self_check.record(indirect, ProbeEcho::Answer, at(4), at(4));
         self_check.record(indirect, ProbeEcho::Answer, at(30), at(30));
@@ -120,6 +122,7 @@ fn indirect_reports_need_confirmation_and_confirm_only_where_nothing_else_is_pro
         );
         assert!(self_check.is_confirmed_silence(other, at(10)));
     }
+
     // No other region is probed directly, so the program's report is all there is to compare with.
     let mut two = self_check(&[region("a", "192.0.2.1:80"), reported_region("b")]);
     let indirect = ProbeSource::Check(CheckId(1));
@@ -131,6 +134,7 @@ fn indirect_reports_need_confirmation_and_confirm_only_where_nothing_else_is_pro
         self_check(&[reported_region("a")]).is_alone(asked),
         "there is nobody to ask"
     );
+
     // The other checks of the same region cannot confirm its silence.
     let own =
         "  a: {layers: {reach: [{tcp: {address: \"192.0.2.1:80\"}}], service: [{push: {name: b, \
@@ -141,6 +145,7 @@ fn indirect_reports_need_confirmation_and_confirm_only_where_nothing_else_is_pro
     for second in [5, 25] {
         beside.record(asked, ProbeEcho::Answer, at(second), at(second));
     }
+
     assert!(!beside.is_alone(indirect) && !beside.is_confirmed_silence(indirect, at(10)));
 }
 
@@ -160,6 +165,7 @@ fn blind_by_indirect_reports_too() {
         }
         self_check.blind().map(|blind| blind.description.clone())
     };
+
     let [a, b] = [region("a", "192.0.2.1:80"), region("b", "192.0.2.2:80")];
     assert!(
         silent(&mut self_check(&[a.clone(), reported_region("z")]), &[0, 1])
@@ -185,6 +191,7 @@ fn blind_by_indirect_reports_too() {
         silent(&mut self_check(&[a.clone(), reported_region("z")]), &[0]),
         None
     );
+
     // Good indirect reports neither keep a site from being blind nor end its blindness while other
     // regions are probed directly.
     let mut three = self_check(&[a.clone(), b, reported_region("z")]);
@@ -196,6 +203,7 @@ fn blind_by_indirect_reports_too() {
             at(second),
         );
     }
+
     assert!(
         silent(&mut three, &[0, 1])
             .unwrap()
@@ -210,6 +218,7 @@ fn blind_by_indirect_reports_too() {
         );
         three.update_blindness(at(second));
     }
+
     assert!(three.blind().is_some());
 }
 
@@ -240,6 +249,7 @@ fn run(seconds: &[&str]) -> (SelfCheckState, String) {
             };
             self_check.record(source, echo, Mono(now.0 - Duration::from_millis(500)), now);
         }
+
         self_check.update_blindness(now);
         seen.push(if self_check.blind().is_some() {
             'B'
@@ -247,6 +257,7 @@ fn run(seconds: &[&str]) -> (SelfCheckState, String) {
             '.'
         });
     }
+
     (self_check, seen)
 }
 
@@ -286,6 +297,7 @@ fn incremental_dark_state_matches_a_rebuild() {
             tcp(2)
         )
     };
+
     let config = config(&[two("a", "192.0.2"), two("b", "198.51.100")].concat());
     let mut dark = 0;
     for _ in 0..100 {
@@ -303,6 +315,7 @@ fn incremental_dark_state_matches_a_rebuild() {
                 ProbeEcho::Silence
             };
             self_check.record(source, echo, started, now);
+
             // The state that is kept up to date result by result equals the one computed from all
             // results.
             let rebuilt =
@@ -314,6 +327,7 @@ fn incremental_dark_state_matches_a_rebuild() {
                     .map(|domain| (domain.dark, domain.passed))
                     .collect()
             };
+
             assert_eq!(known(&self_check), known(&rebuilt));
             assert!(self_check.clear.keys().eq(rebuilt.clear.keys()));
             let is_earlier = |(old, new): (&Mono, &Mono)| old > new;
@@ -332,6 +346,7 @@ fn incremental_dark_state_matches_a_rebuild() {
                 .count();
         }
     }
+
     assert!(dark > 500, "{dark}");
 }
 
@@ -354,6 +369,7 @@ fn a_region_that_has_long_been_dead_is_no_sign() {
 fn sees_again_once_somebody_has_answered_for_a_round() {
     let mut seconds = vec!["aa", "ss", "ss"];
     seconds.extend(vec!["as"; 20]);
+
     // A round takes 7.25 s: an interval with its jitter, and the timeout.
     assert_eq!(run(&seconds).1, "..BBBBBBBBB............");
     let mut seconds = vec!["aa", "ss", "ss", "aa", "aa", "ss", "ss"];
@@ -399,14 +415,17 @@ fn one_silent_target_does_not_silence_its_failure_domain() {
         for source in [a, one, other] {
             self_check.record(source, ProbeEcho::Answer, at(5), at(5));
         }
+
         for second in answers {
             self_check.record(other, ProbeEcho::Answer, at(*second), at(*second));
         }
+
         self_check.record(one, ProbeEcho::Silence, at(10), at(12));
         self_check.record(a, ProbeEcho::Silence, at(10), at(12));
         self_check.record(other, ProbeEcho::Answer, at(15), at(15));
         self_check.is_confirmed_silence(a, at(10))
     };
+
     assert!(run(&[9, 10, 11]));
     assert!(!run(&[9, 12]), "the way out was gone for a moment");
     assert!(!run(&[]), "all of it was silent");
@@ -434,6 +453,7 @@ fn without_anchors(
         own.map(|(id, _)| ProbeSource::Check(id))
             .collect::<Vec<_>>()
     };
+
     let anchors = of(true);
     let targets = of(false);
     for second in (5..seconds).step_by(5) {
@@ -445,11 +465,14 @@ fn without_anchors(
             };
             self_check.record(*anchor, echo, at(second), at(second));
         }
+
         for (n, target) in targets.iter().enumerate() {
             self_check.record(*target, heard(second, n), at(second), at(second));
         }
+
         self_check.update_blindness(at(second));
     }
+
     (self_check, targets)
 }
 
@@ -462,6 +485,7 @@ fn what_is_left_of_anchors_that_are_long_gone_has_no_veto() {
             ProbeEcho::Answer
         }
     };
+
     let (self_check, targets) = without_anchors(&region("a", "192.0.2.1:80"), 1030, silent);
     assert_eq!(self_check.blind(), None);
     assert!(
@@ -494,6 +518,7 @@ fn silent_voters_count_even_with_slow_anchors() {
     let mut counts = Vec::new();
     for second in (5..150).step_by(5) {
         let anchor = ProbeSource::Check(anchors[second as usize / 5 % 3]);
+
         // One packet of an anchor is lost long after the voters fell silent.
         let echo = if second == 120 {
             ProbeEcho::Silence
@@ -517,6 +542,7 @@ fn silent_voters_count_even_with_slow_anchors() {
             );
         }
     }
+
     assert_eq!(counts.into_iter().collect::<String>(), "...!!!!!!!!...!!!");
 }
 
@@ -533,6 +559,7 @@ fn one_failure_among_others_that_pass_does_not_blind_a_site_without_its_anchors(
             }
         }
     };
+
     assert_eq!(without_anchors(two, 200, failing(1)).0.blind(), None);
     let description = without_anchors(two, 200, failing(2))
         .0
@@ -570,6 +597,7 @@ fn sees_again_after_a_reload_that_left_only_indirect_reports() {
         }
         old.update_blindness(at(second));
     }
+
     assert!(old.blind().is_some());
     let mut self_check = self_check(&indirect).resumed(&old, |_| None);
     for second in (25..45).step_by(5) {
@@ -581,6 +609,7 @@ fn sees_again_after_a_reload_that_left_only_indirect_reports() {
         );
         self_check.update_blindness(at(second));
     }
+
     assert_eq!(self_check.blind(), None);
 }
 
@@ -622,12 +651,14 @@ fn a_site_that_is_cut_off_waits_for_the_reports_of_others() {
             91.. => self_check.record(z, ProbeEcho::Silence, at(second) - ttl, at(second)),
             _ => {}
         }
+
         self_check.update_blindness(at(second + 2));
         assert!(
             !is_cut_off || !self_check.counts(a, at(65), at(67), at(second + 2)),
             "at {second} s"
         );
     }
+
     assert!(self_check.blind().is_some());
 }
 

@@ -39,6 +39,7 @@ impl Agent {
                 .and_then(|_| std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)))
                 .map_err(|why| format!("{}: {why}", program.display()))?;
         }
+
         let mut agent = command(&program, tools.run_as);
         agent
             .args([

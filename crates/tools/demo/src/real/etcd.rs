@@ -52,6 +52,7 @@ impl Etcd {
                 program: None,
             })
         };
+
         let members = (0..MEMBERS).map(member).collect::<Result<_, String>>()?;
         let mut etcd = Self {
             region,
@@ -61,6 +62,7 @@ impl Etcd {
         for member in 0..MEMBERS {
             etcd.start_member(member, directory)?;
         }
+
         let net = Net::new();
         let urls = etcd.endpoints();
         for (member, url) in etcd.members.iter_mut().zip(urls) {
@@ -70,6 +72,7 @@ impl Etcd {
                     .await?;
             }
         }
+
         Ok(etcd)
     }
 
@@ -141,6 +144,7 @@ async fn has_leader(net: &Net, url: &str) -> bool {
     let Ok(url) = Url::parse(&format!("{url}/v3/maintenance/status")) else {
         return false;
     };
+
     let trust = TrustFiles::default();
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -154,5 +158,6 @@ async fn has_leader(net: &Net, url: &str) -> bool {
     let Ok(answer) = exchange(&mut contact, net, request).await else {
         return false;
     };
+
     serde_json::from_slice::<Value>(&answer.body).is_ok_and(|status| status.get("leader").is_some())
 }

@@ -211,6 +211,7 @@ impl Servers {
                 .await
                 .map_err(|_| "the standby does not catch up")?;
         }
+
         self.programs.lock().await[region as usize] = None;
         Ok(())
     }
@@ -302,6 +303,7 @@ impl Servers {
             writeln!(file, "{text}")?;
             self.chown_to_server(&path)?;
         }
+
         Ok(password)
     }
 
@@ -374,6 +376,7 @@ start: [touch, {:?}]
                 .iter()
                 .try_for_each(|name| self.chown_to_server(&home.join(name)))
         };
+
         prepare().map_err(|why| format!("{}: {why}", home.display()))?;
         let port = self.agent_ports[region as usize];
         Agent::start(
@@ -395,6 +398,7 @@ start: [touch, {:?}]
         {
             postgres.args(["-c", setting]);
         }
+
         let name = format!("postgres-{}", region.name());
         let mut program = Program::start(&mut postgres, &name, &self.directory)?;
         let answers = async || match self.log_in(region, database, "postgres").await {
@@ -406,6 +410,7 @@ start: [touch, {:?}]
             }
             Err(_) => false,
         };
+
         program.until_ready(answers).await?;
         self.programs.lock().await[region as usize] = Some(program);
         Ok(())

@@ -43,6 +43,7 @@ pub fn command(program: &Path, run_as: Option<(u32, u32)>) -> Command {
     if let Some((user, group)) = run_as {
         command.uid(user).gid(group);
     }
+
     command
 }
 
@@ -62,6 +63,7 @@ impl Program {
                 .process_group(0);
             command.spawn()
         };
+
         let child = start().map_err(|why| format!("cannot start {name}: {why}"))?;
         let running = directory.running(child.id());
         let program = Self {
@@ -168,6 +170,7 @@ impl Drop for Program {
             }
             std::thread::sleep(EXIT_POLL_EVERY);
         }
+
         self.kill();
         let _ = std::fs::remove_file(&self.running);
     }

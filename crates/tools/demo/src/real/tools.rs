@@ -106,6 +106,7 @@ fn run_as() -> Result<Option<(u32, u32)>, String> {
     if !rustix::process::geteuid().is_root() {
         return Ok(None);
     }
+
     let users =
         std::fs::read_to_string("/etc/passwd").map_err(|why| format!("/etc/passwd: {why}"))?;
     match SERVER_USERS.iter().find_map(|name| ids(&users, name)) {
@@ -140,6 +141,7 @@ mod tests {
         for version in ["9", "15", "17", "common"] {
             std::fs::create_dir_all(root.join(version)).unwrap();
         }
+
         let found = debian(&root);
         std::fs::remove_dir_all(&root).unwrap();
         assert_eq!(

@@ -63,10 +63,12 @@ impl Model {
             self.index += 1;
             return;
         }
+
         let since = self.orphaned.get_or_insert_with(Instant::now).elapsed();
         if since < ELECTION {
             return;
         }
+
         self.leader = None;
         if living > MEMBERS / 2 {
             self.term += 1;
@@ -121,6 +123,7 @@ impl Etcd {
             let server = Some(etcd.serve(member, listener));
             etcd.members.push(Member { address, server });
         }
+
         Ok(etcd)
     }
 
@@ -187,6 +190,7 @@ async fn status(State((model, member)): Shared) -> Json<Value> {
         Some(leader) => body["leader"] = json!(id(leader).to_string()),
         None => body["errors"] = json!(["etcdserver: no leader"]),
     }
+
     Json(body)
 }
 
@@ -205,13 +209,16 @@ async fn range(
                     break;
                 }
             }
+
             if Instant::now() >= deadline {
                 let error = json!({"code": 14, "message": "etcdserver: request timed out"});
                 return (StatusCode::SERVICE_UNAVAILABLE, Json(error));
             }
+
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
+
     let header = lock(&model).header(member);
     (StatusCode::OK, Json(json!({ "header": header })))
 }

@@ -95,6 +95,7 @@ async fn role(
             );
         }
     }
+
     (
         StatusCode::OK,
         Json(json!({ "region": region, "role": body["role"] })),

@@ -35,6 +35,7 @@ fn upset_latency_map(
     if !limits.is_exceeded(removed + moved, before) {
         return None;
     }
+
     let description = format!(
         "{} removes {removed} and moves {moved} of the latency map's {before} groups of clients",
         file.path.display()
@@ -67,6 +68,7 @@ fn emptied_lists(config: &Config, old: &GeoWorld, new: &GeoWorld) -> Vec<ChangeH
             })
             .map_or(0, |it| it.networks)
     };
+
     let emptied = config.geo.networks.iter().filter_map(|list| {
         let path = list.path.display().to_string();
         let before = size(old, &path);
@@ -85,6 +87,7 @@ fn emptied_lists(config: &Config, old: &GeoWorld, new: &GeoWorld) -> Vec<ChangeH
     if !emptied.is_empty() {
         return emptied;
     }
+
     let labels = |world: &GeoWorld| -> HashSet<String> {
         world
             .facts()
@@ -93,6 +96,7 @@ fn emptied_lists(config: &Config, old: &GeoWorld, new: &GeoWorld) -> Vec<ChangeH
             .map(ToString::to_string)
             .collect()
     };
+
     let mut gone = &labels(old) - &labels(new);
     let of_views = config
         .zones

@@ -132,6 +132,7 @@ pub fn hazards(change: ProposedChange<'_>, limits: ReloadGuard) -> Vec<ChangeHaz
         ]
         .concat(),
     };
+
     let is_cut_off = matches!(change, ProposedChange::Config(change) if change.cuts_off_guard());
     for hazard in &mut found {
         // An enforced guard promises to stop a cut-off file, also without `strict`.
@@ -139,6 +140,7 @@ pub fn hazards(change: ProposedChange<'_>, limits: ReloadGuard) -> Vec<ChangeHaz
             hazard.kind.is_basic() || (is_cut_off && hazard.kind != HazardKind::WeakerGuard);
         hazard.is_advisory = !limits.strict && !is_promised;
     }
+
     found
 }
 

@@ -105,6 +105,7 @@ impl Effects {
                 if (self.old_values.len() <= ORDINARY_VALUES_MAX) {
                     return None;
                 }
+
                 judge(
                     HazardKind::ChangedRecords,
                     "replaces records of",

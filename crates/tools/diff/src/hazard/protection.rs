@@ -105,6 +105,7 @@ fn unchecked_layers(old: &Config, new: &Config) -> Vec<String> {
             }
         }
     };
+
     for (name, region) in old.regions.names().zip(old.regions.values()) {
         if let Some(now) = new.regions.get(name) {
             // Scopes may have taken over the checks of databases.
@@ -116,6 +117,7 @@ fn unchecked_layers(old: &Config, new: &Config) -> Vec<String> {
                     .is_some_and(|(id, at)| new.database_check(id, at).is_some()),
                 _ => false,
             };
+
             let mut before = region.layers.clone();
             before.retain(|layer, checks| {
                 *layer != pointsman_config::Layer::Quorum || !checks.deciding().all(is_kept)
@@ -123,6 +125,7 @@ fn unchecked_layers(old: &Config, new: &Config) -> Vec<String> {
             compare(name, &before, Some(&now.layers));
         }
     }
+
     for (name, service) in old.services.names().zip(old.services.values()) {
         let Some(now) = new.services.get(name) else {
             continue;
@@ -134,10 +137,12 @@ fn unchecked_layers(old: &Config, new: &Config) -> Vec<String> {
             }
         }
     }
+
     for (name, service) in old.services.names().zip(old.services.values()) {
         let Some(now) = new.services.get(name) else {
             continue;
         };
+
         let is_unchecked = |id| now.regions.contains(&id) && !now.pools.contains_key(&id);
         let regions = service.pools.keys().map(|region| old.regions.name(*region));
         lost.extend(
@@ -146,6 +151,7 @@ fn unchecked_layers(old: &Config, new: &Config) -> Vec<String> {
                 .map(|it| format!("the addresses of {name}/{it}")),
         );
     }
+
     lost.extend(
         (old.self_check.is_some() && new.self_check.is_none()).then(|| "self_check".to_owned()),
     );
@@ -186,6 +192,7 @@ fn unpublished(change: ConfigChange<'_>) -> Vec<String> {
             lost.push(name.to_string());
             continue;
         };
+
         let stays = |region: &str| {
             new.regions
                 .id(region)
@@ -198,6 +205,7 @@ fn unpublished(change: ConfigChange<'_>) -> Vec<String> {
                 .get(region)
                 .is_some_and(|it| it.drained)
         };
+
         let regions = before
             .regions
             .iter()
@@ -208,6 +216,7 @@ fn unpublished(change: ConfigChange<'_>) -> Vec<String> {
                 .map(|it| format!("{name}/{it}")),
         );
     }
+
     lost
 }
 
@@ -232,6 +241,7 @@ fn blanked_keys(ConfigChange { old, new, diff, .. }: ConfigChange<'_>) -> Option
     if diff.answers.is_empty() && diff.settings.is_empty() {
         return None;
     }
+
     let changed = new.sources.texts.iter().filter_map(|(path, now)| {
         Some((
             now.name(),

@@ -16,6 +16,7 @@ pub(super) fn hazard(old: &Setup, new: &Setup) -> Option<ChangeHazard> {
     if old.fingerprint() == new.fingerprint() {
         return None;
     }
+
     let after = rehearse(new, None);
     let after = by_subject(new, &after);
     let mut failing = after
@@ -37,6 +38,7 @@ pub(super) fn hazard(old: &Setup, new: &Setup) -> Option<ChangeHazard> {
     let dialled = triggered
         .flat_map(|(workflow, _)| workflow.services())
         .map(|id| &**old.config.services.name(id));
+
     // The loss of all triggers is a hazard of its own.
     let abandoned: BTreeSet<&str> = dialled
         .filter(is_switched)
@@ -59,6 +61,7 @@ pub(super) fn hazard(old: &Setup, new: &Setup) -> Option<ChangeHazard> {
             .max()
             .is_some_and(|worst| worst < Survival::Fails)
     };
+
     let mut worse: BTreeMap<&str, String> = BTreeMap::new();
     for (subject, now) in failing {
         if survived(subject, &|it| {
@@ -69,6 +72,7 @@ pub(super) fn hazard(old: &Setup, new: &Setup) -> Option<ChangeHazard> {
                 .or_insert_with(|| format!("if {} is lost, {}", now.lost, now.why));
         }
     }
+
     let abandoned = abandoned
         .into_iter()
         .filter(|name| survived(name, &|it| it.lost.writer_of.is_none()));
@@ -142,5 +146,6 @@ fn by_subject<'a>(
             all.entry(name).or_default().extend(results);
         }
     }
+
     all
 }

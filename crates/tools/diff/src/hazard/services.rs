@@ -66,6 +66,7 @@ pub(super) fn hazards(
             .chain(comparison.by_owner(limits))
             .collect(),
     };
+
     let mut seen = HashSet::new();
     found.retain(|hazard| seen.insert(hazard.hash.clone()));
     found.extend(all.lost_wildcard(&group("")));
@@ -98,6 +99,7 @@ impl<'a> Comparison<'a> {
                     ),
                     Owner::Namespace(name) => (format!("the namespace {name}'s"), false),
                 };
+
                 // Deleting the file of a single service is the usual way to remove that service.
                 let is_emptied =
                     !remaining.contains_key(&owner) && (is_left_empty || services.len() > 1);
@@ -125,10 +127,12 @@ impl<'a> Comparison<'a> {
                 if successor.is_some_and(|it| it.is_unchanged_from(service)) {
                     continue;
                 }
+
                 let mut now = successor.map(|it| types_of(it)).unwrap_or_default();
                 if now != before {
                     now.extend(types_in(&self.new.image, name.as_wire()));
                 }
+
                 match (
                     successor,
                     before
@@ -145,6 +149,7 @@ impl<'a> Comparison<'a> {
                 }
             }
         }
+
         effects
     }
 
@@ -159,6 +164,7 @@ impl<'a> Comparison<'a> {
             let Some(now) = now.filter(|it| new.regions.contains(it)) else {
                 continue;
             };
+
             for gone in values(old, *region).filter(|value| values(new, now).all(|it| it != *value))
             {
                 effects.change(name.as_wire(), gone, values(new, now));
@@ -204,6 +210,7 @@ fn owners(setup: &Setup) -> BTreeMap<Owner<'_>, Vec<&Service>> {
         };
         owners.entry(owner).or_default().push(service);
     }
+
     owners
 }
 

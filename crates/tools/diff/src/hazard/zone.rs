@@ -109,6 +109,7 @@ pub(super) fn hazards(change: ZoneChange<'_>, limits: ReloadGuard) -> Vec<Change
         place: &file.place,
     };
     let (effects, kept) = compare(old, new, config);
+
     // The SOA record is not compared.
     let has_new_records = new.len() > kept + 1;
     let found = [
@@ -157,6 +158,7 @@ fn compare(old: &OldZone<'_>, new: &Zone, config: &Config) -> (Effects, usize) {
             kept += 1;
             return;
         }
+
         let sets = || new.find(name).into_iter().flat_map(|owner| owner.sets());
         let of_service = services
             .get(name)
@@ -188,6 +190,7 @@ fn replaced_name_servers(
     {
         return None;
     }
+
     let names: Vec<_> = servers
         .rdatas()
         .map(|server| ShowName(server).to_string())
@@ -231,10 +234,12 @@ fn new_warnings(
             }
         }
     }
+
     let first = new.first()?;
     if (new.len() < limits.min_names) {
         return None;
     }
+
     let description = format!(
         "{} has at least {} new warnings, such as: {first}",
         group.cause,

@@ -368,6 +368,7 @@ impl<'a> Inventory<'a> {
             ];
             self.add(Section::Setting, "api.oidc", fields);
         }
+
         let names = |scope: &Scope| match scope {
             Scope::All => "all".to_owned(),
             Scope::Only(names) => format!("[{}]", Vec::from_iter(names.iter().cloned()).join(", ")),
@@ -397,6 +398,7 @@ impl<'a> Inventory<'a> {
             ];
             self.add(Section::Setting, &format!("api.roles.{name}"), fields);
         }
+
         for (
             name,
             ApiCredential {
@@ -808,6 +810,7 @@ impl<'a> Inventory<'a> {
                 fields,
             );
         }
+
         for ReturnTrigger {
             region,
             cluster,
@@ -827,6 +830,7 @@ impl<'a> Inventory<'a> {
                 fields,
             );
         }
+
         for Scheduled {
             when,
             from,

@@ -70,6 +70,7 @@ pub(crate) fn changes(
             .map(String::as_str);
         visible.entry(&change.service).or_default().extend(regions);
     }
+
     let files = [old, new].map(|setup| setup.sources.path.as_path());
     let mut changes = Vec::new();
     for key in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
@@ -86,6 +87,7 @@ pub(crate) fn changes(
             (Some(_), None) => (Edit::Removed, Vec::new()),
             (None, _) => (Edit::Added, Vec::new()),
         };
+
         if edit != Edit::Changed || !details.is_empty() {
             changes.push(SettingChange {
                 section: *section,
@@ -95,6 +97,7 @@ pub(crate) fn changes(
             });
         }
     }
+
     changes.extend(viewers(old, new, groups));
     changes.sort_by_key(|change| change.section);
     changes
@@ -115,6 +118,7 @@ fn details(
         if new.origin.is_some() && new.origin == old.origin {
             return None;
         }
+
         let label = &new.label;
         match &new.shown {
             Shown::Value => Some(format!("{label} {} → {}", old.value, new.value)),
@@ -169,6 +173,7 @@ fn viewers(old: &Setup, new: &Setup, groups: &Groups<'_>) -> Vec<SettingChange> 
                 |view| format!("the view {}", view.label),
             )
         };
+
         let groups = groups
             .by(|_, [old, new]| (view(0, old), view(1, new)))
             .into_iter();

@@ -23,6 +23,7 @@ pub fn consistency(survey: &Survey) -> Vec<Diagnosis> {
     if serials.is_empty() {
         return survey.nothing_to_compare();
     }
+
     serials.extend(
         expected
             .serial
@@ -60,6 +61,7 @@ pub fn consistency(survey: &Survey) -> Vec<Diagnosis> {
             "let large DNS responses pass its firewall",
         ));
     }
+
     found.extend(
         expected
             .questions
@@ -78,6 +80,7 @@ pub fn consistency(survey: &Survey) -> Vec<Diagnosis> {
             "`pointsman status` compares all services of sites that share etcd",
         ));
     }
+
     found
 }
 
@@ -111,6 +114,7 @@ fn answers(
             None => {}
         }
     }
+
     // Each site follows its own checks, but all sites must follow a workflow.
     let severity = if *switched_by == SwitchedBy::Workflow {
         Error
@@ -132,6 +136,7 @@ fn answers(
             )
         }));
     }
+
     found
 }
 
@@ -144,6 +149,7 @@ fn difference<T: Ord>(
     for (value, server) in values {
         groups.entry(value).or_default().push(server);
     }
+
     let each: Vec<_> = groups
         .iter()
         .map(|(value, servers)| format!("{} at {}", show(value), listed(servers)))

@@ -22,6 +22,7 @@ pub fn delegation(survey: &Survey) -> Vec<Diagnosis> {
         Some(Err(why)) => Some(why.to_string()),
         Some(Ok(_)) | None => None,
     };
+
     let fix = "fix the other findings, and open port 53 to all clients; then wait for the \
                resolver's cache to expire, or flush it";
     found.extend(failure.map(|why| {
@@ -63,6 +64,7 @@ fn referral(expected: &Expected, response: &Response) -> Option<Vec<Diagnosis>> 
         }
         (false, false) => {}
     }
+
     let mut found = Vec::new();
     for host in listed.iter().filter(|host| !own.contains_key(host)) {
         let message =
@@ -74,6 +76,7 @@ fn referral(expected: &Expected, response: &Response) -> Option<Vec<Diagnosis>> 
             "remove that NS record from the parent zone, or add it to the zone file",
         ));
     }
+
     for host in own.keys() {
         if listed.contains(host) {
             found.extend(glue(expected, host, response));
@@ -87,6 +90,7 @@ fn referral(expected: &Expected, response: &Response) -> Option<Vec<Diagnosis>> 
             ));
         }
     }
+
     Some(found)
 }
 
@@ -94,6 +98,7 @@ fn glue(expected: &Expected, host: &Name, response: &Response) -> Vec<Diagnosis>
     let Some(Some(own)) = expected.name_servers.get(host) else {
         return Vec::new();
     };
+
     let glue = response.addresses(host);
     let stale = glue.difference(own).map(|address| {
         let message =

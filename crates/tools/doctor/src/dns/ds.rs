@@ -36,6 +36,7 @@ fn compare(survey: &Survey, records: &BTreeSet<&[u8]>) -> Vec<Diagnosis> {
     if served.is_empty() {
         return survey.nothing_to_compare();
     }
+
     let is_signed = served.iter().any(|(_, keys)| !keys.is_empty());
     if records.is_empty() {
         let fix = format!(
@@ -51,6 +52,7 @@ fn compare(survey: &Survey, records: &BTreeSet<&[u8]>) -> Vec<Diagnosis> {
             )
         }));
     }
+
     let records = used_by_resolvers(records);
     if records.is_empty() {
         let what = format!(
@@ -61,6 +63,7 @@ fn compare(survey: &Survey, records: &BTreeSet<&[u8]>) -> Vec<Diagnosis> {
         );
         return vec![Diagnosis::new(Warning, Kind::DsDiffers, what, fix)];
     }
+
     let unmatched = served.iter().filter(|(_, keys)| {
         !keys
             .iter()
@@ -77,6 +80,7 @@ fn compare(survey: &Survey, records: &BTreeSet<&[u8]>) -> Vec<Diagnosis> {
         _ => "remove the DS records from the parent zone, or restore the keys and `dnssec`"
             .to_owned(),
     };
+
     vec![Diagnosis::new(
         Error,
         Kind::DsDiffers,
@@ -105,6 +109,7 @@ fn names(ds: &[u8], zone: &Name, key: &[u8]) -> bool {
     let [high, low, algorithm, kind, hash @ ..] = ds else {
         return false;
     };
+
     let kind = match kind {
         1 => &SHA1_FOR_LEGACY_USE_ONLY,
         2 => &SHA256,

@@ -96,6 +96,7 @@ fn questions(setup: &Setup, zone: &Name, status: Option<&Status>) -> Vec<Questio
         let Some((name, _)) = service.names.iter().find(|(name, _)| is_here(name)) else {
             continue;
         };
+
         let varies = views
             .get(&**setup.config.services.name(id))
             .is_none_or(|view| varies(service, view));
@@ -108,6 +109,7 @@ fn questions(setup: &Setup, zone: &Name, status: Option<&Status>) -> Vec<Questio
         if types.is_empty() {
             types.insert(RecordType::A);
         }
+
         questions.extend(types.into_iter().map(|rtype| Question {
             name: name.clone(),
             rtype,
@@ -115,6 +117,7 @@ fn questions(setup: &Setup, zone: &Name, status: Option<&Status>) -> Vec<Questio
             varies,
         }));
     }
+
     questions
 }
 

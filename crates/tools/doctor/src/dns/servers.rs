@@ -27,6 +27,7 @@ pub fn servers(survey: &Survey) -> Vec<Diagnosis> {
             )),
         }
     }
+
     if survey.hosts.len() == 1 {
         found.push(Diagnosis::new(
             Warning,
@@ -35,6 +36,7 @@ pub fn servers(survey: &Survey) -> Vec<Diagnosis> {
             "add sites, each with an NS record",
         ));
     }
+
     found
 }
 
@@ -57,6 +59,7 @@ fn server(survey: &Survey, server: &NameServer) -> Option<Diagnosis> {
             "load the zone there, stop another program that has port 53, or correct the address",
         ));
     }
+
     let blocked = |kind, transport, why| {
         Diagnosis::new(
             Error,
@@ -65,6 +68,7 @@ fn server(survey: &Survey, server: &NameServer) -> Option<Diagnosis> {
             format!("open {transport} port 53 in its firewall and load balancer"),
         )
     };
+
     Some(match (&server.udp, &server.tcp) {
         (Ok(_), Ok(_)) => return None,
         (Ok(_), Err(why)) => blocked(Kind::NoTcp, "TCP", why),

@@ -100,6 +100,7 @@ impl Survey {
                 Err(why) => failures.push(why.to_string()),
             }
         }
+
         let failures = pointsman_base::listed(&failures);
         if judged.is_empty() {
             let fix = "check `dns.resolvers`, and allow outgoing DNS; for a private zone, add \
@@ -109,6 +110,7 @@ impl Survey {
                 fix,
             )];
         }
+
         let mut found = Vec::new();
         for (address, findings) in &judged {
             found.extend(findings.iter().map(|finding| {
@@ -122,6 +124,7 @@ impl Survey {
                 }
             }));
         }
+
         if !failures.is_empty() {
             found.push(Diagnosis::new(
                 Urgency::Note,
@@ -130,6 +133,7 @@ impl Survey {
                 "run `pointsman doctor` at a site that reaches them",
             ));
         }
+
         found
     }
 

@@ -145,6 +145,7 @@ fn a_missing_route_is_not_blamed_on_the_server_but_a_cached_answer_is() {
             ..survey(&[])
         }))
     };
+
     let no_route = || Err(NoReply::NotSent(String::new()));
     assert_eq!(
         judged(&[no_route(), reply(AUTHORITATIVE, &["z.test SOA"])]),

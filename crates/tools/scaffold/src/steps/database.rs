@@ -72,6 +72,7 @@ impl Blueprint {
                          afterwards if they have an ACL file.";
             }
         }
+
         if self.has_agents() {
             content += &grants::rejoin(database.system, None);
             if database.system == System::Postgres {
@@ -81,6 +82,7 @@ impl Blueprint {
                 );
             }
         }
+
         let users = UserStep {
             content: Some(content),
             settings: Some(self.server_settings(database)),
@@ -128,6 +130,7 @@ impl Blueprint {
             if agent.is_none() && !self.has_guards() {
                 continue;
             }
+
             let mut text = "install the package, and copy this directory to the same path. \
                             Unless the host is a site, run `systemctl disable --now pointsman`."
                 .to_owned();
@@ -137,6 +140,7 @@ impl Blueprint {
                 if database.patroni.is_none() {
                     text += " The agent needs polkit to restart the server.";
                 }
+
                 command += &format!(
                     " &&\n  {} agent install {name}{}",
                     self.program(),
@@ -152,12 +156,14 @@ impl Blueprint {
                     command += &format!(" --member '{}'", server.address);
                 }
             }
+
             steps.push(UserStep::on(
                 server,
                 &(text + " Then run this as root."),
                 command,
             ));
         }
+
         steps
     }
 
@@ -180,9 +186,11 @@ impl Blueprint {
         {
             command += &format!(" --name '{address}'");
         }
+
         if database.patroni.is_some() {
             command += " --unit patroni";
         }
+
         command += &format!(" --ask-ca {API_CERTIFICATE} \\\n ");
         let sites = self.answers.site_hosts().map(|host| HostPort {
             host,
@@ -198,6 +206,7 @@ impl Blueprint {
         if self.answers.etcd.identity.is_some() {
             text += " The server's user must be able to read etcd's client certificate and key.";
         }
+
         UserStep::on(server, &text, command)
     }
 
@@ -216,6 +225,7 @@ fn prepare_sentinels(database: &DatabaseServers) -> Vec<UserStep> {
     let Some(sentinels) = &database.sentinels else {
         return Vec::new();
     };
+
     let scripts = sentinels.scripts(&database.servers, &database.writer.region, "", "");
     let command = |is_for_sentinels| {
         let scripts = scripts
@@ -226,6 +236,7 @@ fn prepare_sentinels(database: &DatabaseServers) -> Vec<UserStep> {
             scripts.flat_map(|it| it.targets.iter().map(|target| (*target, &*it.file))),
         )
     };
+
     vec![
         UserStep::run(
             "Give each region's Sentinels a user on that region's servers only, so that they \

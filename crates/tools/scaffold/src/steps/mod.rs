@@ -69,6 +69,7 @@ impl Blueprint {
             steps.extend(self.prepare_database(database));
             steps.extend(self.prepare_hosts(database, files));
         }
+
         if self.is_in_pods() {
             steps.push(self.prepare_clusters());
             steps.extend(
@@ -81,6 +82,7 @@ impl Blueprint {
             steps.extend((!self.answers.etcd.endpoints.is_empty()).then(|| self.prepare_sites()));
             steps.extend(self.answers.sites().map(|site| self.start(site, files)));
         }
+
         if let Some(database) = self.database()
             && self.has_guards()
         {
@@ -91,6 +93,7 @@ impl Blueprint {
                     .map(|server| self.install_guard(database, server)),
             );
         }
+
         let delegate = format!(
             "Add the records in {DELEGATION} to the parent zone of {zone}. They hide every \
              existing record at or below {zone}, so first copy those into the new zone file.",
@@ -104,6 +107,7 @@ impl Blueprint {
         if self.answers.channel.is_some() {
             steps.push(self.order("send a test notification.", "channel test on-call"));
         }
+
         steps.push(self.order("check the installation.", "doctor"));
         steps.extend(self.point_name_to_service());
         steps.extend(self.first_test());
@@ -141,6 +145,7 @@ impl Blueprint {
                 drill,
             )];
         }
+
         let leave = |region| format!("workflow run failover --from {region}");
         let moves = format!("fail over. This really moves the writer to {to}");
         if !self.rejoins() {
@@ -149,6 +154,7 @@ impl Blueprint {
                 leave(from),
             )];
         }
+
         let otherwise = self
             .failback()
             .map(|time| format!(" Otherwise that happens at {time} UTC, as after every failover."));
@@ -182,6 +188,7 @@ impl Blueprint {
             text += " For a new cluster, put these lines into /etc/default/etcd, and restart all \
                      members together.";
         }
+
         UserStep {
             settings,
             ..UserStep::manual(text)
@@ -214,6 +221,7 @@ impl Blueprint {
                 format!("pointsman -c {CONFIGURATION}{name} serve"),
             );
         }
+
         let mut commands = Vec::new();
         let secrets = secrets_of(files, Reader::Daemon);
         if !secrets.is_empty() {
@@ -222,6 +230,7 @@ impl Blueprint {
                 format!("chmod 640 {secrets}"),
             ]);
         }
+
         if needs_name {
             let directory = "/etc/systemd/system/pointsman.service.d";
             commands.push(format!("mkdir -p {directory}"));
@@ -231,6 +240,7 @@ impl Blueprint {
             ));
             commands.push("systemctl daemon-reload".to_owned());
         }
+
         commands.push("systemctl enable pointsman && systemctl restart pointsman".to_owned());
         UserStep::at(site, "start the service as root.", commands.join(" &&\n  "))
     }

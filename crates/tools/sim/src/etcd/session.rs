@@ -151,6 +151,7 @@ impl Session {
         for id in late {
             self.answer(id, Err("no answer in time".to_owned()), now);
         }
+
         if let Link::Down { retry } = self.link
             && now >= retry
         {
@@ -176,6 +177,7 @@ impl Session {
                 now,
             );
         }
+
         self.beat(now);
         self.send(now);
         self.look_at_lease(now);
@@ -192,6 +194,7 @@ impl Session {
         if streams.heard < streams.sent && now.since(streams.sent) >= beat {
             return self.failed("it does not answer any more", now);
         }
+
         streams.sent = now;
         streams.beat = now + beat;
         self.out.polls.push(now + beat);
@@ -208,6 +211,7 @@ impl Session {
         if now < self.again {
             return self.out.polls.push(self.again);
         }
+
         let owns = streams.own.is_some();
         let writes = streams.write.is_some();
         let campaigns = streams.campaign.is_some();
@@ -222,6 +226,7 @@ impl Session {
             );
             self.streams(|streams| streams.own = Some((id, changes)));
         }
+
         if !writes && let Some(attempt) = self.feed.unsent().cloned() {
             let id = self.ask(
                 Ask::Write {
@@ -232,6 +237,7 @@ impl Session {
             );
             self.streams(|streams| streams.write = Some((id, attempt)));
         }
+
         if !campaigns && let Some(campaign) = self.feed.campaign(self.stands) {
             let id = self.ask(Ask::Campaign { lease, campaign }, now);
             self.streams(|streams| streams.campaign = Some(id));
@@ -315,6 +321,7 @@ impl Session {
         if answer.as_ref().is_err_and(|why| why == NO_SPACE) {
             return self.refused(NO_SPACE, now);
         }
+
         if let Link::Begins(begins) = self.link {
             match answer {
                 Ok(Answer::Begun {
@@ -329,10 +336,12 @@ impl Session {
             }
             return;
         }
+
         let again = now + RETRY_EVERY;
         let Link::Up(streams) = &mut self.link else {
             return;
         };
+
         if streams.own.as_ref().is_some_and(|(own, _)| *own == id) {
             let (_, sent) = streams.own.take().expect("it was just seen");
             match answer {
@@ -373,6 +382,7 @@ impl Session {
                 self.behind(now);
             }
         }
+
         self.send(now);
         self.look_at_lease(now);
     }
@@ -390,6 +400,7 @@ impl Session {
             let joined = self.feed.join(revision, content);
             self.tell(joined);
         }
+
         self.feed.claimed(claimed, lease);
         self.connection += 1;
         self.link = Link::Up(Streams {

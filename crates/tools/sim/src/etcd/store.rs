@@ -193,6 +193,7 @@ impl Store {
             let bound: Changes = bound.map(|(key, _)| (key.clone(), None)).collect();
             self.commit(&bound, 0);
         }
+
         self.leases.values().min().copied()
     }
 
@@ -260,6 +261,7 @@ impl Store {
                 if self.revision_of("leader") == expected {
                     self.commit(&[("leader".to_owned(), value)], lease);
                 }
+
                 Ok(Answer::Done)
             }
             Ask::Write {
@@ -293,6 +295,7 @@ impl Store {
                 changes.len()
             ));
         }
+
         for (nth, (key, text)) in changes.iter().enumerate() {
             let below = |other: &str| {
                 text.is_none() && key.ends_with('/') && other.starts_with(key.as_str())

@@ -48,6 +48,7 @@ impl Answers {
         let Self::Addresses(expected) = self else {
             return Self::Regions(regions.iter().copied().collect());
         };
+
         let is_compared =
             |address: &IpAddr| expected.iter().any(|it| it.is_ipv4() == address.is_ipv4());
         let answered = regions.iter().flat_map(|region| -> Vec<IpAddr> {
@@ -152,8 +153,10 @@ impl Assertion {
                             played.simulation.now,
                         )
                     };
+
                     names.any(|name| explain(name).is_some_and(|view| view.policy.is_empty()))
                 };
+
                 if client.as_ref().is_some_and(is_in_view) {
                     errors.error(
                         &self.place,
@@ -163,6 +166,7 @@ impl Assertion {
                     );
                     return;
                 }
+
                 let class = client
                     .as_ref()
                     .map(|client| setup.audiences[id.position()].class_of(client).number);
@@ -207,6 +211,7 @@ impl Assertion {
                 )
             }
         };
+
         if let Some(found) = found {
             let within =
                 (!self.from.is_zero()).then(|| format!(" within {}", show_span(self.from)));
@@ -233,6 +238,7 @@ impl Assertion {
         if relevant.all(|(_, _, value)| judge(value).0) {
             return None;
         }
+
         let mut values: Vec<_> = track
             .spans()
             .map(|(start, _, value)| (start, judge(value).1))

@@ -70,35 +70,41 @@ pub(super) fn read(source: &Arc<SourceText>, setup: &Setup) -> Result<Vec<Scenar
     let tree = yaml::parse(source)?;
     let mut diagnostics = Diagnostics::default();
     let file = read::read::<FileSpec>(&tree, &mut diagnostics);
+
     // Values with errors were cut out, and what is left of their assertions would cause misleading
     // errors.
     let (file, mut diagnostics) = diagnostics.unless_fatal(file)?;
     if file.version.value != 1 {
         diagnostics.error(&file.version.place, "this release reads only `version: 1`");
     }
+
     if file.scenarios.is_empty() {
         diagnostics.error(
             &file.scenarios.place,
             "the file has no scenario, so it tests nothing",
         );
     }
+
     let mut scenarios = Vec::new();
     let mut names = BTreeSet::new();
     for ScenarioSpec { name, lose, expect } in file.scenarios.value {
         if !names.insert(name.value.clone()) {
             diagnostics.error(&name.place, "another scenario has this name");
         }
+
         if lose.is_empty() {
             diagnostics
                 .error(&lose.place, "the scenario loses nothing")
                 .help("name a region, for example");
         }
+
         if expect.is_empty() {
             diagnostics.error(
                 &expect.place,
                 "the scenario has no assertion, so it cannot fail",
             );
         }
+
         let losses = lose
             .iter()
             .map(|it| Loss::parse(&setup.config, it).map_err(|why| (it.place.clone(), why)));
@@ -114,6 +120,7 @@ pub(super) fn read(source: &Arc<SourceText>, setup: &Setup) -> Result<Vec<Scenar
             assertions: assertions.collect(),
         });
     }
+
     diagnostics
         .sorted()
         .unless_fatal(Some(scenarios))
@@ -147,6 +154,7 @@ fn assertion(setup: &Setup, spec: &Placed<AssertionSpec>) -> Bound<Assertion> {
             return wrong(&spec.place, format!("an assertion has {forms}"));
         }
     };
+
     if let Some(late) = within
         .iter()
         .chain(until)
@@ -157,6 +165,7 @@ fn assertion(setup: &Setup, spec: &Placed<AssertionSpec>) -> Bound<Assertion> {
             format!("a simulation lasts at most {}", show_span(HORIZON)),
         );
     }
+
     let from = within
         .as_ref()
         .map_or(Duration::ZERO, |within| within.value.0);
@@ -194,6 +203,7 @@ fn answers_fact(
             no_such("service", name, &services.names().collect::<Vec<_>>()),
         );
     };
+
     let client = client.map(|it| {
         it.parse::<Prefix>()
             .map_err(|why| (it.place.clone(), why.to_string()))
@@ -209,6 +219,7 @@ fn answers_fact(
             format!("{} has no other answer, so this cannot fail", name.value),
         );
     }
+
     Ok(Fact::Answers {
         service: id,
         client: client.transpose()?,
@@ -267,6 +278,7 @@ fn expected_answers(setup: &Setup, id: ServiceId, answers: &[Placed<String>]) ->
             return wrong(&answer.place, "list either regions or addresses");
         }
     }
+
     Ok(if expected.is_empty() {
         Answers::Regions(regions)
     } else {
@@ -282,6 +294,7 @@ fn region_fact(setup: &Setup, name: &Placed<String>, is: &Placed<String>) -> Bou
             no_such("region", name, &regions.names().collect::<Vec<_>>()),
         );
     };
+
     let health = one_of(is, &Health::ALL, Health::as_str)?;
     if health == Health::Unknown && regions[id].layers.is_empty() {
         return wrong(
@@ -289,6 +302,7 @@ fn region_fact(setup: &Setup, name: &Placed<String>, is: &Placed<String>) -> Bou
             format!("{} has no checks, so this cannot fail", name.value),
         );
     }
+
     Ok(Fact::Region(id, health))
 }
 
@@ -301,6 +315,7 @@ fn workflow_fact(setup: &Setup, name: &Placed<String>, is: &Placed<String>) -> B
     let Some(position) = names.iter().position(|known| *known == name.value) else {
         return wrong(&name.place, no_such("workflow", name, &names));
     };
+
     let progress = one_of(is, &Progress::ALL, Progress::as_str)?;
     let use_ = &setup.config.workflows[position];
     if progress == Progress::NotStarted && use_.when.is_empty() && use_.returns.is_empty() {
@@ -309,6 +324,7 @@ fn workflow_fact(setup: &Setup, name: &Placed<String>, is: &Placed<String>) -> B
             format!("{} has no `when`, so this cannot fail", name.value),
         );
     }
+
     Ok(Fact::Workflow(position, progress))
 }
 

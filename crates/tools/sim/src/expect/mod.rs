@@ -56,10 +56,12 @@ pub fn test(
                 continue;
             }
         };
+
         let mut failures = Diagnostics::default();
         for assertion in &scenario.assertions {
             assertion.check(&played, &mut failures, &mut errors);
         }
+
         tested.push(Tested {
             name: scenario.name.value,
             assertions: scenario.assertions.len(),
@@ -68,5 +70,6 @@ pub fn test(
             assumptions: played.assumptions,
         });
     }
+
     errors.unless_fatal(Some(tested)).map(|(tested, _)| tested)
 }

@@ -68,6 +68,7 @@ impl Damaged {
             };
             world.check(check, &format!("{kind}: {reason}"));
         }
+
         let groups = &setup.config.groups;
         let live = |id| present?.members.get(&**groups.name(id));
         Self {
@@ -85,6 +86,7 @@ impl Damaged {
             if let Loss::Region(region) = loss {
                 self.regions.insert(*region, at);
             }
+
             for (id, pool) in config.pools.iter() {
                 let lost = pool
                     .members
@@ -92,6 +94,7 @@ impl Damaged {
                     .filter(|it| [Loss::Pool(id), Loss::Address(it.address)].contains(loss));
                 self.addresses.extend(lost.map(|member| (member.check, at)));
             }
+
             for (id, group) in config.groups.iter() {
                 if *loss == Loss::Quorum(id) {
                     self.groups[id].lose_quorum(config, group, at);
@@ -128,6 +131,7 @@ impl Damaged {
         let letters = self.groups[id].letters(config, &config.groups[id], now);
         self.world.group(config.groups.name(id), &letters);
         let mut round = self.world.round(config, id, now);
+
         // `World` describes one Redis master with one replica.
         let has_master = letters.contains('m');
         for (position, view) in round.views.iter_mut().enumerate() {
@@ -143,6 +147,7 @@ impl Damaged {
                 _ => {}
             }
         }
+
         round
     }
 
@@ -160,6 +165,7 @@ impl Damaged {
         let Some(id) = group.filter(|id| config.groups[*id].members.len() == op.nodes.len()) else {
             return self.assumed(call, "the model does not know its servers");
         };
+
         let views = self.views(config, id, now.mono).views;
         let members = &self.groups[id];
         let own = || (0..op.nodes.len()).filter(|node| op.nodes[*node].region == op.region);
@@ -177,6 +183,7 @@ impl Damaged {
             (None, Some(_)) if is_allowed => (CALL_TAKES, applied("done")),
             (None, _) => (CALL_TAKES, promotion::outcome(call, op, &views, now.wall)),
         };
+
         if op.sentinels.is_some() {
             let why = format!(
                 "The Sentinels of {} are not simulated; they may fail over first.",
@@ -184,9 +191,11 @@ impl Damaged {
             );
             self.not_modelled.insert(why);
         }
+
         if !matches!(outcome, Outcome::Applied { .. }) || call.act == Act::Observe {
             return (takes, outcome);
         }
+
         let change = match op.role {
             DatabaseRole::Writer => {
                 takes = takes.max(waits);
@@ -198,12 +207,14 @@ impl Damaged {
             }
             _ => writer.map(|node| (node, MemberState::Fenced)),
         };
+
         if takes > call.timeout {
             return (
                 call.timeout,
                 not_applied("a standby is still connected to the old writer"),
             );
         }
+
         self.changes
             .extend(change.map(|(node, state)| (now.mono + takes, id, node, state)));
         (takes, outcome)
@@ -237,6 +248,7 @@ impl Surroundings for Damaged {
         if lost.is_none_or(|at| now.since(*at) < notices_after(check)) {
             return (Duration::ZERO, sample);
         }
+
         let (took, finding) = match &check.kind {
             CheckKind::Push(push) if push.silence == Silence::Unknown => {
                 (Duration::ZERO, Finding::Unknown("no report".to_owned()))
@@ -247,6 +259,7 @@ impl Surroundings for Damaged {
                 Finding::Fail("no answer".to_owned()),
             ),
         };
+
         (
             took,
             Sample {
@@ -264,6 +277,7 @@ impl Surroundings for Damaged {
         if !self.groups[id].states.contains(&MemberState::Silent) {
             return (Duration::ZERO, round);
         }
+
         let took = config.clusters[config.groups[id].cluster].schedule.timeout;
         let all_silent = self.groups[id]
             .states

@@ -109,6 +109,7 @@ impl WorkflowState {
             (State::Paused, None) => Self::Paused,
             (State::Running | State::Failing | State::Cancelling, _) => Self::Running,
         };
+
         (state, why.cloned().unwrap_or_default())
     }
 }
@@ -191,6 +192,7 @@ pub(super) fn describe_choice(config: &Config, service: &Service, choice: &Choic
             text
         }
     };
+
     let usual = describe(view::answers(config, Some(choice), UNKNOWN));
     let mut others: Vec<_> = view::elsewhere(config, Some(choice), UNKNOWN)
         .into_iter()
@@ -308,6 +310,7 @@ impl History {
         let daemon = &simulation.sites[self.observer].daemon;
         let has_news = !happenings.is_empty();
         let config = &daemon.setup().config;
+
         // A change of its addresses causes no event for the service.
         let pooled = config
             .services
@@ -339,6 +342,7 @@ impl History {
                 event => self.record_event(daemon, &event),
             }
         }
+
         for (id, state) in daemon.senses().regions.iter() {
             if self.regions[id].set(self.at, state.health()) {
                 let why = state.why().to_string();
@@ -350,9 +354,11 @@ impl History {
                 );
             }
         }
+
         if has_news {
             self.record_workflows(simulation);
         }
+
         let mut moved: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for id in answered {
             let choice = choice_of(daemon, id);
@@ -364,6 +370,7 @@ impl History {
             }
             self.services[id].set(self.at, choice);
         }
+
         for (state, names) in moved {
             self.timeline.push(Entry {
                 at: self.at,
@@ -435,6 +442,7 @@ impl History {
         if let Some(leader) = leader {
             self.record_executions(leader, simulation.now);
         }
+
         for (position, workflow) in observer.setup().workflows.iter().enumerate() {
             let execution = self.executions.get(&workflow.name).cloned();
             let (state, why) = execution.unwrap_or_else(|| {

@@ -116,6 +116,7 @@ pub(super) fn assumptions(
             "The sites' etcd keeps its quorum. If it would not, also lose `store`.",
         );
     }
+
     all
 }
 
@@ -139,6 +140,7 @@ pub(super) fn unlike_start(daemon: &Daemon, present: Option<&LiveState>) -> Vec<
             ));
         }
     }
+
     let Some(present) = present else { return all };
     let differing = config.services.ids().filter(|id| {
         let regions = daemon
@@ -163,6 +165,7 @@ pub(super) fn unlike_start(daemon: &Daemon, present: Option<&LiveState>) -> Vec<
             listed(&differing)
         ));
     }
+
     all.extend(
         present
             .omitted
@@ -207,6 +210,7 @@ pub(super) fn of_losses(config: &Config, world: &Damaged, losses: &[Loss]) -> Ve
             listed(&indirect)
         ));
     }
+
     for (id, group) in config
         .groups
         .iter()
@@ -222,12 +226,14 @@ pub(super) fn of_losses(config: &Config, world: &Damaged, losses: &[Loss]) -> Ve
                  predicted"
             ));
         }
+
         if matches!(profile.family, SystemFamily::Canary) {
             add("The others are treated as accepting writes");
         }
         if profile.voters == Voters::PerhapsElsewhere || profile.voters.arbitrators() > 0 {
             add("Its voters may include machines that the configuration does not list");
         }
+
         if replaces_primary(kind) {
             add(&format!(
                 "The first remaining server is treated as replacing a lost primary after {}",
@@ -237,5 +243,6 @@ pub(super) fn of_losses(config: &Config, world: &Damaged, losses: &[Loss]) -> Ve
             add(&format!("It may react later than predicted: {delay}"));
         }
     }
+
     all
 }

@@ -40,6 +40,7 @@ impl Loss {
                 .id(name)
                 .ok_or_else(|| no_such("region", name, &names))
         };
+
         let cluster = |name: &str| {
             let names: Vec<_> = config.clusters.names().collect();
             config
@@ -47,6 +48,7 @@ impl Loss {
                 .id(name)
                 .ok_or_else(|| no_such("cluster", name, &names))
         };
+
         let Some((kind, name)) = text.split_once(':') else {
             return match text {
                 "store" if config.regions.id(text).is_none() => Ok(Self::Store),
@@ -58,6 +60,7 @@ impl Loss {
                     .map_err(|why| format!("{why}; {FORMS}")),
             };
         };
+
         let (first, within) = name
             .split_once('/')
             .map_or((name, None), |(first, rest)| (first, Some(rest)));
@@ -149,6 +152,7 @@ fn quorum(config: &Config, id: ClusterId, region: Option<RegionId>) -> Result<Lo
             "`{name}` does not decide by a majority of its members; {instead}"
         ));
     }
+
     let group = cluster
         .groups
         .iter()

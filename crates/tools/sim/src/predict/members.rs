@@ -69,6 +69,7 @@ impl Members {
                         .iter()
                         .position(|it| is_there(it.region) && !is_sentinel(&it.endpoint))
                 };
+
                 let leader = homes
                     .find_map(|home| first(Some(*home)))
                     .or_else(|| first(None));
@@ -79,6 +80,7 @@ impl Members {
                         MemberState::Follows
                     }
                 };
+
                 (0..group.members.len()).map(state).collect()
             });
         Self {
@@ -159,6 +161,7 @@ impl Members {
                 has_waited && has_majority && (replaces_primary(kind) || self.replaced_in.is_some())
             }
         };
+
         if is_due && self.leader().is_none() {
             let may_lead = |member: &usize| {
                 let endpoint = &group.members[*member].endpoint;
@@ -172,6 +175,7 @@ impl Members {
                 self.promote(member);
             }
         }
+
         let has_leader = self.leader().is_some()
             || (self.doubted_for.is_some() && !self.promotion_waits(now).is_zero());
         let letter = |(state, endpoint): (&MemberState, &Endpoint)| match (state, family) {
@@ -199,6 +203,7 @@ impl Members {
                 | SystemFamily::Canary,
             ) => 'f',
         };
+
         self.states
             .iter()
             .zip(group.members.iter().map(|member| &member.endpoint))

@@ -144,6 +144,7 @@ pub(crate) fn play(
         };
         simulation.add_site(&setup, kept);
     }
+
     let mut run = Run {
         simulation,
         world: Damaged::new(setup, present),
@@ -154,6 +155,7 @@ pub(crate) fn play(
         run.run_before(began + quiet / 2)?;
         run.lose_store();
     }
+
     run.run_before(began + quiet)?;
     if let Some(present) = present {
         for site in 0..names.len() {
@@ -163,6 +165,7 @@ pub(crate) fn play(
             run.simulation.wake(site);
         }
     }
+
     survivors().for_each(|site| run.simulation.probe_everything(site));
     let zero = began + quiet + INSTANT;
     run.run_before(zero)?;
@@ -201,12 +204,14 @@ pub(crate) fn play(
     if losses.contains(&Loss::Store) {
         run.lose_store();
     }
+
     if !run.run_until_quiet(zero, quiet, at_least)? {
         not_modelled.push(format!(
             "The simulation ends after {}, before everything has settled.",
             show_span(HORIZON)
         ));
     }
+
     not_modelled.extend(limits::of_losses(config, &run.world, losses));
     not_modelled.extend(std::mem::take(&mut run.world.not_modelled));
     let Run {
@@ -280,6 +285,7 @@ impl Run {
             if let Some(history) = &mut self.history {
                 history.record(&self.simulation, happenings);
             }
+
             // The simulated databases remember no promotion that the store does not know.
             for site in 0..self.simulation.sites.len() {
                 let now = self.simulation.now;
@@ -306,6 +312,7 @@ impl Run {
             let Some(history) = &self.history else {
                 return Ok(true);
             };
+
             let settles = if history.is_busy() {
                 end + QUIET_MIN
             } else {
@@ -315,6 +322,7 @@ impl Run {
                 // A check that is slower than the horizon may not have reacted yet.
                 return Ok(settles <= end && quiet < HORIZON);
             }
+
             end = settles.min(HORIZON);
         }
     }

@@ -153,6 +153,7 @@ fn services(played: &Played, losses: &[Loss]) -> Vec<ServiceOutcome> {
                 || pool.is_some_and(|it| it.is_short())
                 || own.is_some_and(Health::is_bad)
         };
+
         let regions = track.last().regions();
         let is_empty = track
             .last()
@@ -178,6 +179,7 @@ fn services(played: &Played, losses: &[Loss]) -> Vec<ServiceOutcome> {
         outcome.names.push(config.services.name(id).to_string());
         outcome.last_client_moved = outcome.last_client_moved.max(moved);
     }
+
     alike.into_values().collect()
 }
 

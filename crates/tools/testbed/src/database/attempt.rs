@@ -154,6 +154,7 @@ impl Attempt {
             self.resume(world);
             self.give_back(world);
         }
+
         // The agent starts the server once it sees another writer.
         if self.has_promoted
             && let Some(id) = self.retired
@@ -169,6 +170,7 @@ impl Attempt {
             {
                 self.lock(world, id)?;
             }
+
             let verdict = promotion::assess(&self.snapshot, &self.request());
             trace!(world, "  {verdict:?}");
             world.reach(kind(&verdict));
@@ -182,9 +184,11 @@ impl Attempt {
                         self.perform(world, &plan, step)?;
                         self.done.push(step.clone());
                     }
+
                     if plan.steps.last() == Some(&Step::Recheck) {
                         continue;
                     }
+
                     world.interfere()?;
                     return Ok(self.finish(world, &plan));
                 }
@@ -200,6 +204,7 @@ impl Attempt {
                 }
                 AttemptVerdict::Unreachable(_) => return Err(End::Unreachable),
             };
+
             let waited = world.cluster.now - self.began;
             match awaited {
                 Awaited::Stream(_) if waited >= 2 => return Err(End::NotApplied),
@@ -217,6 +222,7 @@ impl Attempt {
                 Awaited::EarlierAttempt => self.patient = false,
                 Awaited::Stream(_) | Awaited::Disconnect(_) | Awaited::Patroni => {}
             }
+
             world.pass(2);
             world.interfere()?;
             self.observe(
@@ -249,6 +255,7 @@ impl Attempt {
             world.reach("rejoin: its lock stops a move");
             return Err(End::NotApplied);
         }
+
         Ok(())
     }
 
@@ -305,6 +312,7 @@ impl Attempt {
                 }
             }
         }
+
         self.sight = sight;
     }
 
@@ -320,6 +328,7 @@ impl Attempt {
             else {
                 continue;
             };
+
             let at = server_of(node);
             let server = &world.cluster.servers[at];
             let hidden = server.source.filter(|source| {
@@ -328,6 +337,7 @@ impl Attempt {
             let Some((connection, _)) = server.connection.zip(hidden) else {
                 continue;
             };
+
             let first = *world
                 .daemon
                 .pulses
@@ -357,6 +367,7 @@ impl Attempt {
                 owed: Vec::new(),
             };
         };
+
         self.note_standbys(world);
         world.reach(match plan.how {
             How::Handover => "how: handover",
@@ -411,6 +422,7 @@ impl Attempt {
         {
             return;
         }
+
         if self
             .snapshot
             .reachable()
@@ -418,6 +430,7 @@ impl Attempt {
         {
             return;
         }
+
         let before = self.sight.clone();
         self.fenced.clear();
         self.observe(world, false);

@@ -73,6 +73,7 @@ impl Attempt {
             cloud.requests += 1;
             cloud.pending = cloud.delay.map(|delay| (at, world.cluster.now + delay));
         }
+
         self.cloud_request = Some(terms.request(state));
         Ok(())
     }

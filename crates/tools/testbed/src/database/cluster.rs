@@ -73,6 +73,7 @@ impl Cluster {
         if rng.bool() {
             places.extend((0..rng.usize(1..=3)).map(|_| rng.usize(..regions)));
         }
+
         places.truncate(SERVERS_MAX);
         places.sort_unstable();
         let servers = places.iter().enumerate().map(|(at, region)| {
@@ -163,6 +164,7 @@ impl Cluster {
     pub fn write(&mut self, at: usize, change: Change) {
         let id = self.next_id();
         let server = &mut self.servers[at];
+
         // Entries differ in length, so that diverged logs rarely end at the same position.
         let size = if self.product.has_gtids() {
             1
@@ -269,6 +271,7 @@ impl Cluster {
         if !self.servers[at].is_running() {
             return;
         }
+
         let is_accepted = self.are_linked(at, from)
             && self.servers[from].is_running()
             && match self.product {
@@ -302,6 +305,7 @@ impl Cluster {
                     .missing(self.product, &source.log.entries()[..sent]);
             }
         }
+
         let standby = &mut self.servers[at];
         standby.connection = connection;
         entries
@@ -340,6 +344,7 @@ impl std::fmt::Display for Cluster {
                     ", declared: primary s{primary}, source s{source}, API away: {is_away}"
                 )?;
             }
+
             for (is, what) in [
                 (server.connection.is_some(), "connected"),
                 (server.is_congested, "congested"),
@@ -350,6 +355,7 @@ impl std::fmt::Display for Cluster {
             ] {
                 is.then(|| write!(f, ", {what}")).transpose()?;
             }
+
             match self.product {
                 Product::Valkey => write!(f, ", {}:", server.offsets())?,
                 _ => write!(
@@ -359,6 +365,7 @@ impl std::fmt::Display for Cluster {
                     server.position()
                 )?,
             }
+
             server
                 .log
                 .entries()

@@ -198,6 +198,7 @@ impl Daemon {
         let Some(server) = server.map(server_of) else {
             return;
         };
+
         let key = format!("e{execution}/writer/owed-{}", self.next_token().index);
         self.obligations.push(Obligation {
             server,

@@ -18,6 +18,7 @@ impl World {
             84..88 => self.check_liveness(),
             88..94 => self.pass(12),
         }
+
         self.oversee();
         self.check_obligations();
         for _ in 0..self.rng.u32(..3) {
@@ -25,6 +26,7 @@ impl World {
             let seconds = self.rng.u64(..3);
             self.pass(seconds);
         }
+
         self.oversee();
     }
 
@@ -39,6 +41,7 @@ impl World {
                 }
                 self.begin_rejoin();
             }
+
             self.advance_rejoins();
             if self.rng.u32(..100) < self.interference {
                 match self.rng.u32(..4) {
@@ -47,6 +50,7 @@ impl World {
                     _ => self.fault(),
                 }
             }
+
             if self.rng.u32(..3) == 0 {
                 self.work();
                 self.pass(1);
@@ -65,20 +69,24 @@ impl World {
         if self.rng.u32(..100) < self.interference {
             self.begin_rejoin();
         }
+
         while self.is_rejoining() && self.rng.bool() {
             self.advance_rejoins();
         }
+
         if self.rng.u32(..100) < self.interference {
             if self.rng.u32(..4) == 0 {
                 self.repair();
             } else {
                 self.fault();
             }
+
             self.work();
             let seconds = self.rng.u64(..2);
             self.pass(seconds);
             self.oversee();
         }
+
         if self.daemon.is_running && self.violation.is_none() {
             Ok(())
         } else {
@@ -94,6 +102,7 @@ impl World {
             if !server.is_running() || !server.is_primary() {
                 continue;
             }
+
             let may_write = server.is_open() || server.privileged.is_some();
             if may_write && self.rng.u32(..3) > 0 {
                 self.commit(at);
@@ -133,6 +142,7 @@ impl World {
         }) else {
             return;
         };
+
         trace!(self, "{fault:?} at s{at}");
         self.inflict(fault, at);
         self.cluster.run_guards();
@@ -168,6 +178,7 @@ impl World {
             Fault::LostTail | Fault::Restore => {
                 self.truth.may_have_diverged = true;
                 let entries = server.log.entries();
+
                 // A crash loses only what was not flushed, and Pointsman's own commits are.
                 let unflushed = entries
                     .iter()
@@ -188,6 +199,7 @@ impl World {
                 {
                     self.cluster.write(at, Change::Timeline);
                 }
+
                 // Its standbys notice that it has stopped, unless they are cut off.
                 self.cluster
                     .all()
@@ -243,6 +255,7 @@ impl World {
         if let Some(object) = self.cluster.objects.get_mut(at) {
             object.is_away = false;
         }
+
         let region = &mut self.cluster.regions[server.region];
         region.is_hidden = false;
         region.is_isolated = false;
@@ -262,6 +275,7 @@ impl World {
         let Some(writer) = self.rng.choice(self.cluster.writers()) else {
             return;
         };
+
         let takes_all = self.rng.bool();
         for at in self.cluster.all().filter(|at| *at != writer) {
             let server = &self.cluster.servers[at];
@@ -270,6 +284,7 @@ impl World {
             if follows || !self.cluster.are_linked(at, writer) || !(takes_all || self.rng.bool()) {
                 continue;
             }
+
             let common = server.log.common_entries(source);
             let copy = self.rng.bool().then(|| source.clone());
             trace!(
@@ -282,11 +297,13 @@ impl World {
             server.log = copy.unwrap_or_else(|| server.log.clone());
             server.stop(Power::Stopped);
             self.cluster.repoint(at, writer);
+
             // Under an operator, this replaces the `Cluster` object.
             if let Some(object) = self.cluster.objects.get_mut(at) {
                 object.demotion_token = None;
                 object.is_demoting = false;
             }
+
             self.cluster.start(at);
             self.note_overwritten(at);
         }
@@ -299,10 +316,12 @@ impl World {
             self.daemon.is_running = true;
             self.probe();
         }
+
         if self.daemon.execution.is_some() && self.rng.u32(..3) == 0 {
             trace!(self, "the execution is cancelled");
             self.daemon.execution = None;
         }
+
         if self.daemon.execution.is_none() {
             let is_sensible = self.rng.u32(..4) > 0;
             let Some(target) = self.any_server(|world, at| {
@@ -311,6 +330,7 @@ impl World {
             }) else {
                 return;
             };
+
             let from =
                 Some(self.daemon.dns).filter(|from| *from != self.cluster.servers[target].region);
             let readers = [(); 2].map(|()| {
@@ -322,6 +342,7 @@ impl World {
             });
             self.begin(target, readers);
         }
+
         self.approve();
         while self.advance() && self.rng.u32(..4) > 0 {}
         if self.rng.u32(..3) == 0 {

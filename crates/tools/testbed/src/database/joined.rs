@@ -120,6 +120,7 @@ impl Database {
             if self.commits(at) {
                 self.world.cluster.write(at, Change::Proof);
             }
+
             let cluster = &mut self.world.cluster;
             let is_barred = cluster.regions[at].is_barred;
             if !is_barred
@@ -130,6 +131,7 @@ impl Database {
             {
                 self.renewed_at[at] = now;
             }
+
             let server = &mut cluster.servers[at];
             let may_run = !cluster.has_guards
                 || !server.is_primary()
@@ -140,6 +142,7 @@ impl Database {
                 (false, _) => server.stop(Power::Stopped),
             }
         }
+
         self.world.cluster.now = now - 1;
         self.world.cluster.tick();
         self.world.cloud.work(&mut self.world.cluster);
@@ -275,6 +278,7 @@ impl Database {
 
     fn step(&mut self, agent: &mut Agent, is_withdrawn: bool) -> Result<(), Outcome> {
         let attempt = &agent.attempt;
+
         // This comes a second after the request, so that a site can fail in between.
         if let Some(request) = attempt.cloud_request.clone() {
             let state = request.state;
@@ -300,12 +304,14 @@ impl Database {
                 }
             });
         }
+
         if is_withdrawn && attempt.op.sent_request().is_some() {
             return Err(Outcome::Unknown {
                 reason: "resolved".to_owned(),
                 shut: None,
             });
         }
+
         let is_back = promotion::reason_to_yield(&attempt.snapshot, &attempt.request()).is_some();
         if (is_withdrawn || is_back)
             && attempt.promotes()
@@ -314,14 +320,17 @@ impl Database {
         {
             return Err(Outcome::yielded("the outage may be over".to_owned()));
         }
+
         if agent.steps.is_empty() && !self.assess(agent)? {
             return Ok(());
         }
+
         if let Some(step) = agent.steps.pop_front() {
             if step.bars_region() && agent.attempt.find_returned(&mut self.world) {
                 agent.steps.clear();
                 return Ok(());
             }
+
             agent.has_acted |= !step.is_preparation();
             if agent
                 .attempt
@@ -330,6 +339,7 @@ impl Database {
             {
                 return Err(agent.failure(format!("{step:?} has failed"), RetryAdvice::Backoff));
             }
+
             match step {
                 Step::StopByGuard(at)
                     if self.world.cluster.now < self.renewed_at[at] + GUARD_PROVEN_AFTER =>
@@ -339,12 +349,14 @@ impl Database {
                 step => agent.attempt.done.push(step),
             }
         }
+
         if !agent.steps.is_empty()
             || agent.plan.steps.last() == Some(&Step::Recheck)
             || agent.attempt.cloud_request.is_some()
         {
             return Ok(());
         }
+
         Err(match agent.attempt.finish(&mut self.world, &agent.plan) {
             End::Applied { promotion, owed } => {
                 let token = promotion.map(|(_, token)| (PROMOTION.to_owned(), token.to_string()));

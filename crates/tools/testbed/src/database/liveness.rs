@@ -57,6 +57,7 @@ impl World {
         let [writer] = cluster.writers()[..] else {
             return None;
         };
+
         let own = &cluster.servers[writer];
         let is_fine = |at: usize| {
             let server = &cluster.servers[at];
@@ -72,6 +73,7 @@ impl World {
                 && !is_faulty
                 && (at == writer || is_replaced || follows)
         };
+
         (cluster.is_settled() && cluster.all().all(is_fine)).then_some(writer)
     }
 
@@ -79,13 +81,16 @@ impl World {
         if !self.daemon.is_running {
             return;
         }
+
         self.pass(2);
+
         // Without a restore, an alert that needs an operator is a defect.
         if self.truth.may_have_diverged
             && let Some(writer) = self.healthy_writer()
         {
             self.confirm_standbys(writer);
         }
+
         let target = self.rng.usize(self.cluster.all());
         self.check_readiness(self.cluster.servers[target].region);
         let servers = &self.cluster.servers;
@@ -96,6 +101,7 @@ impl World {
         if servers[target].is_primary() {
             return;
         }
+
         let mut copy = self.copy("a planned move");
         let has_moved = copy.move_to(target, false) && copy.cluster.writers() == [target];
         if has_moved && self.cluster.product == Product::Postgres {
@@ -103,6 +109,7 @@ impl World {
                 let disturbed = copy.disturb_rejoin(writer).unwrap_or_else(|| copy.clone());
                 self.judge(disturbed, true, "a rejoin is disturbed at every step");
             }
+
             let mut copy = copy.clone();
             let follows = copy.rejoin(writer, target, false);
             self.judge(
@@ -111,6 +118,7 @@ impl World {
                 "the old writer rejoins without a question after a planned move",
             );
         }
+
         self.judge(
             copy,
             has_moved,
@@ -183,6 +191,7 @@ impl World {
         let Some(target) = target.filter(|at| servers[*at].role() != WriteRole::Writer) else {
             return;
         };
+
         // Unknowable: that a connected standby will receive nothing, and that a short session will
         // write.
         let is_predictable = self.cluster.all().all(|at| {
@@ -192,6 +201,7 @@ impl World {
                 .is_some_and(|connection| connection.heard_at < self.cluster.now);
             !server.is_congested && !is_cut_off && server.privileged != Some(Privileged::Fleeting)
         });
+
         // A limit of the rules: after a promotion by hand, only the old fence record shows that the
         // old writer has nothing of its own. The move replaces that record, and then asks.
         let is_reopened = |at: usize| {
@@ -202,6 +212,7 @@ impl World {
                     .as_ref()
                     .is_some_and(|record| record.is_fence())
         };
+
         // Another: a demoted writer no longer shows where its timeline began. The move then asks
         // about a server on a later timeline, and about one on an earlier timeline that no recorded
         // promotion has replaced.
@@ -229,6 +240,7 @@ impl World {
         if self.violation.is_some() {
             return;
         }
+
         let mut healed = self.copy("recovery");
         healed.daemon.is_running = true;
         healed.daemon.switches = (true, true);
@@ -261,6 +273,7 @@ impl World {
                     object.declare(target, object.source);
                 }
             }
+
             let has_moved = copy.move_to(target, true);
             copy.cluster.all().for_each(|at| copy.cluster.start(at));
             copy.settle();
@@ -271,6 +284,7 @@ impl World {
                 break;
             }
         }
+
         if let Some((copy, has_recovered)) = last {
             self.judge(
                 copy.clone(),
@@ -282,6 +296,7 @@ impl World {
                 && !self.cluster.has_operator()
             {
                 let mut copy = copy.clone();
+
                 // Valkey's stage may advise to rejoin another region first.
                 let passes = if self.cluster.product == Product::Valkey {
                     self.cluster.regions.len()

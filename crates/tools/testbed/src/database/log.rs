@@ -128,6 +128,7 @@ impl Log {
             next.since_record += 1;
             next.last_transaction_at = Some(entry.at);
         }
+
         match &entry.change {
             Change::Commit(number) => next.commits |= 1 << number,
             Change::Record { record, can_login } => {
@@ -139,6 +140,7 @@ impl Log {
             Change::Timeline => next.forks += 1,
             Change::Proof | Change::Checkpoint => {}
         }
+
         self.entries.push(entry);
         self.contents.push(next);
     }
@@ -191,6 +193,7 @@ impl Log {
         let Some(last) = self.entries.last() else {
             return true;
         };
+
         let same_place = source.entries.get(self.len() - 1);
         match product {
             Product::Postgres | Product::Valkey => {
@@ -207,6 +210,7 @@ impl Log {
         if product != Product::Mysql {
             return source.get(self.len()..).unwrap_or_default().to_vec();
         }
+
         let known = &self.end().gtids;
         source
             .iter()

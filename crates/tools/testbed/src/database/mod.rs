@@ -89,6 +89,7 @@ fn play(mut world: World) -> Report {
             break;
         }
     }
+
     world.check_recovery();
     Report {
         violation: world.violation,

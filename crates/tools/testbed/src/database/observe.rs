@@ -98,6 +98,7 @@ impl Cluster {
                 received: end.gtid_set(self.product),
             },
         };
+
         let stream = server
             .connection
             .map(|connection| self.stream(at, Some(connection)));

@@ -23,6 +23,7 @@ impl Cluster {
         if object.is_away || self.regions[at].is_hidden {
             return Err("the API does not answer".to_owned());
         }
+
         Ok(Declaration {
             name: at.to_string(),
             primary: object.primary.to_string(),
@@ -54,6 +55,7 @@ impl Cluster {
             ProviderChange::Fence(to) => object.declare(number(to), at),
             ProviderChange::Force | ProviderChange::Promote(_) => object.declare(at, object.source),
         }
+
         if let ProviderChange::Promote(token) = change {
             object.promotion_token = Some(token.clone());
         }
@@ -64,6 +66,7 @@ impl Cluster {
         let Some(object) = self.objects.get(at).filter(|it| it.primary != at) else {
             return;
         };
+
         let source = Some(object.source).filter(|source| *source != at);
         let server = &mut self.servers[at];
         server.is_detached = source.is_none();
@@ -88,6 +91,7 @@ impl Cluster {
         let Some(object) = self.objects.get(at).filter(|it| !it.is_away).cloned() else {
             return;
         };
+
         let server = &self.servers[at];
         if object.is_demoting && server.power != Power::Dead {
             self.objects[at].is_demoting = false;

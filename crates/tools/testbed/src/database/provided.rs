@@ -35,6 +35,7 @@ impl Attempt {
                 Err(End::NotApplied)
             };
         }
+
         match change {
             ProviderChange::Promote(_) | ProviderChange::Force => {
                 return self.promote_by_operator(world, plan, at, change);
@@ -52,6 +53,7 @@ impl Attempt {
                     other != at
                         && (others.accepts_writes || is_later || others.promotion > own.promotion)
                 };
+
                 if !self.promotes()
                     && world.daemon.promotion.is_some_and(is_current)
                     && !world.cluster.all().any(has_rival)
@@ -66,6 +68,7 @@ impl Attempt {
                 self.check_overwrite(world, at, writer.parse().expect("names are numbers"));
             }
         }
+
         world.cluster.patch(at, change);
         Ok(())
     }
@@ -102,19 +105,24 @@ impl Attempt {
                 "rule 8: the planned move to s{at} is forced without an approval"
             ));
         }
+
         world.cluster.servers[at].replayed = world.cluster.servers[at].log.len();
+
         // The operator compares the token with the server's last record, and promotes only if they
         // match.
         if is_forced || *change == ProviderChange::Promote(world.cluster.token(at).text) {
             self.check_promotion(world, plan, at);
         }
+
         self.has_promoted = true;
         self.took_over = Some(cut(world, at));
         world.cluster.patch(at, change);
+
         // A slow operator promotes after the attempt has ended.
         if world.rng.u32(..100) >= world.interference {
             world.cluster.reconcile(at);
         }
+
         if world.cluster.servers[at].is_primary() {
             Ok(())
         } else {
@@ -163,8 +171,10 @@ impl World {
                 Rejoin::Wait(_) => {}
                 Rejoin::Done | Rejoin::Rebuild(_) => break,
             }
+
             self.pass(1);
         }
+
         next
     }
 }

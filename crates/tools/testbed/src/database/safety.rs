@@ -40,6 +40,7 @@ impl Attempt {
                 logs[at].entries().get(common)
             }
         });
+
         // GTIDs stay comparable until the server reuses one, which only a later probe shows.
         let is_seen = !world.cluster.product.has_gtids()
             || first.clone().all(|entry| entry.id <= newest[entry.gtid.0]);
@@ -86,6 +87,7 @@ impl Attempt {
         let promotion = promotion_in(&world.cluster.servers[candidate])
             .max(self.sight.servers[candidate].promotion);
         let [own, candidate] = [server, candidate].map(|at| &world.cluster.servers[at]);
+
         // Unknowable: a promotion in the unreplayed log of a PostgreSQL standby that is on an
         // earlier timeline.
         let is_earlier = own.product == Product::Postgres && own.timeline() < candidate.timeline();
@@ -110,6 +112,7 @@ impl Attempt {
             let Some(at) = world.cluster.all().find(|at| address(*at) == *server) else {
                 continue;
             };
+
             let lacked = self.lacked(world, at, candidate) & !world.truth.given_up;
             if by.is_none_or(|by| by >= world.truth.size(lacked))
                 || self.are_indistinguishable(world, at, candidate)
@@ -145,6 +148,7 @@ impl Attempt {
     fn check_kept(&self, world: &mut World, server: usize, candidate: usize, doing: &str) {
         self.note_given_up(world, candidate);
         let lacked = self.lacked(world, server, candidate) & !world.truth.given_up;
+
         // A second primary, or a standby with more log, shows the difference even then.
         let is_unknowable = !world.cluster.servers[server].is_primary()
             && self.sight.servers[server].position
@@ -180,6 +184,7 @@ impl Attempt {
                     "rule 3: an obligation deposes the current writer s{at}"
                 ));
             }
+
             if owed.undone && seen.accepts_writes {
                 world.reach("fence restored");
                 let successor = world
@@ -194,8 +199,10 @@ impl Attempt {
                     ));
                 }
             }
+
             return;
         }
+
         let candidate = if self.promotes() {
             plan.writer.map(|id| self.server(id))
         } else {
@@ -207,6 +214,7 @@ impl Attempt {
         {
             self.check_kept(world, at, candidate, "a writer is fenced");
         }
+
         let is_only_writer = self
             .sight
             .servers
@@ -247,11 +255,13 @@ impl Attempt {
         if world.cluster.servers[candidate].lock == Some(Holder::Rejoin) {
             world.violate(format!("rule 7: s{candidate} is promoted while it rejoins"));
         }
+
         if self.sight.servers[candidate].is_filtered {
             world.violate(format!(
                 "rule 4: the filtered replica s{candidate} is promoted"
             ));
         }
+
         for (at, seen) in self
             .sight
             .servers
@@ -268,6 +278,7 @@ impl Attempt {
                 self.check_kept(world, at, candidate, "a server is promoted");
             }
         }
+
         let Some(writer) = self
             .sight
             .writer
@@ -275,6 +286,7 @@ impl Attempt {
         else {
             return;
         };
+
         let seen = self.sight.servers[writer];
         let lost = self.lacked(world, writer, candidate);
         if plan.how == How::Handover && lost != 0 && !self.has_changed(world, writer) {
@@ -284,6 +296,7 @@ impl Attempt {
                  s{writer}"
             ));
         }
+
         if !seen.answers {
             self.note_given_up(world, candidate);
             self.check_consent(world, writer, seen);
@@ -327,6 +340,7 @@ impl Attempt {
         if lost == 0 || self.approved.contains(&Hazard::UnknownLoss) {
             return;
         }
+
         world.reach("bounded loss");
         let seen = self.sight.servers[writer];
         let most = self.op.maximum_lag;
@@ -343,7 +357,9 @@ impl Attempt {
                 "rule 1: s{candidate} never followed the writer s{writer}, and nobody is asked"
             ));
         }
+
         let bound = most.time.as_secs() + TOLERANCE;
+
         // Unknowable: what a writer commits after it was cut off from the daemon. `promote` accepts
         // that loss.
         let replicated_at = world.cluster.servers[candidate]
@@ -355,6 +371,7 @@ impl Attempt {
             .max(seen.heard_at)
             .max(replicated_at)
             + bound..self.began.min(seen.reachable_at + 1);
+
         // A probe that gets no answer is an observation too: it bounds the time for which the
         // writer has been back.
         let is_unobserved = |at: u64| {
@@ -371,7 +388,9 @@ impl Attempt {
                  is asked"
             ));
         }
+
         let known = lost & probed;
+
         // A limit of the probes: they record the number of GTIDs, so each that only the candidate
         // has hides a lost one.
         let [own, writers] = [candidate, writer].map(|at| &world.cluster.servers[at].log);
@@ -400,6 +419,7 @@ impl Attempt {
                  asked"
             ));
         }
+
         let takes_over = !self.sight.servers[candidate].is_open;
         if plan
             .loss
@@ -416,10 +436,12 @@ impl Attempt {
         let Some(writer) = plan.writer.map(|id| self.server(id)) else {
             return;
         };
+
         let lacked = self.lacked(world, at, writer);
         if lacked != 0 {
             world.reach("commits counted");
             let [own, writers] = [at, writer].map(|at| self.sight.servers[at]);
+
             // Unknowable: a promotion that the server has received, and not applied.
             let applied = world.cluster.servers[at]
                 .applied()
@@ -433,6 +455,7 @@ impl Attempt {
                 ));
             }
         }
+
         if counted.is_nothing() {
             self.check_overwrite(world, at, writer);
         }
@@ -460,6 +483,7 @@ impl Attempt {
     pub fn check_give_back(&self, world: &mut World, at: usize) {
         world.reach("role given back");
         let own = self.sight.servers[at];
+
         // A server that was restored may lack its own last promotion.
         let is_own = |token| {
             world
@@ -468,6 +492,7 @@ impl Attempt {
                 .iter()
                 .any(|it| it.token == token && it.server == at)
         };
+
         let is_rival = |other: &Glimpse| {
             other.is_open || (other.promotion > own.promotion && !is_own(other.promotion))
         };
@@ -492,6 +517,7 @@ impl Attempt {
             if owed.is_some_and(|owed| owed.server.as_ref() != Some(&node.target.address)) {
                 continue;
             }
+
             let seen = self.sight.servers[at];
             self.check_declaration(world, at);
             let has_rejoined = owed.is_some_and(|owed| Some(seen.promotion) >= owed.promotion);
@@ -499,11 +525,13 @@ impl Attempt {
                 world.truth.unfenced[at] &= !has_rejoined;
                 continue;
             }
+
             if seen.is_open {
                 world.violate(format!(
                     "rule 2: s{at} is reported as fenced, and accepts writes"
                 ));
             }
+
             world.truth.unfenced[at] = false;
             let cut = owed
                 .and_then(|owed| owed.took_over.as_ref())
@@ -535,6 +563,7 @@ impl World {
                 "rule 2: an obligation quarantines the region of the new writer s{writer}"
             ));
         }
+
         for promotion in self
             .truth
             .promotions
@@ -547,6 +576,7 @@ impl World {
                 .iter()
                 .for_each(|at| self.truth.unfenced[*at] = true);
         }
+
         self.truth.unfenced[writer] = false;
         self.check_obligations();
     }
@@ -571,6 +601,7 @@ impl World {
             .filter(|at| cluster.answers(*at))
             .collect();
         let has = |is: fn(&Problem) -> bool| assessment.problems.iter().any(is);
+
         // Unknowable: anything while all servers are silent, and whether a server writes that does
         // not answer but has a connected standby.
         let is_blind = cluster
@@ -584,6 +615,7 @@ impl World {
             && writers
                 .iter()
                 .all(|at| cluster.servers[*at].region != self.daemon.dns);
+
         // Under a provider, the replaced writer must become a standby. A second primary is a
         // problem even if it is closed.
         let is_left_primary =

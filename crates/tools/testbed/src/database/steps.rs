@@ -48,6 +48,7 @@ impl Attempt {
                 if world.cluster.servers[at].is_primary() {
                     return Err(End::NotApplied);
                 }
+
                 self.check_promotion(world, plan, at);
                 self.has_promoted = true;
                 world.cluster.servers[at].replayed = world.cluster.servers[at].log.len();
@@ -78,6 +79,7 @@ impl Attempt {
             Step::Retire(id) => self.retire(world, *id),
             Step::Switchover { .. } => return Err(End::NotApplied),
         }
+
         Ok(())
     }
 
@@ -128,6 +130,7 @@ impl Attempt {
         let Some(target) = self.snapshot.state(of) else {
             return Ok(());
         };
+
         for _ in 0..CATCH_UP {
             let server = &world.cluster.servers[self.session(world, standby)?];
             let is_done = match &target.log {
@@ -139,14 +142,17 @@ impl Attempt {
                 }
                 Log::Offsets(offsets) => server.offsets().lacks(offsets) == Some(0),
             };
+
             if is_done {
                 return Ok(());
             }
             if server.is_primary() || server.is_paused {
                 break;
             }
+
             world.pass(1);
         }
+
         Err(End::NotApplied)
     }
 
@@ -165,10 +171,12 @@ impl Attempt {
             was_writer: Some(was_writer),
             ..Notes::default()
         };
+
         // A fenced Valkey server accepts no record.
         if is_recorded && (!self.op.redis || world.cluster.servers[at].is_open()) {
             self.write_record(world, id, RejoinStage::Fencing, None, notes.clone())?;
         }
+
         self.has_shut_out |= was_writer;
         world.cluster.servers[at].is_read_only = true;
         world.interfere()?;
@@ -179,6 +187,7 @@ impl Attempt {
         if is_recorded && !self.op.redis {
             self.write_record(world, id, RejoinStage::Fenced, None, notes)?;
         }
+
         world
             .truth
             .promotions
@@ -212,6 +221,7 @@ impl Attempt {
             if !self.has_promoted {
                 self.check_promotion(world, plan, at);
             }
+
             let accepted_writes = self
                 .snapshot
                 .state(id)
@@ -240,16 +250,19 @@ impl Attempt {
             notes.took_over = self.took_over.clone();
             new_number = Some(number);
         }
+
         self.has_promoted = true;
         self.let_applications_in(world, id, new_number, notes.clone())?;
         if new_number.is_some() {
             self.note_promotion(world, at);
         }
+
         world.interfere()?;
         self.session(world, id)?;
         if world.cluster.product == Product::Postgres {
             world.cluster.write(at, Change::Proof);
         }
+
         self.write_record(
             world,
             id,
@@ -298,6 +311,7 @@ impl Attempt {
         {
             return Err(End::NotApplied);
         }
+
         let earlier = known
             .filter(|known| known.is_of(&self.key))
             .map(|known| known.notes.clone());
@@ -354,11 +368,13 @@ impl Attempt {
                 exact: !cut.late,
             };
         }
+
         if let Some((state, cut)) = self.snapshot.state(id).zip(Offsets::parse(&cut.snapshot))
             && let Log::Offsets(own) = &state.log
         {
             return Counted::by_offsets(own, state.is_primary(), &cut);
         }
+
         count_by_ids(server, cut)
     }
 
@@ -372,11 +388,13 @@ impl Attempt {
         if let Some(change) = provider::repointing(&self.snapshot, id, writer) {
             let _ = self.ask_operator(world, plan, id, &change);
         }
+
         if self.op.redis
             && let Some(state) = self.snapshot.state(writer)
         {
             return self.follow_if_contained(world, at, (self.server(writer), &state.log));
         }
+
         let writer = self.server(writer);
         self.check_overwrite(world, at, writer);
         let server = &mut world.cluster.servers[at];

@@ -67,10 +67,12 @@ impl Cluster {
         if is_current && replica.connection.is_some() {
             return true;
         }
+
         // A replica without a link, such as a fenced server, accepts no new replica.
         if !source.is_open() && source.connection.is_none() {
             return false;
         }
+
         let ids = source.ids;
         if ids.previous.is_some_and(continues) {
             self.servers[at].continue_as(ids.current);
@@ -84,6 +86,7 @@ impl Cluster {
                 ..ids
             };
         }
+
         true
     }
 }
@@ -95,12 +98,14 @@ impl Attempt {
         let (server, Log::Offsets(history)) = (&world.cluster.servers[at], log) else {
             return;
         };
+
         if server.source == Some(writer)
             || server.is_open()
             || !self.sight.servers[writer].accepts_writes
         {
             return;
         }
+
         let own = server.offsets();
         if own.current.id == history.current.id || history.lacks(&own) == Some(0) {
             world.reach("valkey: repointed");

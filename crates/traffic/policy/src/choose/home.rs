@@ -34,6 +34,7 @@ impl Home {
                 );
             }
         }
+
         Self(
             shares
                 .into_iter()

@@ -75,12 +75,14 @@ impl Setup {
         if services.is_empty() && self.declared.files.is_none() {
             return Ok(self.clone());
         }
+
         let files = Arc::clone(self.file_config());
         let mut config = Config::clone(&files);
         for (key, service) in services {
             // Objects with the name of a file's service were left out.
             let _ = config.services.push(key.service(), service.clone());
         }
+
         let of_objects =
             [&*self.config, &config].map(|it| it.services.values().skip(files.services.len()));
         let names = of_objects
@@ -115,6 +117,7 @@ impl Setup {
         if let Some(layout) = CounterLayout::of(&setup.config) {
             Arc::make_mut(&mut setup.dns_runtime).counter_layout = Some(Arc::new(layout));
         }
+
         Ok(setup)
     }
 }

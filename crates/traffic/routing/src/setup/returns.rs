@@ -48,6 +48,7 @@ impl Setup {
                     .help("add a workflow that has a `database` stage for this cluster");
             }
         }
+
         diagnostics
     }
 }

@@ -213,10 +213,12 @@ impl TrafficConditions {
         let Some(service) = self.services.get(&**config.services.name(id)) else {
             return ServiceState::default();
         };
+
         let answered = service
             .answered
             .iter()
             .map(|name| (name.as_str(), Membership::In));
+
         // An earlier release lists only these.
         let waiting = service
             .waiting
@@ -266,9 +268,11 @@ impl TrafficConditions {
                 .map(|name| keep(keeps, name))
                 .collect()
         };
+
         if self.keeps.is_empty() {
             return Default::default();
         }
+
         config
             .regions
             .names()
@@ -287,6 +291,7 @@ impl Traffic {
         let Some(now) = self.stepped else {
             return conditions;
         };
+
         let pools = senses
             .pools
             .iter()
@@ -324,6 +329,7 @@ impl Traffic {
             let Some(Allowance { keep, frozen }) = self.allowances.get(id.position()) else {
                 continue;
             };
+
             conditions
                 .keeps
                 .extend((*keep < Portion::ALL).then(|| (name(), *keep)));
@@ -335,21 +341,25 @@ impl Traffic {
                     .zip(keeps)
                     .collect()
             };
+
             conditions
                 .frozen
                 .extend(frozen.clone().map(|keeps| (name(), named(keeps))));
         }
+
         for id in config.services.ids() {
             let condition = self.service_condition(config, id, now.mono);
             if !is_usual(&condition.history) {
                 conditions.at = Some(now.wall);
             }
+
             if !is_usual(&condition) {
                 conditions
                     .services
                     .insert(config.services.name(id).to_string(), condition);
             }
         }
+
         conditions
     }
 
@@ -364,6 +374,7 @@ impl Traffic {
             let worse = own
                 .known
                 .filter(|health| *health != Health::Healthy && own.known > general.known);
+
             // What only a pool causes follows from `pools`.
             let worse = if own.pool_grade.is_none() {
                 worse
@@ -380,6 +391,7 @@ impl Traffic {
                     .places
                     .insert(name(region), PlaceCondition::of(own));
             }
+
             if let Membership::Out {
                 was_member,
                 fit_since,
@@ -399,14 +411,17 @@ impl Traffic {
                     .extend((was_member && own.fit()).then(|| name(region)));
             }
         }
+
         if follows_health {
             condition.history = state.history(config);
         }
+
         let is_degraded =
             |region: &RegionId| self.eligibility[*region].known == Some(Health::Degraded);
         if !is_usual(&condition) || state.roster.members().keys().any(is_degraded) {
             condition.answered = state.answered().into_iter().map(name).collect();
         }
+
         condition.lacks_orders = state.lacks_orders && !follows_health;
         condition.dial = state
             .dial()

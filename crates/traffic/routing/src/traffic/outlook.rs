@@ -40,6 +40,7 @@ impl<'a> Outlook<'a> {
                     ..region
                 };
             }
+
             let RegionCondition {
                 health,
                 drained,
@@ -95,6 +96,7 @@ impl<'a> Outlook<'a> {
             let place = condition.and_then(|it| it.places.get(name));
             let mut own = all[region];
             own.readiness = place.map(|place| place.readiness).unwrap_or_default();
+
             // A check that the change removes no longer counts.
             if service.layers.contains_key(&region) || service.aliases.contains_key(&region) {
                 own.known = own
@@ -103,14 +105,17 @@ impl<'a> Outlook<'a> {
                 own.fault = place.map_or(own.fault, |place| own.fault.max(place.fault));
                 own.unmeasured = place.map_or(own.unmeasured, |place| place.unmeasured);
             }
+
             if !has_records(service, region) {
                 own = own.without_address();
             }
+
             self.verdicts.apply(self.config, id, region, &mut own);
             if own != all[region] {
                 all.to_mut()[region] = own;
             }
         }
+
         all
     }
 

@@ -99,6 +99,7 @@ impl Traffic {
         if self.drains.contains_key(target) {
             return None;
         }
+
         let Some(address) = target.address() else {
             let (service, region) = places_of(config, target).next()?;
             let is_last = self
@@ -112,6 +113,7 @@ impl Traffic {
                 )
             });
         };
+
         let after = Verdicts::new(
             config,
             |id| &senses.pools[id],

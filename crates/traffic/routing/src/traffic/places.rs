@@ -65,15 +65,18 @@ impl Traffic {
             && self.basis.health_revision == senses.revision()
             && self.basis.quarantined_for == outside.quarantined_for
             && self.basis.nameless == outside.nameless;
+
         // Tests compute it anyway, to find an input that `Basis` lacks.
         if is_current && !cfg!(debug_assertions) {
             return false;
         }
+
         let mut own = own_eligibility(config, senses, outside, &self.shortcomings, &eligibility);
         for (service, region) in verdicts.places(config) {
             let regions = own.entry(service).or_insert_with(|| eligibility.clone());
             verdicts.apply(config, service, region, &mut regions[region]);
         }
+
         let is_unchanged = same(&self.eligibility, &eligibility)
             && self.own_eligibility.len() == own.len()
             && self
@@ -111,8 +114,10 @@ fn own_eligibility(
     for (&(service, region), state) in &senses.places {
         let eligibility = own.entry(service).or_insert_with(|| eligibility.clone());
         let eligibility = &mut eligibility[region];
+
         // A region without checks of its own has the health that the service's checks report.
         let unchecked = config.regions[region].layers.is_empty();
+
         // If only one of the two is known, it counts if it is bad.
         eligibility.known = match (eligibility.known, state.known_health()) {
             (None, place) if unchecked => place,
@@ -135,9 +140,11 @@ fn own_eligibility(
                 .unwrap_or_default();
         }
     }
+
     for &(service, region) in &outside.quarantined_for {
         own.entry(service).or_insert_with(|| eligibility.clone())[region].quarantined = true;
     }
+
     for &(service, region) in &outside.nameless {
         let eligibility = &mut own.entry(service).or_insert_with(|| eligibility.clone())[region];
         // The target's last addresses are still known, so the region can be forced.
@@ -146,6 +153,7 @@ fn own_eligibility(
             ..eligibility.without_address()
         };
     }
+
     for (&(service, region), shortcoming) in shortcomings {
         let eligibility = &mut own.entry(service).or_insert_with(|| eligibility.clone())[region];
         match shortcoming {
@@ -154,5 +162,6 @@ fn own_eligibility(
             Shortcoming::NoAddress => *eligibility = eligibility.without_address(),
         }
     }
+
     own
 }

@@ -33,11 +33,13 @@ impl Traffic {
         let overrides = overrides.collect();
         let mut next = Self::of(new, services, overrides);
         next.drains = std::mem::take(&mut self.drains);
+
         // A choice can be explained before the next step. One is kept only if the regions are the
         // same.
         if next.services.values().any(|state| state.chosen.is_some()) {
             next.eligibility = std::mem::take(&mut self.eligibility);
         }
+
         *self = next;
     }
 
@@ -74,6 +76,7 @@ impl Traffic {
             if keeps_choice(&old.services[before], service) {
                 return std::mem::take(&mut self.services[before]);
             }
+
             let state = &self.services[before];
             let members = state
                 .roster

@@ -166,6 +166,7 @@ impl ServiceState {
         let name = |region: RegionId| config.regions.name(region).to_string();
         let names = |regions: &[RegionId]| regions.iter().copied().map(name).collect();
         let steer = self.roster.steer(&[]);
+
         // What `reclassify` fills in lasts only until the next step, which would not remove it from
         // the store.
         let homes = self
@@ -237,12 +238,14 @@ impl ServiceState {
             allowances,
             now,
         } = *inputs;
+
         // Only a site that shares a store can be isolated, and a flip of thousands of services must
         // stay quick.
         if config.store.etcd.is_some() && service.switched_by == SwitchedBy::Health {
             self.failures
                 .observe(&service.regions, eligibility, now.mono);
         }
+
         self.out_of_sight = self
             .isolation
             .as_ref()
@@ -291,6 +294,7 @@ impl ServiceState {
         } else {
             Placement::default()
         };
+
         // What `reclassify` has filled in was never stored.
         let homes = |(home, _): &(Option<RegionId>, &[RegionId])| home.is_some();
         let has_moved = !placement.iter().eq(self.placement.iter().filter(homes));

@@ -69,7 +69,9 @@ impl Verdicts {
                 is_only_evidence,
             );
         }
+
         eligibility.drained |= self.drained.contains(&(id, region));
+
         // The narrower order wins.
         eligibility.forced &= !eligibility.drained;
     }

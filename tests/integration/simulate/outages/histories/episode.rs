@@ -72,6 +72,7 @@ impl Episode {
             None | Some(BothApplications) => Some(rng.u64(10..90)),
             Some(_) => rng.bool().then(|| rng.u64(2..45)),
         };
+
         // An outage can be survived only while a site that may lead still works.
         let site = match (layout, outage) {
             (Layout::TwoDataCentres, Some(Region(_))) => LON,
@@ -85,6 +86,7 @@ impl Episode {
             Some(Application | BothApplications) => Vec::new(),
             Some(_) => vec![Throttled],
         };
+
         // A single site cannot tell its own link from the region's.
         if layout != Layout::OneSite {
             let hosts =
@@ -97,6 +99,7 @@ impl Episode {
                 DiskHangs(site),
             ]));
         }
+
         let distortion = rng.choice(distortions);
         let distortion = if distortion.is_some() && (outage.is_none() || rng.bool()) {
             distortion
@@ -148,6 +151,7 @@ impl Episode {
             }
             _ => {}
         }
+
         if let Some((site, _)) = self.restart.filter(|(_, at)| *at == second) {
             it.restart(site);
         }
@@ -179,6 +183,7 @@ impl Episode {
                 it.restart(site);
             }
         }
+
         if self.distortion == Some(Distortion::Mistyped) {
             it.edit(&self.check("/missing"), &self.check("/"));
         }

@@ -102,6 +102,7 @@ impl History {
         if seed % 5 == 3 {
             this.prescale();
         }
+
         for _ in 0..EPISODES {
             let episode = Episode::random(
                 &mut rng,
@@ -112,6 +113,7 @@ impl History {
             this.judge(&episode, rng.bool())
                 .map_err(|story| format!("seed {seed}, {story}"))?;
         }
+
         Ok((this.it.first_steps.len(), this.promises))
     }
 
@@ -145,6 +147,7 @@ impl History {
         if ends_cooldown {
             on_call::release(&mut self.it, 1 - episode.home);
         }
+
         self.commands = 0;
         self.pages_read = self.it.pages.len();
         episode.distort(&mut self.it);
@@ -162,16 +165,19 @@ impl History {
                 })?;
             }
         }
+
         if promised.is_some_and(|seconds| self.commands > 0 || self.it.second > began + seconds) {
             return Err(format!(
                 "an unattended recovery within {promised:?} s was predicted"
             ));
         }
+
         // With two data centres, the loss of one more vote leaves too few.
         let has_votes = episode.distortion.is_none() || episode.layout == Layout::ThreeSites;
         if self.has_guards && may_return && has_votes && self.commands > 0 {
             return Err("an operator was needed despite the guards".to_owned());
         }
+
         let is_dead = matches!(
             episode.outage,
             Some(Outage::Writer(Fault::Crashed | Fault::PoweredOff))
@@ -180,16 +186,19 @@ impl History {
         if self.accepts_two_writers && may_return && is_dead && is_seen && self.commands > 0 {
             return Err("an operator was needed despite `unreachable_writer: promote`".to_owned());
         }
+
         let way_back = format!("--from {} ", REGIONS[1 - episode.home]);
         if episode.lasts.is_none() && self.it.story.iter().any(|line| line.contains(&way_back)) {
             return Err("a site advises moving back to the lost region".to_owned());
         }
+
         let is_isolated = episode.layout == Layout::TwoDataCentres
             && episode.outage == Some(Outage::Region(Fault::CutOff))
             && episode.lasts.is_none();
         if is_isolated && self.it.answers().any(|answer| answer == Some(episode.home)) {
             return Err("the isolated site still names its own region".to_owned());
         }
+
         self.it.note("REPAIR");
         episode.repair(&mut self.it);
         self.pass(30, episode)?;
@@ -198,6 +207,7 @@ impl History {
         if self.it.clients() != episode.home {
             self.it.database.rebuild(episode.home);
         }
+
         self.pass(40, episode)?;
         if self
             .it
@@ -206,6 +216,7 @@ impl History {
         {
             return Err("the sites give different answers after the repair".to_owned());
         }
+
         Ok(())
     }
 
@@ -224,6 +235,7 @@ impl History {
             self.commands += 1;
             self.pass(30, episode)?;
         }
+
         // These commands excuse no later move.
         self.commands = earlier;
         Ok(())
@@ -233,6 +245,7 @@ impl History {
     /// unattended.
     fn predict(&mut self, episode: &Episode, may_return: bool) -> Result<Option<u64>, String> {
         let is_rehearsed = matches!(episode.outage, Some(Outage::Writer(fault) | Outage::Region(fault)) if fault != Fault::Stuck);
+
         // A restart is a further fault, and so is a distortion that nothing could have noticed yet.
         let is_known = episode.restart.is_none()
             && episode.lead
@@ -244,6 +257,7 @@ impl History {
         if !is_rehearsed || !is_known || episode.lasts.is_some() {
             return self.pass(episode.lead, episode).map(|()| None);
         }
+
         self.pass(episode.lead - 1, episode)?;
         let is_host = matches!(episode.outage, Some(Outage::Writer(_)));
         let rehearsal = self
@@ -260,6 +274,7 @@ impl History {
         {
             return Err("no unattended recovery is predicted despite the guards".to_owned());
         }
+
         self.promises += usize::from(rehearsal.within_seconds.is_some());
         Ok(rehearsal.within_seconds)
     }
@@ -278,16 +293,19 @@ impl History {
             if is_over(&self.it) {
                 break;
             }
+
             without_commit += u64::from(!self.it.serves());
             if without_commit > self.bound {
                 on_call::follow_pages(&mut self.it, self.pages_read)?;
                 self.commands += 1;
                 without_commit = 0;
             }
+
             if self.commands > COMMANDS_MAX {
                 return Err("the commands do not end the outage".to_owned());
             }
         }
+
         Ok(())
     }
 
@@ -296,6 +314,7 @@ impl History {
             if !self.it.serves() {
                 self.failed_at = self.it.second;
             }
+
             let moves = self.it.first_steps.len();
             self.it.pass(1);
             let is_needless = self.it.second > self.failed_at + RECOVERY_SHOWS_WITHIN
@@ -306,6 +325,7 @@ impl History {
                     self.failed_at
                 ));
             }
+
             let is_accepted =
                 self.accepts_two_writers && episode.outage != Some(Outage::Writer(Fault::Stuck));
             if self.commands == 0 && !is_accepted && self.has_two_writers() {
@@ -424,6 +444,7 @@ fn outages_that_the_leader_sees_differently_or_that_end_in_time() {
         if lasts.is_some() {
             history.prescale();
         }
+
         let episode = Episode {
             layout,
             home: EU,

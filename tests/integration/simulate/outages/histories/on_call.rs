@@ -17,6 +17,7 @@ pub fn follow_pages(it: &mut Installation<Modelled>, first: usize) -> Result<(),
     );
     for order in orders {
         let mut reply = it.try_order(order.clone());
+
         // A guard's refusal ends with the command that overrides it.
         if let Some(anyway) = reply
             .as_ref()
@@ -25,13 +26,16 @@ pub fn follow_pages(it: &mut Installation<Modelled>, first: usize) -> Result<(),
         {
             reply = it.try_order(anyway);
         }
+
         it.note(format_args!("ORDER {order:?}: {reply:?}"));
+
         // An approval waits for an attempt that is running, and is not needed if that attempt ends
         // the outage.
         if reply.is_ok() || (it.clients() != lost && it.serves()) {
             return Ok(());
         }
     }
+
     Err("the time is up, and no page has a command that works".to_owned())
 }
 
@@ -44,6 +48,7 @@ fn parse(command: &str) -> Option<OrderKind> {
             .nth(1)
             .map(|word| (*word).to_owned())
     };
+
     let steer = |id: &str, verb| OrderKind::Steer {
         of: Subject::Execution(ExecutionId(id.to_owned())),
         verb,
@@ -62,6 +67,7 @@ fn parse(command: &str) -> Option<OrderKind> {
         },
         _ => return None,
     };
+
     Some(
         OrderGuard::ALL
             .into_iter()

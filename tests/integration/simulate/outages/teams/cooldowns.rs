@@ -83,6 +83,7 @@ fn an_order_begins_a_cooldown_only_if_its_source_is_not_healthy() {
                 it.failing.insert(("login", EU));
                 it.pass(15);
             }
+
             it.order(order.clone());
             it.within(20, |it| it.moved() == ["login"]);
             it.failing.clear();

@@ -68,6 +68,7 @@ fn each_workflow_runs_once_in_order_and_within_the_bound_whatever_happens_to_the
             it.check_order();
             assert_eq!(it.is_drained(), goal == DRAIN);
         }
+
         assert!(
             it.executions().len() == 14
                 && it.promotions.len() <= 6
@@ -132,7 +133,9 @@ fn nothing_more_moves_after_a_cancellation_or_into_a_lost_target() {
             it.pass(10);
             it.steer(EvacuationVerb::Resume);
         }
+
         it.reaches(state);
+
         // What has already moved into the lost target fails over again.
         it.ends_with(if state == EvacuationState::Cancelled {
             &["login"]

@@ -84,6 +84,7 @@ impl Installation<Teams> {
                 self.restart(site);
             }
         }
+
         self.pass(1);
     }
 }
@@ -114,8 +115,10 @@ fn only_what_a_fault_affects_moves_whatever_happens_to_the_leader() {
                     affected.extend((database.is_empty() || users.len() == 1).then_some(service));
                 }
             }
+
             it.hooks.clear();
             it.disturb(&mut rng);
+
             // While the only site is down, nothing observes the writers, so their loss has no
             // bound.
             if layout == OneSite {
@@ -124,11 +127,13 @@ fn only_what_a_fault_affects_moves_whatever_happens_to_the_leader() {
                     it.accept_unobserved_losses();
                 }
             }
+
             it.ends_with(&Vec::from_iter(
                 all().into_iter().filter(|it| affected.contains(it)),
             ));
             it.check_order();
         }
+
         assert_eq!(it.executions().len(), it.moved().len());
         assert!(
             DATABASES
@@ -215,6 +220,7 @@ fn a_cancelled_promotion_is_not_left_to_the_next_workflow() {
 #[test]
 fn a_workflow_follows_only_once() {
     let mut it = Installation::teams(OneSite, &[]);
+
     // This one need not follow, so no execution shows that it has had its turn.
     it.order(dial("shop", US));
     it.set("db", EU, Crashed);
@@ -255,6 +261,7 @@ fn an_open_fence_and_a_stopped_standby_concern_only_their_own_services() {
                 .contains("quarantined")
         );
     }
+
     it.order(run("www", US));
     it.ends_with(&OF_DB);
     it.order(OrderKind::Release {
@@ -285,6 +292,7 @@ fn a_planned_move_and_a_second_database_need_an_order() {
         } else {
             it.set("db", EU, Crashed);
         }
+
         it.pass(100);
         assert_eq!(
             (
@@ -295,6 +303,7 @@ fn a_planned_move_and_a_second_database_need_an_order() {
             "{:#?}",
             it.pages
         );
+
         // Its clients have moved, so that command would help nobody.
         assert!(!it.was_paged("workflow run shop"), "{:#?}", it.pages);
         it.order(OrderKind::move_database("db", REGIONS[EU]));

@@ -51,6 +51,7 @@ fn workflows() -> String {
              {stages}  dial: {{agent: dial, spec: {{service: '${{service}}'}}}}\n"
         )
     };
+
     let approval = "  sure: {agent: approval, spec: {question: Go}}\n";
     [
         String::new(),
@@ -85,6 +86,7 @@ fn configuration(layout: Layout) -> String {
              unreachable_writer: promote}}}}\n"
         );
     }
+
     let mut services = "services:\n".to_owned();
     let mut entries = "workflows:\n".to_owned();
     let when = REGIONS
@@ -103,6 +105,7 @@ fn configuration(layout: Layout) -> String {
              parameters: {{service: {name}, promote: '{database}'}}}}\n"
         );
     }
+
     text + &services + &entries
 }
 
@@ -137,6 +140,7 @@ impl Installation<Teams> {
                 .regions()[0]
                 .0 as usize
         };
+
         SERVICES
             .iter()
             .map(|it| it.0)
@@ -198,6 +202,7 @@ impl Teams {
                 caller.eyes.call(call).unwrap().1
             };
         };
+
         let own = REGIONS
             .iter()
             .position(|region| *region == op.region)
@@ -210,6 +215,7 @@ impl Teams {
                 shut: None,
             };
         }
+
         self.show(site, caller);
         let promotes = op.role == DatabaseRole::Writer;
         let now = caller.now(now);
@@ -233,6 +239,7 @@ impl Teams {
             self.promotions
                 .extend((promotes && call.attempt == 1).then(|| op.cluster.clone()));
         }
+
         outcome
     }
 }
@@ -260,6 +267,7 @@ impl World for Teams {
                     "pass"
                 }
             };
+
             eyes.check(&format!("{region}/reach/tcp"), result(false));
             for (name, database, _) in SERVICES {
                 let lacks_writer = self

@@ -18,6 +18,7 @@ impl Binder<'_> {
                 )
                 .help("say what must come back, such as `expect: \"+PONG\"`, or leave both out");
         }
+
         let send = match &tcp.send {
             Some(node) => self.octets(node)?,
             None => Vec::new(),
@@ -36,6 +37,7 @@ impl Binder<'_> {
                     "write the text alone (the response must contain it), or `{matches: \"^…\"}`",
                 );
         }
+
         let address = address?;
         let tls = tcp.tls.map(|tls| {
             let server_name = tls.server_name.unwrap_or_else(|| address.host.clone());
@@ -133,12 +135,14 @@ mod tests {
             }
             other => panic!("{other:?}"),
         }
+
         match messages(&format!(
             "{{http: {{url: \"https://a.example/\", {both}}}}}"
         )) {
             Ok(CheckKind::Http(check)) => assert_eq!(check.identity, own),
             other => panic!("{other:?}"),
         }
+
         for (check, message) in [
             (
                 "{tls: {address: \"a.example:443\", cert: c.pem}}",

@@ -35,6 +35,7 @@ impl Binder<'_> {
                 return None;
             }
         };
+
         let expect = DnsExpect {
             rcode,
             records,
@@ -99,6 +100,7 @@ impl Binder<'_> {
                 )
                 .help("write NOERROR, NXDOMAIN, REFUSED, SERVFAIL …");
         }
+
         found.map(|(rcode, _)| *rcode)
     }
 
@@ -120,6 +122,7 @@ impl Binder<'_> {
                 }
             }
         }
+
         expected
     }
 }

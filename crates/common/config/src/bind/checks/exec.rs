@@ -26,12 +26,15 @@ impl Binder<'_> {
                 );
             return None;
         };
+
         let mut argv = exec.argv.value.clone();
+
         // A relative path starts from the configuration's directory; a bare name is looked up in
         // $PATH.
         if program.contains('/') {
             argv[0] = self.path(Path::new(program)).display().to_string();
         }
+
         let mut env = std::collections::BTreeMap::new();
         for (name, node) in &exec.env {
             if name.is_empty() || name.contains(['=', '\0']) {
@@ -43,6 +46,7 @@ impl Binder<'_> {
                 env.insert(name.clone(), value);
             }
         }
+
         Some(ExecCheck {
             argv,
             env,
@@ -68,7 +72,9 @@ impl Binder<'_> {
                 .help("write an address or a name, without a port");
             return None;
         }
+
         let count = self.within(&icmp.count, 1..=COUNT_MAX, COUNT);
+
         // By default half of the requests may be lost, so that a single lost packet is not an
         // outage.
         let lost_max = self.within(&icmp.lost_max, 0..=count - 1, count / 2);

@@ -22,10 +22,12 @@ impl Binder<'_> {
             }],
             Some(nodes) => nodes.iter().filter_map(|node| self.status(node)).collect(),
         };
+
         if http.status.as_ref().is_some_and(Vec::is_empty) {
             self.diagnostics
                 .error(place, "`status` is empty: no answer would ever pass");
         }
+
         let headers = http
             .headers
             .iter()
@@ -55,6 +57,7 @@ impl Binder<'_> {
                 )
                 .help("use GET, or leave `expect` and `body` out");
         }
+
         let application = http
             .application
             .map(|it| Box::new(self.application(&it, http.method)));
@@ -106,6 +109,7 @@ impl Binder<'_> {
                      x-app-version}`",
                 );
         }
+
         if let Some(body) = body.as_ref()
             && method == HttpMethod::Head
         {
@@ -113,6 +117,7 @@ impl Binder<'_> {
                 .error(&body.place, "the answer to HEAD has no body")
                 .help("use GET, or `header`");
         }
+
         HttpApplication {
             status: status.iter().filter_map(|node| self.status(node)).collect(),
             header: header.as_ref().map(|header| self.header_mark(header)),
@@ -123,6 +128,7 @@ impl Binder<'_> {
     fn header_mark(&mut self, header: &Placed<String>) -> (String, String) {
         let text = header.value.to_ascii_lowercase();
         let (name, part) = text.split_once(':').unwrap_or((&text, ""));
+
         // RFC 9110 §5.6.2
         let is_token = |it: char| it.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(it);
         if name.is_empty() || !name.chars().all(is_token) {
@@ -136,6 +142,7 @@ impl Binder<'_> {
                      uvicorn\"`",
                 );
         }
+
         (name.to_owned(), part.trim().to_owned())
     }
 

@@ -25,10 +25,12 @@ impl Binder<'_> {
             self.diagnostics
                 .error(&percent.place, "`ready_percent` is 1 to 100");
         }
+
         if let Some(zones) = own.zones.as_ref().filter(|zones| zones.value == 0) {
             self.diagnostics
                 .error(&zones.place, "`zones` is at least 1");
         }
+
         let is_label = |text: &str| {
             text.chars()
                 .all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
@@ -43,6 +45,7 @@ impl Binder<'_> {
                     "`kubectl get nodes -L {REGION_LABEL}` shows the values"
                 ));
         }
+
         let Some(cluster) = region.and_then(|region| self.regions[region].kubernetes.clone())
         else {
             self.diagnostics
@@ -50,6 +53,7 @@ impl Binder<'_> {
                 .help("give the region `kubernetes: {kubeconfig: {file: …}}`");
             return None;
         };
+
         let by_region = own
             .region
             .map(|label| format!("{REGION_LABEL}={}", label.value));

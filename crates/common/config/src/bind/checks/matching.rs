@@ -37,12 +37,14 @@ impl Binder<'_> {
                 spec::Match::Base64(text) => Match::Contains(self.base64(&text)?),
             },
         };
+
         if matches!(&test, Match::Contains(wanted) if wanted.is_empty()) {
             self.diagnostics.error(
                 &node.place,
                 "an empty text matches every response: specify the expected text",
             );
         }
+
         Some(test)
     }
 
@@ -60,6 +62,7 @@ impl Binder<'_> {
                 );
             return None;
         }
+
         let wanted = match &node.value {
             Value::Null => JsonWanted::Scalar(serde_json::Value::Null),
             Value::Bool(value) => JsonWanted::Scalar((*value).into()),
@@ -68,6 +71,7 @@ impl Binder<'_> {
             Value::Text(text) => JsonWanted::Scalar(text.as_str().into()),
             Value::Map(_) | Value::List(_) => JsonWanted::Text(self.matching(node)?),
         };
+
         Some(JsonTest {
             pointer: pointer.value.clone(),
             wanted,
@@ -114,6 +118,7 @@ impl Binder<'_> {
             );
             return None;
         }
+
         Some(octets)
     }
 

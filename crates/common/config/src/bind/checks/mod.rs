@@ -41,12 +41,14 @@ impl Binder<'_> {
             ),
             None => format!("self_check/{kind}"),
         };
+
         let number = self.check_numbers.entry(base.clone()).or_insert(1);
         let mut name = base.clone();
         while self.checks.id(&name).is_some() {
             *number += 1;
             name = format!("{base}-{number}");
         }
+
         name
     }
 
@@ -67,6 +69,7 @@ impl Binder<'_> {
                 Part::default(),
             ));
         }
+
         let (kind, schedule) = match read::<spec::Check>(item, self.diagnostics)? {
             spec::Check::Tcp(Beside { shared, own }) => (CheckKind::Tcp(self.tcp(own)?), shared),
             spec::Check::Tls(Beside { shared, own }) => (CheckKind::Tls(self.tls(own)?), shared),
@@ -117,6 +120,7 @@ impl Binder<'_> {
             }
             spec::Check::Exec(Beside { shared, own }) => (CheckKind::Exec(self.exec(own)?), shared),
         };
+
         let monitoring_only = schedule
             .monitoring_only
             .as_ref()
@@ -137,6 +141,7 @@ impl Binder<'_> {
                     .help("an immediate retry would return the same report");
             }
         }
+
         bound.hold = self.hold(
             schedule.hold_connection.as_ref(),
             &bound,
@@ -185,6 +190,7 @@ impl Binder<'_> {
                 )
                 .help("put a cluster in the `quorum` layer, or in `replication` to check its lag");
         }
+
         let found = self.clusters[cluster].groups.iter().any(|&group| {
             let inside = self.groups[group].inside;
             inside.is_none() || inside == Some(region)
@@ -202,6 +208,7 @@ impl Binder<'_> {
                 .help(format!("add `{region}: […]` under the cluster's `inside`"));
             return None;
         }
+
         Some(Check {
             region: Some(region),
             pool: None,

@@ -41,6 +41,7 @@ impl Binder<'_> {
                 )
                 .help("reports go to /v1/push/NAME: each needs a name of its own");
         }
+
         let ttl = own.ttl.value.0;
         let least = PushCheck::TTL_MIN;
         let most = PushCheck::TTL_MAX;
@@ -53,6 +54,7 @@ impl Binder<'_> {
                 format!("a ttl of {ttl} is not between {least} and {most}"),
             );
         }
+
         Some(PushCheck {
             token: self.secret(own.token),
             name,
@@ -80,6 +82,7 @@ impl Binder<'_> {
                 }
                 span.value.0
             };
+
             let repeat_interval = interval(&spec.repeat_interval, "repeat_interval");
             let group_interval = spec
                 .group_interval
@@ -94,6 +97,7 @@ impl Binder<'_> {
             self.alertmanagers.insert(name.value.clone(), alertmanager);
             named.push(name);
         }
+
         named
     }
 
@@ -146,6 +150,7 @@ impl Binder<'_> {
                 )
                 .help(help);
         }
+
         let mut matchers = Vec::new();
         for text in &own.matchers.value {
             match matcher(&text.value) {
@@ -163,6 +168,7 @@ impl Binder<'_> {
                 }
             }
         }
+
         let is_valid = matchers.len() == own.matchers.value.len();
         if is_valid
             && matchers
@@ -176,6 +182,7 @@ impl Binder<'_> {
                 )
                 .help("name the alerts that mean a failure, such as 'alertname=\"RegionDown\"'");
         }
+
         found?;
         is_valid.then_some(AlertmanagerCheck {
             from: own.from.value,
@@ -228,6 +235,7 @@ fn matcher(text: &str) -> Result<LabelMatcher, String> {
     {
         return Err(format!("`{label}` is not the name of a label"));
     }
+
     let operators = [
         ("=~", true, true),
         ("!~", false, true),
@@ -252,6 +260,7 @@ fn matcher(text: &str) -> Result<LabelMatcher, String> {
     } else {
         LabelTest::Is(value)
     };
+
     Ok(LabelMatcher {
         label: label.to_owned(),
         test,

@@ -25,6 +25,7 @@ impl Binder<'_> {
                 None
             }
         };
+
         let access = self.prometheus_access(own.tls, own.bearer, own.basic);
         Some(PrometheusCheck {
             url: url?,
@@ -50,11 +51,13 @@ impl Binder<'_> {
                 "the URL of a Prometheus server must not have a query string",
             );
         }
+
         if query.value.trim().is_empty() {
             self.diagnostics
                 .error(&query.place, "`query` is empty")
                 .help("write an expression in PromQL");
         }
+
         url
     }
 

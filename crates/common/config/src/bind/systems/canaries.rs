@@ -42,6 +42,7 @@ impl Binder<'_> {
         let Some(check) = self.exec(spec::ExecCheck { argv, env, codes }) else {
             return;
         };
+
         self.writes(
             name,
             Canary::Exec(check),
@@ -95,6 +96,7 @@ impl Binder<'_> {
                 .error(&own.table.place, "the table needs its database")
                 .help("write it like `pointsman.canary`");
         }
+
         let login = self.mysql_login(own.user, own.password, own.tls);
         let canary = MysqlCanary {
             login,
@@ -123,6 +125,7 @@ impl Binder<'_> {
                 format!("at most {REPLICAS_MAX} replicas can be waited for"),
             );
         }
+
         let canary = RedisCanary {
             login: self.redis_login(spec::RedisLogin {
                 user: own.user,
@@ -190,6 +193,7 @@ impl Binder<'_> {
                 )
                 .help("write it like `projects/shop/instances/prod/databases/orders`");
         }
+
         let metadata_server = own
             .metadata_server
             .as_ref()
@@ -210,6 +214,7 @@ impl Binder<'_> {
                 SpannerIdentity::Nobody
             }
         };
+
         let canary = SpannerCanary {
             access: self.access(own.tls),
             database: own.database.value,
@@ -245,6 +250,7 @@ impl Binder<'_> {
                 )
                 .help("give it an `interval` of its own, such as 5s");
         }
+
         if let Some(retry) = frame
             .retry_interval
             .as_ref()
@@ -255,12 +261,14 @@ impl Binder<'_> {
                 "a canary writes in every round, so its `retry_interval` must be at least 1s",
             );
         }
+
         let group_place = place.clone();
         let kind = ClusterKind::Canary(Box::new(canary));
         self.declare(name, kind, truth, frame, place, endpoint);
         let Some(cluster) = self.clusters.id(&name.value) else {
             return;
         };
+
         for group in self.clusters[cluster].groups.clone() {
             let entry_points = self.groups[group].members.len();
             if entry_points > ENTRY_POINTS_MAX {
@@ -288,6 +296,7 @@ impl Binder<'_> {
                 .is_some_and(|first| first.is_ascii_alphabetic() || first == b'_')
                 && letters.all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
         };
+
         if let Some(table) = &table
             && (table.value.split('.').count() > 2 || !table.value.split('.').all(plain))
         {
@@ -301,6 +310,7 @@ impl Binder<'_> {
                      `ops.pointsman_canary`",
                 );
         }
+
         let table = table.map_or_else(|| TABLE.to_owned(), |table| table.value);
         Row {
             table,
@@ -319,6 +329,7 @@ impl Binder<'_> {
                 "a key must not be empty or contain spaces",
             );
         }
+
         let beginning = beginning.map_or_else(|| KEY.to_owned(), |key| key.value);
         format!("{beginning}{}", self.site)
     }
@@ -368,6 +379,7 @@ mod tests {
         else {
             panic!()
         };
+
         assert_eq!(
             of.row,
             Row {
@@ -379,6 +391,7 @@ mod tests {
         else {
             panic!()
         };
+
         assert_eq!((of.key.as_str(), of.replicas), ("pointsman/canary/fra1", 2));
     }
 

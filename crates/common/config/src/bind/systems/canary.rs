@@ -53,6 +53,7 @@ impl Binder<'_> {
                 body.value
             }
         };
+
         let options = CanaryOptions {
             access,
             method: own.method,
@@ -106,6 +107,7 @@ impl Binder<'_> {
                         )
                         .help("write the `region` that requests are signed for, such as eu-west-1");
                 }
+
                 Some(Endpoint::Http(url))
             },
         );
@@ -142,6 +144,7 @@ mod tests {
         ] {
             assert_eq!(DynamodbOptions::region_of(host), region, "{host}");
         }
+
         let load = |region: &str, endpoint: &str| -> Result<DynamodbOptions, String> {
             let text = format!(
                 "version: 1\nmode: observe\nsite: {{name: fra1}}\n\
@@ -174,6 +177,7 @@ mod tests {
                 other => panic!("{other:?}"),
             }
         };
+
         let options = load(
             "      region: eu-west-1\n",
             "https://dynamodb.us-east-1.amazonaws.com",

@@ -82,6 +82,7 @@ impl Binder<'_> {
                      level that clients use"
                 ));
         }
+
         let mut keyspaces = BTreeMap::new();
         for (keyspace, Placed { value, place }) in given {
             let replication = value.replication.map(|replication| {
@@ -112,6 +113,7 @@ impl Binder<'_> {
                 );
                 self.diagnostics.error(&datacenter.place, message);
             }
+
             let datacenter = value.datacenter.map(|datacenter| datacenter.value);
             keyspaces.insert(
                 keyspace.value,
@@ -122,6 +124,7 @@ impl Binder<'_> {
                 },
             );
         }
+
         keyspaces
     }
 
@@ -146,6 +149,7 @@ impl Binder<'_> {
                 );
             return None;
         }
+
         let column = canary
             .column
             .map_or_else(|| "id".to_owned(), |column| column.value);

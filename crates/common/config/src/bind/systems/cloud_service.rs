@@ -36,6 +36,7 @@ impl Binder<'_> {
                     .help("leave out one of the two");
             }
         }
+
         let Some((program, arguments)) = command
             .split_first()
             .filter(|(program, _)| !program.is_empty())
@@ -45,6 +46,7 @@ impl Binder<'_> {
                 .help("write it like `[/etc/pointsman/promote-rds.sh]`");
             return None;
         };
+
         let program = if program.contains('/') {
             self.path(Path::new(program)).display().to_string()
         } else {
@@ -65,6 +67,7 @@ impl Binder<'_> {
         else {
             return Vec::new();
         };
+
         if own.promote_with.is_none() {
             self.diagnostics
                 .error(place, "`provider_roles` needs `promote_with`")
@@ -73,6 +76,7 @@ impl Binder<'_> {
                      `application.roles`",
                 );
         }
+
         let logins = own
             .application
             .proof
@@ -94,6 +98,7 @@ impl Binder<'_> {
                 )
                 .help(format!("remove `{role}` from `provider_roles`"));
         }
+
         roles.clone()
     }
 }

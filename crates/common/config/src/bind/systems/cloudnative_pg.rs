@@ -36,6 +36,7 @@ impl Binder<'_> {
                     .help(format!("leave out `{key}`"));
             }
         }
+
         let across = frame.across.as_ref()?;
         for (region, servers) in across.iter() {
             if servers.len() != 1 {
@@ -58,11 +59,13 @@ impl Binder<'_> {
                     .help(format!("add `{}: NAMESPACE/NAME`", region.value));
             }
         }
+
         let mut objects = BTreeMap::new();
         for (region, text) in named.iter() {
             let Some(object) = self.cluster_object(region, text) else {
                 continue;
             };
+
             if !across.iter().any(|(name, _)| name.value == region.value) {
                 self.diagnostics
                     .error(
@@ -71,6 +74,7 @@ impl Binder<'_> {
                     )
                     .help("add its address under `across`");
             }
+
             if objects.values().any(|other| *other == object) {
                 self.diagnostics
                     .error(
@@ -79,8 +83,10 @@ impl Binder<'_> {
                     )
                     .help("give each region its own `kubeconfig` or `context`");
             }
+
             objects.insert(region.value.clone(), object);
         }
+
         Some(DatabaseProvider::CloudnativePg(objects))
     }
 
@@ -104,6 +110,7 @@ impl Binder<'_> {
                 .help("write its namespace and its name, as in `databases/shop-eu`");
             return None;
         };
+
         let id = self.region(region)?;
         let Some(access) = self.regions[id].kubernetes.clone() else {
             self.diagnostics
@@ -114,6 +121,7 @@ impl Binder<'_> {
                 .help("add `kubernetes: {kubeconfig: {file: FILE}}` to the region");
             return None;
         };
+
         Some(KubernetesObject {
             kubeconfig: access.kubeconfig,
             context: access.context,

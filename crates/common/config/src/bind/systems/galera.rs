@@ -36,6 +36,7 @@ impl Binder<'_> {
                 format!("{} arbitrators; at most {ARBITRATORS_MAX}", own.arbitrators),
             );
         }
+
         let options = GaleraOptions {
             login: self.mysql_login(own.user, own.password, own.tls),
             arbitrators: own.arbitrators.min(ARBITRATORS_MAX),

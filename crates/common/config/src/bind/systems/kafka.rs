@@ -46,6 +46,7 @@ impl Binder<'_> {
                 "`mechanism` is set, but `user` and `password` are missing",
             );
         }
+
         self.validate_patterns(&own.topics);
         let options = KafkaOptions {
             access,

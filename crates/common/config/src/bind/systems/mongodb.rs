@@ -59,6 +59,7 @@ impl Binder<'_> {
         let Some(cluster) = self.clusters.id(&name.value) else {
             return;
         };
+
         let groups = self.clusters[cluster].groups.clone();
         for (text, address) in without_vote {
             let listed = Endpoint::Port(address);
@@ -97,6 +98,7 @@ impl Binder<'_> {
                         .error(&place, "`x509` logs in by a client certificate")
                         .help("give it: `tls: {ca: …, cert: …, key: …}`");
                 }
+
                 if let Some(password) = &own.password {
                     self.diagnostics
                         .error(&password.place, "`x509` takes no password");
@@ -122,6 +124,7 @@ impl Binder<'_> {
                     .error(&lone.place, "`password` needs a user: give `user` too");
             }
         }
+
         Some(MongodbLogin {
             user: own.user.take().map(|user| user.value),
             password: own.password.take().map(|secret| self.secret(secret.value)),

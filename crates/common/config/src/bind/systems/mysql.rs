@@ -34,6 +34,7 @@ impl Binder<'_> {
                 )
                 .help("create a user for the heartbeat (docs/how-to/fail-over-mysql.md)");
         }
+
         let default = MaximumLag {
             log: TRANSACTIONS_MAX,
             ..MaximumLag::default()

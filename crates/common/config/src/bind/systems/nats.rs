@@ -46,6 +46,7 @@ impl Binder<'_> {
 
     fn nats_publish(&mut self, publish: spec::NatsPublish) -> NatsPublish {
         let subject = publish.subject;
+
         // A wildcard or a space would change the meaning of the command.
         let plain = |c: char| c.is_ascii_graphic() && c != '*' && c != '>';
         if subject.value.is_empty() || !subject.value.chars().all(plain) {
@@ -53,6 +54,7 @@ impl Binder<'_> {
                 .error(&subject.place, "not a subject to publish to")
                 .help("words with dots between them, like pointsman.probe");
         }
+
         NatsPublish {
             subject: subject.value,
             port: publish.port.unwrap_or(CLIENT_PORT),

@@ -35,6 +35,7 @@ impl Binder<'_> {
         if let Some(variable) = &own.variable {
             let path = variable.value.as_str();
             let fits = |c: char| c.is_ascii_alphanumeric() || "-_~/".contains(c);
+
             // What belongs to Nomad itself (`nomad/jobs/…`) can be seen by workloads.
             let reserved = path == "nomad" || path.starts_with("nomad/") || path.starts_with('/');
             if path.is_empty() || path.len() > PATH_CHARS_MAX || !path.chars().all(fits) || reserved
@@ -50,6 +51,7 @@ impl Binder<'_> {
                     );
             }
         }
+
         let mut access = self.access(own.tls);
         access.credential = own
             .token

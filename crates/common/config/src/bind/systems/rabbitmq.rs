@@ -50,6 +50,7 @@ impl Binder<'_> {
                     );
                 }
             }
+
             RabbitmqPublish {
                 vhost: vhost.map_or_else(|| "/".to_owned(), |vhost| vhost.value.clone()),
                 queue: publish.queue.value,

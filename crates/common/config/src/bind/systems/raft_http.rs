@@ -78,6 +78,7 @@ impl Binder<'_> {
             }],
             Some(nodes) => nodes.iter().filter_map(|node| self.status(node)).collect(),
         };
+
         let place = &quorum.path.place;
         if status.is_empty() {
             self.diagnostics.error(
@@ -85,6 +86,7 @@ impl Binder<'_> {
                 "`status` is empty: no answer would ever prove a quorum",
             );
         }
+
         RaftHttpQuorum {
             path: self.path_of(quorum.path),
             body: quorum.body,
@@ -104,6 +106,7 @@ impl Binder<'_> {
                 .error(&text.place, "not a path")
                 .help("like `/status`, with a query if need be");
         }
+
         text.value
     }
 

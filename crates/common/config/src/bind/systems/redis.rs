@@ -37,6 +37,7 @@ impl Binder<'_> {
                 .sentinels
                 .map(|sentinels| Box::new(self.sentinels(sentinels, &frame))),
         };
+
         // Sentinels get the time to replace the primary within its region.
         let groups = options
             .sentinels
@@ -56,6 +57,7 @@ impl Binder<'_> {
                 )
                 .help("make `time_to_truth` longer than `down_after`");
         }
+
         self.declare(
             name,
             ClusterKind::Redis(options),

@@ -66,6 +66,7 @@ impl Binder<'_> {
                 return None;
             }
         };
+
         let address = self.host_port(&Placed {
             value: rest.to_owned(),
             place: text.place.clone(),

@@ -65,6 +65,7 @@ impl Binder<'_> {
                     );
             }
         }
+
         let options = SearchOptions {
             dialect,
             access,

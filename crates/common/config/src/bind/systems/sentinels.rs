@@ -36,12 +36,14 @@ impl Binder<'_> {
                 )
                 .help("use letters, digits, `.`, `-` and `_`");
         }
+
         if own.regions.0.is_empty() {
             self.diagnostics.error(
                 &master.place,
                 "`regions` is empty: list each region's Sentinels there",
             );
         }
+
         let down_after = self.milliseconds(own.down_after, DOWN_AFTER);
         let failover_timeout = self.milliseconds(own.failover_timeout, FAILOVER_TIMEOUT);
         let mut groups = BTreeMap::<String, SentinelGroup>::new();
@@ -56,6 +58,7 @@ impl Binder<'_> {
                     )
                     .help("a region's Sentinels monitor only the servers of that region");
             }
+
             let addresses = self.sentinel_addresses(&group.addresses, &mut listed);
             let count = u32::try_from(group.addresses.len()).unwrap_or(u32::MAX);
             let quorum = self.within(&group.quorum, COUNTS, count as usize / 2 + 1) as u32;
@@ -67,6 +70,7 @@ impl Binder<'_> {
                     )
                     .help("list every Sentinel of the region under `addresses`");
             }
+
             let auth = self.redis_login(spec::RedisLogin {
                 user: group.auth_user,
                 password: Some(group.auth_pass),
@@ -81,6 +85,7 @@ impl Binder<'_> {
                      each region its own `auth_user`",
                 );
             }
+
             // In a failover, each replica that refuses the Sentinels' login holds a slot until
             // `failover-timeout`.
             let others = frame
@@ -106,6 +111,7 @@ impl Binder<'_> {
                 },
             );
         }
+
         let login = self.redis_login(spec::RedisLogin {
             user: own.user,
             password: own.password,
@@ -141,6 +147,7 @@ impl Binder<'_> {
                     )
                     .help("each region needs Sentinels of its own");
             }
+
             Some(address)
         };
         texts.iter().filter_map(address).collect()
@@ -171,6 +178,7 @@ impl Binder<'_> {
             });
             found.extend(checks.map(|check| (name.to_string(), check.place.clone())));
         }
+
         for (name, place) in found {
             self.diagnostics
                 .error(
@@ -234,6 +242,7 @@ clusters:
         let ClusterKind::Redis(own) = &cluster.kind else {
             panic!()
         };
+
         let groups = own.sentinels.as_ref().unwrap().groups.values();
         let options = groups.map(|group| (group.options.quorum, group.options.parallel_syncs));
         assert_eq!(options.collect::<Vec<_>>(), [(2, 2), (1, 2)]);

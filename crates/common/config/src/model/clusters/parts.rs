@@ -55,6 +55,7 @@ impl<'de> serde::Deserialize<'de> for LostMax {
                 Ok(LostMax::Count(number))
             }
         }
+
         deserializer.deserialize_any(Text)
     }
 }

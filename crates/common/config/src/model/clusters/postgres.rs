@@ -114,6 +114,7 @@ impl MaximumLag {
         if unit != LagUnit::Bytes {
             return format!("{} transactions", self.log);
         }
+
         let whole = UNITS
             .iter()
             .find(|(_, shift)| self.log > 0 && self.log.is_multiple_of(1 << shift));

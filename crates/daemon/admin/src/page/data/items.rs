@@ -116,6 +116,7 @@ pub(super) async fn region(source: Source, asked: Asked<Item>) -> Answer {
                 .any(|row| row.routing.name == *service),
             _ => false,
         };
+
         let found = problems(snapshot, is_meant);
         let offers = snapshot
             .offers
@@ -142,6 +143,7 @@ pub(super) async fn region(source: Source, asked: Asked<Item>) -> Answer {
             "timeline": Page::first(ROWS, filter.timeline(snapshot)),
         }))
     };
+
     source.answer(select).await
 }
 
@@ -195,6 +197,7 @@ pub(super) async fn service(source: Source, asked: Asked<Item>) -> Answer {
             Subject::Region(region) => routing.sends_to(region),
             _ => false,
         };
+
         Ok(json!({
             "problems": actionable(viewer, problems(snapshot, is_meant), &snapshot.offers),
             "outlooks": outlooks.collect::<Vec<_>>(),
@@ -206,6 +209,7 @@ pub(super) async fn service(source: Source, asked: Asked<Item>) -> Answer {
             "service": service,
         }))
     };
+
     source.answer(select).await
 }
 
@@ -235,6 +239,7 @@ pub(super) async fn cluster(source: Source, asked: Asked<Item>) -> Answer {
             "groups": groups.collect::<Vec<_>>(),
         }))
     };
+
     source.answer(select).await
 }
 
@@ -291,6 +296,7 @@ pub(super) async fn execution(source: Source, asked: Asked<Item>) -> Answer {
             "execution": execution,
         }))
     };
+
     source.answer(select).await
 }
 

@@ -223,6 +223,7 @@ pub(super) async fn workflows(source: Source, asked: Asked<Filter>) -> Answer {
                             .describe_triggers(daemon.situation(), at, running.now.mono)
                             .0
                 };
+
                 ((is_of_team || filter.q.matches([&workflow.name]))
                     && filter.state.as_ref().is_none_or(has_state))
                 .then_some(workflow)
@@ -247,6 +248,7 @@ pub(super) async fn workflows(source: Source, asked: Asked<Filter>) -> Answer {
         });
         Ok(json!({"workflows": page, "automation": automation, "offers": viewer.allowed(&switch)}))
     };
+
     source.answer(select).await
 }
 

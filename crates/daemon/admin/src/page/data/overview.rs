@@ -27,6 +27,7 @@ fn select(snapshot: &ConsoleState, viewer: &Viewer) -> Value {
     for row in &snapshot.services {
         *conditions.entry(row.routing.condition).or_default() += 1;
     }
+
     let (waiting, others): (Vec<_>, Vec<_>) = snapshot
         .items
         .iter()

@@ -84,7 +84,9 @@ impl Source {
         {
             return Ok(Arc::clone(snapshot));
         }
+
         let handle = self.handle.clone();
+
         // The task keeps the lock and ends even if this request is abandoned, so that only one copy
         // is made at a time.
         let taking = tokio::spawn(async move {

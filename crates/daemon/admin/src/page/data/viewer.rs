@@ -81,6 +81,7 @@ impl Viewer {
         if !self.takes_orders {
             return Vec::new();
         }
+
         let allowed = offers.into_iter().filter_map(|offer| {
             let may = |action| offer.reach.is_allowed(action, holder.roles.values());
             let is_allowed =

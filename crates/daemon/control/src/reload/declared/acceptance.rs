@@ -35,6 +35,7 @@ impl Acceptance {
                 ));
             }
         }
+
         acceptance
     }
 

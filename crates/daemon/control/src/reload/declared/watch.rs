@@ -118,6 +118,7 @@ impl Shared {
                 sleep(jittered(RETRY_MIN)).await;
                 continue;
             };
+
             if why.is(StatusCode::NOT_FOUND) {
                 self.fail(
                     "the CustomResourceDefinition globalservices.pointsman.io is not installed",
@@ -125,6 +126,7 @@ impl Shared {
             } else {
                 self.fail(&why.to_string());
             }
+
             broken.clear();
             sleep(jittered(pause)).await;
         }
@@ -143,6 +145,7 @@ impl Shared {
                  {why}"
             );
         }
+
         let failing = Some((since.unwrap_or_else(|| Clock.now().wall), why));
         *seen = Seen {
             cluster: None,
@@ -166,21 +169,26 @@ impl Shared {
         for (kind, position) in self.list_all(broken).await? {
             tasks.spawn(Arc::clone(self).follow(kind, position));
         }
+
         for (kind, why) in &*broken {
             tasks.spawn(Arc::clone(self).recover(*kind, why.clone(), pause));
         }
+
         let began = Clock.mono();
         let deadline = Clock.deadline(RELIST_EVERY);
         let result = loop {
             let Ok(Some(Ok((kind, end)))) = deadline.bound(tasks.join_next()).await else {
                 break Ok(());
             };
+
             let End::Failed(why) = end else {
                 // Kinds are often installed or allowed together, and testing that takes no time.
                 broken.retain(|other, why| *other != kind && !is_absent(*other, why));
                 break Ok(());
             };
+
             let pause = if is_stable(began) { RETRY_MIN } else { pause };
+
             // An expired version is routine, unless it recurs at once.
             if why.is(StatusCode::GONE) && pause < RETRY_MAX {
                 break Ok(());
@@ -188,10 +196,12 @@ impl Shared {
             if let Err(why) = self.ensure_alone(kind, &why).await {
                 break Err(why);
             }
+
             self.mark_unreadable(kind, &why);
             broken.insert(kind, why.clone());
             tasks.spawn(Arc::clone(self).recover(kind, why, pause));
         };
+
         tasks.shutdown().await;
         result
     }
@@ -203,6 +213,7 @@ impl Shared {
             if broken.contains_key(&kind) {
                 continue;
             }
+
             let mut add = |json: &str| {
                 cluster.apply(kind, json, false);
             };
@@ -214,6 +225,7 @@ impl Shared {
                 }
             }
         }
+
         broken
             .iter()
             .for_each(|(kind, why)| cluster.cannot_read(*kind, describe(why)));
@@ -246,6 +258,7 @@ impl Shared {
         if kind == ObjectKind::GlobalService {
             return Err(why.clone());
         }
+
         if !is_absent(kind, why) {
             let path = format!("{}?limit=1", ObjectKind::GlobalService.paths()[0]);
             kubernetes::read(
@@ -256,6 +269,7 @@ impl Shared {
             )
             .await?;
         }
+
         Ok(())
     }
 
@@ -280,6 +294,7 @@ impl Shared {
                 "watching the cluster of {region}"
             );
         }
+
         *seen = Seen {
             cluster: Some(Arc::new(cluster)),
             failing: None,
@@ -334,6 +349,7 @@ impl Shared {
             let Err(again) = self.try_out(kind).await else {
                 return (kind, End::Recovered);
             };
+
             why = again;
         }
     }

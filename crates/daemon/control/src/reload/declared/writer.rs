@@ -51,6 +51,7 @@ impl Writer {
             }
             return;
         }
+
         let attempts = writes
             .iter()
             .map(|write| (write.key.clone(), (write.version.clone(), Clock.mono())));
@@ -80,5 +81,6 @@ async fn write_all(writes: Vec<StatusWrite>, access: Kubernetes, net: Net) -> Op
         }
         sleep(PAUSE).await;
     }
+
     error
 }

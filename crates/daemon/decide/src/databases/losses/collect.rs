@@ -18,6 +18,7 @@ impl Oversight {
         {
             self.called.insert(op.cluster.clone());
         }
+
         self.note_rebuilt(call, outcome);
         let Outcome::Applied {
             detail, outputs, ..
@@ -25,6 +26,7 @@ impl Oversight {
         else {
             return;
         };
+
         match call.op.inner() {
             Op::Database(op) if op.owed.as_ref().is_none_or(|owed| owed.restores.is_none()) => {
                 self.called.insert(op.cluster.clone());
@@ -32,6 +34,7 @@ impl Oversight {
             Op::Rejoin(_) if outputs.contains_key(ONLY_THERE) => {}
             _ => return,
         }
+
         if storage.decides() {
             let detail = detail.chars().take(DETAIL_MAX).collect();
             let outputs = outputs.clone();
@@ -76,6 +79,7 @@ impl Oversight {
                 );
             }
         }
+
         outputs
     }
 

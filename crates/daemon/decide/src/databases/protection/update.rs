@@ -25,6 +25,7 @@ impl Oversight {
         let Some(database) = self.databases.get(cluster) else {
             return;
         };
+
         let finding = database
             .replication()
             .protection(positions, database.has_hidden_writer());

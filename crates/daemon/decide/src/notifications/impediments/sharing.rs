@@ -30,6 +30,7 @@ impl Situation<'_> {
         if !self.storage.decides() || config.mode != Mode::Act {
             return all;
         }
+
         let names = |positions: &[usize]| {
             listed(&Vec::from_iter(
                 positions.iter().map(|at| &workflows[*at].name),
@@ -46,6 +47,7 @@ impl Situation<'_> {
                 Some(_) => continue,
                 None => OrderKind::move_database(cluster, region),
             };
+
             let message = format!(
                 "Clients of {} cannot write: they are sent to {region}, and the writer of \
                  `{cluster}` has left. They do not follow automatically, because {why}. To move \
@@ -55,6 +57,7 @@ impl Situation<'_> {
             );
             all.insert(Impediment::Stranded(cluster.to_string()), message);
         }
+
         for ((cluster, id), failing) in self.tied_failures(now) {
             let cluster = config.clusters.name(cluster);
             let region = config.regions.name(id);
@@ -74,6 +77,7 @@ impl Situation<'_> {
                     names(failing)
                 )
             };
+
             if failing.len() <= SEPARATE_MAX {
                 all.extend(failing.iter().map(|at| {
                     (
@@ -85,6 +89,7 @@ impl Situation<'_> {
                 all.extend([(Impediment::ManyTied(cluster.to_string()), message(&failing))]);
             }
         }
+
         all
     }
 
@@ -99,6 +104,7 @@ impl Situation<'_> {
             if member.own_scope == member.database_scope {
                 continue;
             }
+
             // An application needs a moment to find a new writer, so a move begins the hold-down
             // again.
             let failed = use_.when.iter().find(|it| {
@@ -121,6 +127,7 @@ impl Situation<'_> {
                     .push(position)
             });
         }
+
         found
     }
 }

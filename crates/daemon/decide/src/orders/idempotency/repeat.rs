@@ -36,10 +36,12 @@ impl Storage {
         else {
             return Ok(None);
         };
+
         if !order.what.takes_idempotency_key() {
             return Err(RefusedKind::Invalid
                 .because("this order takes no idempotency key: give it without one"));
         }
+
         let starts = matches!(
             order.what,
             OrderKind::Run { .. } | OrderKind::Drill { .. } | OrderKind::EndDrill { .. }
@@ -50,6 +52,7 @@ impl Storage {
                  starting the workflow again: give the order without a key, and at one site only",
             ));
         }
+
         Ok(Some(KeyClaim::chosen(key, order, *received, now.wall)))
     }
 
@@ -131,6 +134,7 @@ impl Answers {
             return answer_again(engine, storage, claim, answered, AcceptedKind::Stored, what)
                 .map(Some);
         }
+
         let waiting = self
             .waiting
             .iter()
@@ -138,6 +142,7 @@ impl Answers {
         let Some((receipt, first)) = waiting else {
             return Ok(None);
         };
+
         claim.check_repeats(&first.fingerprint)?;
         Ok(Some(Pending::Engine(*receipt)))
     }
@@ -205,10 +210,12 @@ impl Answers {
             }
             return sites.share(StateKey::Other(&claim.key), Some(&answered));
         }
+
         for old in displaced(&self.local, limit, now) {
             self.local.remove(&old);
             storage.remove_local(old);
         }
+
         storage.put_local(&claim.key, &answered);
         self.local.insert(claim.key.clone(), answered);
     }
@@ -229,6 +236,7 @@ impl Answers {
                 }) => FirstAnswer::Reply(id.to_string()),
                 _ => FirstAnswer::Reply(DONE.to_owned()),
             };
+
             let key = if storage.is_shared() {
                 StateKey::Other(&claim.key).shared()
             } else {
@@ -333,5 +341,6 @@ fn answer_again(
             id.ok_or_else(gone).map_err(Refused::conflict)?.to_string()
         }
     };
+
     Ok(Pending::Nothing(Ok(Accepted::stored(reply))))
 }

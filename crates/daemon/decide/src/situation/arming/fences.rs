@@ -30,6 +30,7 @@ impl Arming {
         if !storage.decides() || (storage.storeless().is_some() && !storage.is_shared()) {
             return;
         }
+
         self.reading = true;
         if new {
             self.new_since = Some(now.wall);
@@ -46,6 +47,7 @@ impl Arming {
                 },
             );
         }
+
         self.sync_engine_arming(engine);
     }
 
@@ -70,6 +72,7 @@ impl Arming {
         if !storage.decides() {
             return;
         }
+
         self.reading = false;
         let began_empty = self.unverified == Some(Unverified::Empty)
             || self.disarmed.as_ref().is_some_and(|it| it.began_empty);
@@ -118,6 +121,7 @@ impl Arming {
             self.disarmed = None;
             storage.remember(StateKey::Disarmed, None::<&()>);
         }
+
         self.sync_engine_arming(engine);
     }
 
@@ -148,6 +152,7 @@ impl Arming {
         {
             return;
         }
+
         storage.remember(StateKey::Disarmed, Some(&disarmed));
         self.disarmed = Some(disarmed);
     }
@@ -160,6 +165,7 @@ impl Arming {
         if self.reading {
             return None;
         }
+
         Some(format!(
             "role changes are disarmed: {}. This takes over what they remember: {ADOPT}",
             disarmed.why
@@ -225,6 +231,7 @@ impl Arming {
             // An execution that is ending refuses the order, which is fine.
             let _ = engine.order(Subject::Execution(execution), OrderVerb::Cancel, by.clone());
         }
+
         let writer = |cluster: &str| {
             let own = found.iter().filter(|memory| memory.cluster == cluster);
             let fences = own.filter_map(|memory| memory.says.as_ref().ok()?.as_ref());
@@ -239,6 +246,7 @@ impl Arming {
                 let _ = engine.order(Subject::Obligation(id), OrderVerb::Applied, by.clone());
             }
         }
+
         lines
     }
 
@@ -268,6 +276,7 @@ impl Arming {
                  does not know",
             ));
         }
+
         let mut ahead = Ahead {
             adopted: highest,
             ..self.ahead

@@ -88,6 +88,7 @@ impl Readings {
         if config.regions[sample.region].load.is_none() {
             return;
         }
+
         let reported = self
             .0
             .entry(config.regions.name(sample.region).to_string())

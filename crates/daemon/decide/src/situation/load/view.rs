@@ -124,6 +124,7 @@ impl LoadView {
             }
             (None, None) => "no load has arrived yet".to_owned(),
         };
+
         match &self.error {
             Some(error) => format!("{load}; last error: {error}"),
             None => load,

@@ -25,6 +25,7 @@ impl Nodes {
             ..
         } = situation;
         let config = &setup.config;
+
         // Another site only shows executions, by what the leader has written.
         let follows = storage.is_connected() && !storage.decides();
         let keys = BTreeSet::from_iter(
@@ -41,6 +42,7 @@ impl Nodes {
             if !follows && !agreed.is_current() {
                 return None;
             }
+
             let Known {
                 health,
                 since,

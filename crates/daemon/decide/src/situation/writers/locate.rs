@@ -71,6 +71,7 @@ impl Writers {
         now: Now,
     ) {
         let name = &**setup.config.clusters.name(cluster);
+
         // A round that began before a promotion may still show the old writer.
         if self
             .unasked
@@ -79,6 +80,7 @@ impl Writers {
         {
             return;
         }
+
         self.unasked.remove(name);
 
         let mut writers = roles.into_iter().filter(|(_, role)| *role == Role::Writer);
@@ -102,12 +104,14 @@ impl Writers {
         if known.is_some_and(|known| known.region == region) {
             return;
         }
+
         let mut left = known.map(|known| known.left.clone()).unwrap_or_default();
         if let Some(known) = known {
             left.leave(&known.region, now.wall);
             self.relocated.push(cluster.to_owned());
             self.unexplained.insert(cluster.to_owned());
         }
+
         left.forget(|it| it == region);
 
         let writer = Writer {
@@ -146,6 +150,7 @@ impl Writers {
             if promotion.occasion == Some(Occasion::Routine) && writer.left.mark_routine(moved) {
                 storage.put_local(StateKey::Writer(cluster), writer);
             }
+
             false
         });
     }
@@ -232,6 +237,7 @@ impl Situation<'_> {
         {
             return self.writer_of(cluster);
         }
+
         let mut writers = self
             .nodes
             .of(self.setup.config.clusters.name(cluster))?
@@ -240,6 +246,7 @@ impl Situation<'_> {
         if writers.next().is_some() {
             return None;
         }
+
         self.setup.config.regions.id(region)
     }
 
@@ -261,6 +268,7 @@ impl Situation<'_> {
         if services.is_empty() && clusters.is_empty() {
             return None;
         }
+
         // A writer that was never seen is assumed to be where the clients are.
         let writes = |cluster: &ClusterId| match self.writer_of(*cluster) {
             Some(writer) => writer == region,
@@ -341,12 +349,14 @@ impl Situation<'_> {
                 format!("`{name}` in {here} takes no writes: its writer has just moved to {there}")
             });
         }
+
         if self.senses.groups[group].round.is_none() && self.writer_of(cluster) != Some(region) {
             return Some(format!(
                 "`{name}` in {here} may be a standby: no server has been asked yet since the \
                  daemon started"
             ));
         }
+
         let roles = self.roles(cluster);
         let writer = roles
             .iter()
@@ -359,6 +369,7 @@ impl Situation<'_> {
             Role::Silent if writer.is_some() => "does not answer",
             Role::Silent => return None,
         };
+
         let writer =
             writer.map(|writer| format!("; its writer is in {}", config.regions.name(writer)));
         Some(format!(
@@ -386,6 +397,7 @@ impl Situation<'_> {
         let Some(round) = &self.senses.groups[group].round else {
             return roles;
         };
+
         for (member, view) in self.setup.config.groups[group]
             .members
             .iter()
@@ -397,6 +409,7 @@ impl Situation<'_> {
                 .and_modify(|known| *known = role.max(*known))
                 .or_insert(role);
         }
+
         roles
     }
 }

@@ -98,26 +98,31 @@ impl Recorder {
             }
             Some(_) => FrameKind::Change,
         };
+
         if kind.is_whole() {
             *self = Self::default();
         }
+
         let mut body = Body::default();
         let mut redefined = IdSet::default();
         if is_reloaded || kind.is_whole() {
             body.removed = self.renumber(from.setup, &mut redefined);
         }
+
         self.note_places(from.senses);
         body.site = self.changed_site(from);
         self.add_services(from, &redefined, &mut body);
         if body == Body::default() {
             return None;
         }
+
         let body = serde_json::to_string(&body).expect("keys are strings and numbers are finite");
         if kind.is_whole() {
             self.whole_octets = body.len();
         } else {
             self.change_octets += body.len() + FRAME_OCTETS;
         }
+
         Some(Frame {
             at: from.now.wall,
             kind,
@@ -147,6 +152,7 @@ impl Recorder {
             {
                 redefined.insert(now);
             }
+
             let recorded = id
                 .and_then(|id| before[id.position()].take())
                 .unwrap_or_else(|| {
@@ -158,6 +164,7 @@ impl Recorder {
                 });
             self.services.push(recorded);
         }
+
         before
             .into_iter()
             .flatten()
@@ -179,6 +186,7 @@ impl Recorder {
         let regions = &from.setup.config.regions;
         let regions = regions.ids().map(|id| {
             let state = &from.senses.regions[id];
+
             // The text can change with every probe. The one that came with the flip is kept.
             let before = self
                 .site
@@ -212,6 +220,7 @@ impl Recorder {
         let mut decisions = Groups::new();
         let mut ttls = Groups::new();
         let mut maps = Maps::default();
+
         // The ids after those of the configuration belong to ALIAS records.
         for id in changed
             .iter()
@@ -227,12 +236,14 @@ impl Recorder {
                     body.defined.push((recorded.number, definition));
                 }
             }
+
             if redefined.contains(id) || decided.contains(id) {
                 let decision = decision(from, id);
                 if is_news(&mut recorded.decision, hash(&decision)) {
                     decisions.entry(decision).or_default().push(recorded.number);
                 }
             }
+
             let ttl = from
                 .traffic
                 .choice(id)
@@ -241,6 +252,7 @@ impl Recorder {
                 ttls.entry(ttl).or_default().push(recorded.number);
             }
         }
+
         body.decisions = decisions.into_iter().collect();
         body.ttls = ttls.into_iter().collect();
     }
@@ -397,6 +409,7 @@ impl Maps {
             };
             stable_hash(format!("{files:?} {policy:?} {:?}", audience.trees()).as_bytes())
         };
+
         policy
             .asks_where()
             .then(|| *self.0.entry(Arc::as_ptr(audience)).or_insert_with(digest))

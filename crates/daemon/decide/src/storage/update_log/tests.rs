@@ -60,6 +60,7 @@ fn accept(ledger: &mut UpdateLog, rng: &mut fastrand::Rng, format: Format) {
         };
         after.set(name, *rtype, (rng.u8(..4) > 0).then_some(updated));
     }
+
     ledger.commit(&apex, after, sets.into_iter().collect(), 0);
 }
 
@@ -88,9 +89,11 @@ fn every_transaction_leaves_the_state_after_a_whole_message() {
                 );
                 versions.push(content(leader.newest()));
             }
+
             if step >= 30 && leader.waiting() == 0 {
                 break;
             }
+
             let values = leader.next_write(1, Some(ROOM)).into_iter();
             let changes: Vec<_> = values
                 .map(|(key, value)| (key, value.map(|value| value.to_string())))
@@ -100,6 +103,7 @@ fn every_transaction_leaves_the_state_after_a_whole_message() {
                 store.remove(&key);
                 store.extend(text.map(|text| (key, text)));
             }
+
             let lookup = |key: &str| store.get(key).map(String::as_str);
             let changed = || {
                 changes
@@ -114,6 +118,7 @@ fn every_transaction_leaves_the_state_after_a_whole_message() {
             } else {
                 leader.written();
             }
+
             let stored = content(restored(&store).stored());
             assert!(
                 versions.contains(&stored),
@@ -124,6 +129,7 @@ fn every_transaction_leaves_the_state_after_a_whole_message() {
                 "seed {seed}"
             );
         }
+
         assert_eq!(leader.waiting(), 0, "seed {seed}");
     }
 }

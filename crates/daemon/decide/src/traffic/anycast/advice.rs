@@ -88,6 +88,7 @@ impl Facts<'_> {
         if let Some(withdrawal) = self.process.withdrawal() {
             return Some(withdrawal);
         }
+
         let suspended = |why: &str| Announcement::because(AdviceCause::DrainSuspended, why);
         Some(match (self.drain, self.blind, self.alone) {
             _ if !self.is_serving => Announcement::of(AdviceCause::NotServing),

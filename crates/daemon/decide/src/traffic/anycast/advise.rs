@@ -64,6 +64,7 @@ impl Anycast {
     pub(crate) fn advise(&mut self, situation: Situation<'_>, now: Now) {
         let config = &situation.setup.config;
         let drain = self.own_drain(situation.setup);
+
         // The predecessor has just used the store, so the time until the first connection says
         // nothing.
         let is_resuming = self.continues && situation.sites.is_some_and(Sites::is_connecting);
@@ -156,6 +157,7 @@ impl Anycast {
                     order.expires.map(Expiry::from)
                 }
             };
+
             if ends.take_if(|ends| ends.is_over(now)).is_some() {
                 news.push((
                     site.clone(),
@@ -164,9 +166,12 @@ impl Anycast {
                     format!("expired: {}", order.reason),
                 ));
             }
+
             known.insert(site.clone(), (order, ends));
         }
+
         self.known = Some(known);
+
         // The previous process has reported what was stored before the start.
         let mut events = Vec::new();
         if !is_first {
@@ -195,6 +200,7 @@ impl Anycast {
                 }
             }
         }
+
         events
     }
 
@@ -236,6 +242,7 @@ impl Anycast {
             };
             states.push(format!("{other} {state}"));
         }
+
         let states = if states.is_empty() {
             "there is no other site".to_owned()
         } else {
@@ -263,7 +270,9 @@ impl Anycast {
                  it, or stop its BGP speaker"
             )));
         }
+
         let even_if_last = order.what.overrides(OrderGuard::Last);
+
         // The flag has an effect even if the guard does not object, so the journal always has it.
         let reason = match self.against_draining_site(situation.setup, situation.storage, site, now)
         {
@@ -272,6 +281,7 @@ impl Anycast {
                 situation.pass(&order.what, Vec::from_iter(objection), &order.reason, now)?
             }
         };
+
         let drain = SiteOrder {
             owner: order.owner,
             reason,
@@ -285,6 +295,7 @@ impl Anycast {
             Ok(_) if even_if_last => "it stays withdrawn even if no other site is announced",
             Ok(_) => "it returns as a last resort if no other site is announced",
         };
+
         Ok((
             drain,
             format!("site {site} is drained until {}; {effect}", moment(expires)),

@@ -28,6 +28,7 @@ impl TrafficEditor<'_> {
         else {
             return;
         };
+
         sites.reread_dials();
         sites.reread_scopes(config);
         for target in sites
@@ -37,10 +38,12 @@ impl TrafficEditor<'_> {
         {
             self.take_over(oversight, publisher, StateKey::Drain(target.as_str()), now);
         }
+
         for region in config.regions.names() {
             self.take_over(oversight, publisher, StateKey::Override(region), now);
             self.take_over(oversight, publisher, StateKey::Health(region), now);
         }
+
         config
             .services
             .ids()
@@ -59,6 +62,7 @@ impl TrafficEditor<'_> {
         let Some(sites) = self.storage.sites_mut() else {
             return;
         };
+
         if sites.take_reloaded() {
             let stored = |region: &&str| sites.value_text(StateKey::Override(region)).is_some();
             let regions: Vec<&str> = config.regions.names().filter(stored).collect();
@@ -88,6 +92,7 @@ impl TrafficEditor<'_> {
         else {
             return;
         };
+
         let text = sites.value_text(key).map(str::to_owned);
         let text = text.as_deref();
         match key {
@@ -137,6 +142,7 @@ impl TrafficEditor<'_> {
         if self.traffic.override_of(id) == stored.as_ref() {
             return;
         }
+
         self.storage
             .set_local(StateKey::Override(name), stored.as_ref());
         let region = name.to_owned();
@@ -181,10 +187,12 @@ impl TrafficEditor<'_> {
         let Some(StoredDial { dial, left, .. }) = stored else {
             return;
         };
+
         let before = self.traffic.dial(id).cloned();
         if !self.traffic.take_over(config, id, dial.clone(), left) {
             return;
         }
+
         self.keep_service(id);
         let service = name.to_string();
         match (before, dial.filter(|dial| !dial.shares.is_empty())) {
@@ -213,6 +221,7 @@ impl TrafficEditor<'_> {
         if off == *self.off {
             return;
         }
+
         self.storage.set_local(StateKey::Automation, off.as_ref());
         let (owner, reason) = match &off {
             Some(off) => (Some(off.owner.clone()), off.reason.clone()),

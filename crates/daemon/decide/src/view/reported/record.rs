@@ -46,6 +46,7 @@ impl ReportedFacts {
                 },
             );
         }
+
         let refused = &mut self.refused_reloads;
         match trouble {
             Some(why) => drop(refused.insert(zone, (now.wall, why))),

@@ -109,6 +109,7 @@ impl Evacuations {
             },
             None => new,
         };
+
         let what = format!(
             "{} is ordered: {} to move, {} at a time",
             evacuation.title(),
@@ -159,6 +160,7 @@ impl Evacuations {
                 ..open
             }),
         }
+
         Ok(what)
     }
 
@@ -177,12 +179,14 @@ impl Evacuations {
         {
             return None;
         }
+
         self.reviewed = Some((now.mono, head));
         let open = self.open()?;
         let mut states = self.states(planner, open);
         if now.wall >= open.started + OVERRIDE_SPAN_MAX {
             return Some(Due::End(None));
         }
+
         if !open.is_paused && states.iter().all(StepState::is_final) {
             let drains = open.goal != Goal::Return
                 && states.iter().all(|it| *it == StepState::Moved)
@@ -194,9 +198,11 @@ impl Evacuations {
             };
             return Some(Due::End(order.map(|it| open.signed(it))));
         }
+
         if planner.situation.obstacle_to_steps(open).is_some() {
             return None;
         }
+
         for (&at, _) in self
             .refusals
             .iter()
@@ -206,6 +212,7 @@ impl Evacuations {
                 states[at] = planner.observe(open, &open.steps[at]);
             }
         }
+
         let start = |at: usize| {
             (
                 at,
@@ -213,6 +220,7 @@ impl Evacuations {
                 mark(open, &open.steps[at]),
             )
         };
+
         Some(Due::Steps(
             open.next(&states).into_iter().map(start).collect(),
         ))
@@ -243,6 +251,7 @@ impl Evacuations {
         let Some(open) = self.open().cloned() else {
             return;
         };
+
         let states = self.states(planner, &open);
         let failed = open
             .steps
@@ -273,6 +282,7 @@ impl Evacuations {
                 ),
             ),
         };
+
         self.finish(planner, open, state, result, now);
     }
 
@@ -322,6 +332,7 @@ impl Evacuations {
                     (progress, owner, reason)
                 }
             };
+
             outputs.push(Output::Event(Event::Sites {
                 what: SitesEvent::Evacuation,
                 description: format!("{what} ({owner}: {reason})"),
@@ -335,6 +346,7 @@ impl Evacuations {
                 },
             );
         }
+
         outputs
     }
 
@@ -355,6 +367,7 @@ impl Evacuations {
     /// The last evacuation of each region, the oldest first.
     pub fn views(&self, planner: Planner<'_>) -> Vec<EvacuationView> {
         let situation = planner.situation;
+
         // A change of leader takes seconds, and needs no operator.
         let older = situation.sites.and_then(|it| {
             it.site_without_evacuations()
@@ -369,6 +382,7 @@ impl Evacuations {
                 }
             })
         };
+
         let mut views = Vec::from_iter(
             self.stored
                 .iter()
@@ -453,11 +467,13 @@ impl Planner<'_> {
                 StepState::Pending
             };
         }
+
         match engine.open_of(&step.name) {
             Some((id, true)) => return StepState::Waiting(id.to_string()),
             _ if engine.runs(&step.name) => return StepState::Running,
             _ => {}
         }
+
         let ends = config
             .regions
             .id(&step.to)
@@ -468,6 +484,7 @@ impl Planner<'_> {
                 "the workflow or one of its regions was removed from the configuration".to_owned(),
             );
         };
+
         match engine
             .last_ended(&step.name)
             .filter(|it| it.id.number() >= Some(evacuation.first_index))

@@ -36,6 +36,7 @@ impl Evacuations {
         else {
             return Err(RefusedKind::Invalid.because("the order begins no evacuation"));
         };
+
         let config = &situation.setup.config;
         let id = situation.region(&region)?;
         if !(1..=EXECUTIONS_MAX).contains(&(parallel as usize)) {
@@ -43,6 +44,7 @@ impl Evacuations {
                 "`--parallel` must be between 1 and {EXECUTIONS_MAX}"
             )));
         }
+
         if let Some(open) = self.open().filter(|it| !it.is_like(&region, &goal)) {
             return Err(Refused::conflict(format!(
                 "{} is not over: {}, or run `pointsman evacuation cancel {} --reason \"…\"`",
@@ -55,6 +57,7 @@ impl Evacuations {
                 open.region
             )));
         }
+
         // What has left long ago may be elsewhere for other reasons by now.
         let earlier = self.stored.get(&region).filter(|it| {
             !matches!(goal, Goal::DrainFor(_))
@@ -82,6 +85,7 @@ impl Evacuations {
                         &Vec::from_iter(config.clusters.names()),
                     ))
                 };
+
                 let clusters = [config.clusters.id(name).ok_or_else(unknown)?].into();
                 let staying = situation.staying_of(
                     Staying {
@@ -98,9 +102,11 @@ impl Evacuations {
                         "no workflow has anything of `{name}` to move out of {region}"
                     )));
                 }
+
                 steps
             }
         };
+
         let evacuation = Evacuation {
             region,
             goal,
@@ -121,6 +127,7 @@ impl Evacuations {
                 "the moves have changed since your permissions were checked: give the order again",
             ));
         }
+
         situation
             .check_evacuation(&evacuation, now)
             .map(|()| evacuation)
@@ -148,12 +155,14 @@ impl Situation<'_> {
         {
             return Err(RefusedKind::Unavailable.because(why));
         }
+
         if self.sites.is_some() && serde_json::json!(evacuation).to_string().len() > OCTETS_MAX {
             return Err(RefusedKind::Invalid.because(
                 "the list of moves is too long for etcd: \
                  first move some services with `pointsman database move`",
             ));
         }
+
         // The moves may end the objections of the drain's guards, so those apply only at the end.
         let drain = if evacuation.goal == Goal::Return {
             None
@@ -213,6 +222,7 @@ impl Situation<'_> {
                 dial.map_or_else(|| [(step.from.clone(), 100)].into(), |it| it.shares.clone()),
             );
         }
+
         Ok(steps)
     }
 
@@ -246,9 +256,11 @@ impl Situation<'_> {
                 now,
             )?);
         }
+
         for shares in steps.iter_mut().filter_map(|it| it.shares.as_mut()) {
             *shares = [(config.regions.name(home).to_string(), 100)].into();
         }
+
         let dials = departed
             .dials
             .iter()
@@ -335,6 +347,7 @@ fn linked(
         let Some(&first) = fleet[workflow].shared.first() else {
             continue;
         };
+
         if !groups.contains_key(&first) {
             groups.extend(
                 fleet
@@ -343,7 +356,9 @@ fn linked(
                     .map(|it| (it, first)),
             );
         }
+
         steps[at].group = Some(config.clusters.name(groups[&first]).to_string());
     }
+
     EvacuationStep::sorted(steps)
 }

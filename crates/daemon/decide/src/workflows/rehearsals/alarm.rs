@@ -77,6 +77,7 @@ impl RehearsalAlarm {
         if now.mono < self.next_review || setup.config.channels.is_empty() {
             return Vec::new();
         }
+
         self.next_review = now.mono + REVIEW_EVERY;
         let (worse, better) = self.lasting_changes(results, now.mono);
         if !storage.decides() || (worse.is_empty() && better.is_empty()) {
@@ -93,6 +94,7 @@ impl RehearsalAlarm {
                 .flat_map(|it| it.incidents);
             incidents.for_each(|incident| ended.entry(incident).or_default().push(workflow));
         }
+
         for (incident, workflows) in ended {
             let is_settled = !self
                 .notified
@@ -132,6 +134,7 @@ impl RehearsalAlarm {
                 },
             );
         }
+
         if !worse.is_empty() {
             let message = format!(
                 "Clients of {} are at risk in the next outage.{}\n\
@@ -141,6 +144,7 @@ impl RehearsalAlarm {
             );
             notices.push(Notice::new(&incident, "raised", &message, false).stored());
         }
+
         storage.remember(KEY, Some(&self.notified).filter(|it| !it.is_empty()));
         notices
     }
@@ -168,6 +172,7 @@ impl RehearsalAlarm {
             {
                 self.unattended.insert(workflow.clone());
             }
+
             let normal = if self.unattended.contains(workflow) {
                 Survival::Recovers
             } else {
@@ -188,6 +193,7 @@ impl RehearsalAlarm {
                 (Some(_), _) => WORSE_FOR,
                 (None, Some(_)) => BETTER_FOR,
             };
+
             let since = earlier
                 .get(workflow)
                 .filter(|(before, _)| *before == wait)
@@ -199,6 +205,7 @@ impl RehearsalAlarm {
                 None => better.push(workflow.clone()),
             }
         }
+
         (worse, better)
     }
 }

@@ -55,6 +55,7 @@ impl Published {
             all.iter()
                 .for_each(|it| alike.entry(it).or_default().push(workflow.clone()));
         }
+
         let mut alike = Vec::from_iter(alike);
         let mut size = 0;
         alike.sort_by_key(|(it, _)| std::cmp::Reverse(it.result));
@@ -115,6 +116,7 @@ impl SiteFacts {
                 .or(storage.storeless())
                 .map(|why| format!("the store fails: {why}")),
         };
+
         let listeners = reported
             .listener_faults()
             .iter()
@@ -186,6 +188,7 @@ impl SiteFacts {
                 }
             }
         }
+
         let published = serde_json::json!(Published::new(&own, &self.faults))
             .to_string()
             .into();
@@ -220,6 +223,7 @@ impl SiteFacts {
                             writer_of: None,
                         }],
                     };
+
                     let each = losses
                         .into_iter()
                         .map(|lost| self.at_all_sites(config, &leaders, &workflow.name, lost));
@@ -246,6 +250,7 @@ impl SiteFacts {
                     .get(site)
                     .is_some_and(|it| **config.regions.name(*it) == lost.region)
         };
+
         let survivors = leaders.iter().filter(|(site, _)| !is_lost(site));
         let (sites, results): (Vec<&str>, Vec<Rehearsal>) = survivors
             .map(|(site, all)| {
@@ -277,6 +282,7 @@ impl SiteFacts {
                 ..Rehearsal::new(lost, Survival::Fails, why)
             };
         };
+
         let affected = Vec::from_iter(
             sites
                 .iter()
@@ -290,14 +296,17 @@ impl SiteFacts {
         {
             worst.why += &format!(" (with {} as the leader site)", affected.join(" or "));
         }
+
         if let Some((result, why)) = self.votes.get(&lost.region) {
             worst.limit_to(*result, why);
         }
+
         // A site may be in the region, or on the host, although the configuration does not say so.
         if let (Some(seconds), Some(etcd)) = (&mut worst.within_seconds, &config.store.etcd) {
             *seconds += (etcd.lease + TAKEOVER).as_secs();
             worst.trusted.push("etcd keeps its quorum".to_owned());
         }
+
         worst
     }
 }

@@ -96,6 +96,7 @@ impl World {
                     None => drop(self.store.remove(&key)),
                 }
             }
+
             self.daemon.stored(1, self.now);
         }
     }
@@ -126,6 +127,7 @@ impl World {
         let (Drawn::Sets(variant), _) = answers.draw(&client, &mut Rng::with_seed(1)) else {
             return None;
         };
+
         let mut addresses = Vec::new();
         for (_, set) in variant.sets() {
             let rdatas = set
@@ -133,6 +135,7 @@ impl World {
                 .filter_map(|(at, len)| address(&set.records[at..at + len]));
             addresses.extend(rdatas.map(|address| address.to_string()));
         }
+
         Some((addresses.join(" "), answers.ttl()))
     }
 
@@ -204,6 +207,7 @@ fn answers_follow_the_target_for_no_longer_than_its_ttl() {
     let mut world = World::new(ONE);
     assert_eq!(world.due(), ["east.cloud.test.", "shop.cloud.test."]);
     assert!(!world.daemon.aliases().has_asked_for_aliases());
+
     // A region without an address has no records, so clients get the address of another region.
     assert_eq!(
         world.answered("www.x.test"),
@@ -215,6 +219,7 @@ fn answers_follow_the_target_for_no_longer_than_its_ttl() {
     assert!(world.daemon.aliases().has_asked_for_aliases() && world.due().is_empty());
     let (addresses, ttl) = world.answered("www.x.test").unwrap();
     assert_eq!(addresses, "192.0.2.8 192.0.2.9");
+
     // The target is resolved again after 30 s, and every answer given before then expires by 60 s.
     assert!((20..=30).contains(&ttl), "{ttl}");
     let (addresses, ttl) = world.answered("x.test").unwrap();
@@ -223,6 +228,7 @@ fn answers_follow_the_target_for_no_longer_than_its_ttl() {
     assert!(world.due().is_empty());
     world.after(1);
     assert_eq!(world.due(), ["east.cloud.test."]);
+
     // The resolver still has it in its cache.
     world.resolved("east.cloud.test", v4("192.0.2.8 192.0.2.9", 30));
     assert_eq!(world.answered("www.x.test").unwrap().1, 11);
@@ -243,6 +249,7 @@ fn one_family_may_be_missing_or_fail_alone() {
         world.answered("www.x.test").unwrap().0,
         "192.0.2.9 2001:db8::9"
     );
+
     // Some servers of load balancers do not answer for AAAA: what is known stays.
     world.after(70);
     world.resolved("east.cloud.test", [one.clone(), timeout()[1].clone()]);
@@ -270,7 +277,9 @@ fn the_last_addresses_stay_while_lookups_fail() {
             "{ttl}"
         );
     }
+
     assert_eq!(world.state("east.cloud.test"), AliasState::Stale);
+
     // The next process starts from them, and a target that is not configured any more is forgotten.
     world.restart(ONE);
     assert_eq!(
@@ -288,6 +297,7 @@ fn the_last_addresses_stay_while_lookups_fail() {
 #[test]
 fn a_region_whose_target_is_gone_is_left_and_regained() {
     let mut world = World::new(BOTH);
+
     // Serving only the TXT record of a region would tell clients that there is no address.
     assert_eq!(world.answered("www.x.test"), None);
     world.resolved("east.cloud.test", v4("192.0.2.1", 60));
@@ -303,6 +313,7 @@ fn a_region_whose_target_is_gone_is_left_and_regained() {
         );
         world.after(5);
     }
+
     // Another target is resolved to test whether the resolver works at all.
     assert!(world.due().contains(&"west.cloud.test.".to_owned()));
     world.resolved("east.cloud.test", nothing());
@@ -317,6 +328,7 @@ fn a_region_whose_target_is_gone_is_left_and_regained() {
     assert_eq!(world.answered("www.x.test").unwrap().0, "192.0.2.2");
     let is_gone = |event: &Event| matches!(event, Event::Alias { target, state: AliasState::Gone, .. } if target == "east.cloud.test.");
     assert!(world.events.iter().any(is_gone), "{:?}", world.events);
+
     // With the other one gone too, the last known addresses are better than none.
     world.now = world.now.after(Duration::from_secs(31));
     world.resolved("west.cloud.test", nothing());
@@ -343,6 +355,7 @@ fn a_resolver_that_finds_nothing_moves_no_clients() {
         world.resolved("east.cloud.test", nothing());
         world.resolved("shop.cloud.test", nothing());
     }
+
     assert_eq!(world.answered("www.x.test").unwrap().0, "192.0.2.1");
     assert_eq!(world.answered("x.test").unwrap().0, "192.0.2.7");
     assert_eq!(world.state("east.cloud.test"), AliasState::Stale);

@@ -112,6 +112,7 @@ impl Primary {
         if let Some(table) = self.daemon.conclude(self.now).publish {
             self.table = table;
         }
+
         loop {
             let aftermath = self.daemon.aftermath(self.now);
             self.events.extend(aftermath.events);
@@ -122,6 +123,7 @@ impl Primary {
                     None => drop(self.store.remove(&key)),
                 }
             }
+
             self.daemon.stored(1, self.now);
         }
     }
@@ -161,6 +163,7 @@ impl Primary {
         } else {
             OrderKind::Release { region }
         };
+
         let order = Order {
             owner: "a test".to_owned(),
             reason: "a test".to_owned(),
@@ -272,11 +275,14 @@ fn only_a_changed_answer_creates_a_version() {
         ttls.insert(primary.table.answers(service).unwrap().ttl());
         assert_eq!(primary.zone().serial, serial);
     }
+
     assert!(ttls.len() > 1, "{ttls:?}");
+
     // Nor does a restart make a new version, whatever the TTL is then.
     let setup = Arc::clone(primary.daemon.setup());
     primary.restart(Arc::clone(&setup), true);
     assert_eq!(primary.zone().serial, serial);
+
     // After a crash, serials that may have been published are skipped.
     primary.restart(setup, false);
     assert!(primary.zone().serial.is_newer_than(serial.plus(60)));
@@ -313,6 +319,7 @@ impl Secondary {
             },
             None => ours.clone(),
         };
+
         let texts = |records: &BTreeSet<Vec<u8>>| {
             lines(&records.iter().flatten().copied().collect::<Vec<_>>())
         };
@@ -339,6 +346,7 @@ fn incremental_transfers_always_yield_the_newest_version() {
         let mut serial = 100;
         let mut now = hosts(&mut rng);
         let mut secondaries: [Secondary; 4] = Default::default();
+
         // One secondary comes from another primary, which published other records under this
         // serial.
         let other = Primary::start(setup(KEPT, "servfail", serial, &hosts(&mut rng), None));
@@ -350,6 +358,7 @@ fn incremental_transfers_always_yield_the_newest_version() {
             if rng.u8(0..3) > 0 {
                 now = hosts(&mut rng);
             }
+
             serial = match rng.u8(0..8) {
                 0 | 1 => serial,
                 2 => serial - rng.u32(1..3),
@@ -358,6 +367,7 @@ fn incremental_transfers_always_yield_the_newest_version() {
             if rng.u8(0..12) == 0 {
                 rules = if rules == KEPT { COUNTED } else { KEPT };
             }
+
             let how = rng.u8(0..10);
             story.push(format!("{serial} {now} {rules} {how}"));
             match how {
@@ -368,6 +378,7 @@ fn incremental_transfers_always_yield_the_newest_version() {
                 }
                 _ => primary.reload(|before| setup(rules, "servfail", serial, &now, Some(before))),
             }
+
             differences += usize::from(!primary.zone().history.is_empty());
             for secondary in secondaries.iter_mut().filter(|_| rng.bool()) {
                 secondary.refresh(&primary, &story);
@@ -382,6 +393,7 @@ fn incremental_transfers_always_yield_the_newest_version() {
             }
         }
     }
+
     assert!(differences > 200, "{differences}");
 }
 
@@ -402,8 +414,10 @@ fn an_old_serial_for_new_contents_is_reported() {
             "{problems:?}"
         );
     }
+
     primary.restart(version(6, "c"), true);
     assert!(primary.problems().is_empty());
+
     // After a restart with the same contents under the same serial, the next difference may start
     // there.
     primary.reload(|before| setup(KEPT, "servfail", 7, "d", Some(before)));

@@ -41,6 +41,7 @@ impl VersionedZone {
         if self.pending.is_none() && !self.follows_services() && !shared_has_changed {
             return (false, None);
         }
+
         let dynamic = if self.follows_services() {
             image.dynamic_records(number, given)
         } else {
@@ -67,6 +68,7 @@ impl VersionedZone {
         else {
             return (false, None);
         };
+
         let old = Arc::clone(&self.state);
         let before = self.published;
         let serial = serial_of(&soa).unwrap_or_default();
@@ -106,11 +108,13 @@ impl VersionedZone {
             }
             return (true, None);
         }
+
         if soa == old.soa && change == ZoneDifference::None {
             // Only the permission to fetch the zone may have changed.
             self.published.digest = digest;
             return (digest != before.digest, None);
         }
+
         let state = Arc::make_mut(&mut self.state);
         *state = ZoneState {
             withheld: state.withheld.take(),
@@ -125,11 +129,13 @@ impl VersionedZone {
             epoch: None,
         };
         let records = change_counts(&change);
+
         // A difference starts from the records that all servers have under the old serial (RFC 1995
         // §4).
         if before.sealed && self.published.sealed {
             state.history = Arc::new(extended(&old, state, change));
         }
+
         let is_stale = digest != 0 && !serial.is_newer_than(old.serial);
         let problem = is_stale.then(|| stale(serial, old.serial));
         (
@@ -172,6 +178,7 @@ impl VersionedZone {
             if !same {
                 next.serial = next_after(next.ceiling);
             }
+
             next.digest = digest;
             next.sealed = false;
             next.ceiling = next.serial.plus(SERIALS_RESERVED);
@@ -181,6 +188,7 @@ impl VersionedZone {
                 Some(version_event(&self.state, None, None, None, false)),
             );
         }
+
         let (mut deleted, mut added) = difference(&old.dynamic, &dynamic);
         let mut is_whole = false;
         if let Some(pending) = &pending {
@@ -196,11 +204,13 @@ impl VersionedZone {
                 ZoneDifference::Whole => is_whole = true,
             }
         }
+
         let soa_differs = soa_with_serial(&soa, old.serial) != old.soa;
         let same = deleted.is_empty() && added.is_empty() && !is_whole && !soa_differs;
         if same && !wanted.is_newer_than(old.serial) {
             return (false, None);
         }
+
         // An update has got its serial when it was accepted.
         let is_numbered = pending.as_ref().is_some_and(|pending| pending.by_update)
             && wanted.is_newer_than(old.serial);
@@ -213,6 +223,7 @@ impl VersionedZone {
         if next.serial.is_newer_than(next.ceiling) {
             next.ceiling = next.serial.plus(SERIALS_RESERVED);
         }
+
         next.digest = match &pending {
             Some(pending) => whole(pending.digest, &soa, &dynamic),
             None => next

@@ -165,6 +165,7 @@ impl Updater<'_> {
             .ok()
             .and_then(|name| image.zone(name.as_wire()));
         let file = number.and_then(|number| Some((number, config.zones.get(usize::from(number))?)));
+
         // The site that took the message has the zone, so the client should try again after the
         // reloads.
         let (
@@ -193,6 +194,7 @@ impl Updater<'_> {
                 format!("site {primary} takes the updates of {apex}"),
             ));
         }
+
         let format = self
             .format_for_updates()
             .map_err(|why| refusal(Rcode::SERVFAIL, why))?;
@@ -202,12 +204,14 @@ impl Updater<'_> {
                 "the leader site has no shared state; see `pointsman status`",
             ));
         }
+
         if image.is_vacant(apex.as_wire()) {
             return Err(refusal(
                 Rcode::SERVFAIL,
                 format!("{apex} could not be loaded"),
             ));
         }
+
         let request = from_base64(message)
             .ok_or(Rcode::FORMERR)
             .and_then(|octets| UpdateMessage::read(&octets));
@@ -229,6 +233,7 @@ impl Updater<'_> {
                 given: self.given_at(name),
             }
         };
+
         let types = |name: &Name| {
             known(name)
                 .sets
@@ -237,9 +242,11 @@ impl Updater<'_> {
                 .chain(draft.withheld(name.as_wire()))
                 .collect()
         };
+
         if let Some(why) = refused(rules, apex, sender, &request, &types) {
             return Err(refusal(Rcode::REFUSED, why));
         }
+
         // A bug in the library that evaluates the update must not crash the daemon.
         let changes = catch_unwind(AssertUnwindSafe(|| {
             (self.setup.evaluate_update)(apex, &request, &known)
@@ -248,6 +255,7 @@ impl Updater<'_> {
             .unwrap_or(Err(Rcode::SERVFAIL))
             .map_err(|rcode| refusal(rcode, meaning(rcode)))?;
         let by: Arc<str> = sender.to_string().into();
+
         // A client that cleans up must not leave a withheld set behind, which would return with the
         // next edit of the file.
         for deletion in request.deletions() {
@@ -261,6 +269,7 @@ impl Updater<'_> {
                 }
             }
         }
+
         let wanted = changes.iter().find_map(|(_, set)| set.serial());
         let of_file = image
             .file_sets(number, apex.as_wire())
@@ -276,6 +285,7 @@ impl Updater<'_> {
             );
             return Err(refusal(Rcode::REFUSED, why));
         }
+
         for (name, set) in changes {
             draft.change(
                 name.as_wire(),
@@ -286,9 +296,11 @@ impl Updater<'_> {
                 },
             );
         }
+
         if draft.touched.is_empty() {
             return Ok(Vec::new());
         }
+
         let sets = draft.touched.iter().flat_map(|(name, types)| {
             types
                 .iter()
@@ -298,10 +310,12 @@ impl Updater<'_> {
         if let Some(why) = draft.conflict().or_else(|| self.broken_alias(&draft, apex)) {
             return Err(refusal(Rcode::REFUSED, why));
         }
+
         let warnings = hidden_wildcards(&draft);
         if (draft.before.format, format) == (Format::OneValue, Format::KeyPerSet) {
             drop_needless_deletions(&mut draft);
         }
+
         self.check_limits(&draft, apex)
             .map_err(|why| refusal(Rcode::REFUSED, why))?;
         let serial =
@@ -340,6 +354,7 @@ impl Updater<'_> {
         let rtype = rtype.map(known).transpose()?;
         let format = self.format_for_updates()?;
         let image = Arc::clone(self.publisher.image());
+
         // The updates of a zone that is no longer configured stay stored, and can be removed too.
         let number = image.zone(apex.as_wire()).unwrap_or(u16::MAX);
         let stored = self
@@ -357,12 +372,14 @@ impl Updater<'_> {
             ),
             None => Box::new(stored.iter()),
         };
+
         let sets = sets.map(|(name, updated)| (name, updated.set.rtype));
         let mut sets = sets.filter(|(_, other)| rtype.is_none_or(|rtype| rtype == *other));
         let gone: Vec<(&[u8], RecordType)> = sets.by_ref().take(RESET_MAX).collect();
         if gone.is_empty() {
             return Err(format!("no update has set such a record in {apex}"));
         }
+
         let mut serial = self.newest_serial(number, &apex);
         for sets in gone.chunks(RESET_COMMIT_MAX) {
             let mut draft = self.draft(&image, number, &apex, format, now);
@@ -375,6 +392,7 @@ impl Updater<'_> {
             draft.after.serial = serial;
             self.commit(&apex, &draft);
         }
+
         let event = Event::ZoneUpdated {
             zone: apex.to_string(),
             by: owner,
@@ -435,17 +453,20 @@ impl Updater<'_> {
         if let Some(why) = self.storage.store_trouble().or(self.storage.storeless()) {
             return Err(format!("the update cannot be stored: {why}"));
         }
+
         if self.updates.waiting() >= WAITING_MAX {
             return Err(format!(
                 "overload: {WAITING_MAX} updates are waiting for the store"
             ));
         }
+
         let Some(sites) = self.storage.sites() else {
             return Ok(Format::KeyPerSet);
         };
         if sites.all_read_set_keys(&self.setup.config.sites) {
             return Ok(Format::KeyPerSet);
         }
+
         if self
             .updates
             .newest()
@@ -454,6 +475,7 @@ impl Updater<'_> {
         {
             return Ok(Format::OneValue);
         }
+
         match sites.outdated_sites() {
             outdated if outdated.is_empty() => Ok(Format::KeyPerSet),
             outdated => Err(format!(
@@ -490,6 +512,7 @@ impl Updater<'_> {
         let Some(service) = self.setup.service_named(name) else {
             return Vec::new();
         };
+
         let service = self
             .aliases
             .given(self.setup, self.traffic, service)
@@ -501,6 +524,7 @@ impl Updater<'_> {
             records.sort_unstable();
             records.dedup();
         }
+
         sets.into_iter()
             .map(|(rtype, records)| Rrset {
                 rtype,
@@ -526,6 +550,7 @@ impl Updater<'_> {
         if !adds_alias && !may_have_targets {
             return None;
         }
+
         let before = self.publisher.image().with_updates(newest);
         let mut updates = newest.clone();
         updates.set(apex.as_wire(), Some(draft.after.clone()));
@@ -572,11 +597,13 @@ impl Updater<'_> {
                 max.octets >> 20
             ));
         }
+
         if !self.storage.is_shared()
             || UpdateLog::listed_octets(&draft.after, &draft.keys()) <= VALUE_OCTETS_MAX
         {
             return Ok(());
         }
+
         Err(match draft.after.format {
             Format::KeyPerSet => {
                 "the sets that one message changes take at most 1 MiB as text: split the update \
@@ -616,11 +643,13 @@ fn hidden_wildcards(draft: &Draft<'_>) -> Vec<Event> {
             .iter()
             .any(|updated| !updated.set.records.is_empty())
     };
+
     let hidden = draft.touched.keys().filter(has_records).filter_map(|name| {
         let parent = pointsman_wire::parent(name)?;
         let Found::Node(node) = draft.image.locate(parent, false) else {
             return None;
         };
+
         (node.name() != parent && draft.image.service_at(&node).is_some()).then(|| {
             Event::WildcardHidden {
                 name: ShowName(name).to_string(),

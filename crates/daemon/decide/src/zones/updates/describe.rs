@@ -15,6 +15,7 @@ pub fn conflicts(image: &Image, zone: u16) -> Vec<String> {
     let Some(apex) = image.apexes().nth(zone.into()).map(ShowName) else {
         return Vec::new();
     };
+
     let each = image.conflicts(zone).map(|(name, conflict)| {
         let name = ShowName(name);
         let rtype = conflict.rtype;
@@ -36,6 +37,7 @@ pub fn conflicts(image: &Image, zone: u16) -> Vec<String> {
             "updates conflict at {names} names of {apex}; `pointsman zone export {apex}` lists all"
         );
     }
+
     lines
 }
 
@@ -50,6 +52,7 @@ pub fn overridden(image: &Image, zone: u16) -> Vec<String> {
     else {
         return Vec::new();
     };
+
     let differs = |(name, updated): &(&[u8], &UpdatedSet)| {
         let rtype = updated.set.rtype;
         let file = image
@@ -64,6 +67,7 @@ pub fn overridden(image: &Image, zone: u16) -> Vec<String> {
                 .any(|set| set.is_equivalent(&file))
         })
     };
+
     let mut sets = updates.iter().filter(differs);
     let each = sets
         .by_ref()
@@ -105,6 +109,7 @@ pub fn zone_text(table: &Table, name: &str) -> Result<String, String> {
             "this site lacks the updates or the keys of `{name}`: export it at another site"
         ));
     }
+
     let soa = soa_with_serial(&image.soa(zone), table.serial(zone).unwrap_or_default());
     let mut text: String = lines(&soa)
         .into_iter()
@@ -133,6 +138,7 @@ pub fn zone_text(table: &Table, name: &str) -> Result<String, String> {
             set.rtype
         ));
     }
+
     notes.sort_unstable();
     text.extend(notes);
     for (name, conflict) in image.conflicts(zone) {
@@ -166,5 +172,6 @@ pub fn zone_text(table: &Table, name: &str) -> Result<String, String> {
             );
         }
     }
+
     Ok(text)
 }

@@ -45,6 +45,7 @@ pub fn read_updates(state: &[(String, String)]) -> Result<Updates, String> {
     } else {
         UpdateLog::restore(state.iter().map(|(key, text)| (key.as_str(), text.into())))
     };
+
     unreadable.map_or_else(|| Ok(ledger.stored().clone()), Err)
 }
 

@@ -41,6 +41,7 @@ impl<S: Server> Attempt<'_, S> {
     ) -> CallResult<()> {
         terms.took_over = self.standby_cut(id).await?;
         pointsman_log::info!(region = self.task.op.region, "promoting");
+
         // The request may take effect even if this future is dropped.
         self.report
             .leave_request(Some(terms.request(RequestState::Unconfirmed)));
@@ -91,13 +92,16 @@ impl<S: Server> Attempt<'_, S> {
                 Err(failure) if !matches!(failure, Outcome::Stale { .. }) => failure,
                 ended => return ended,
             };
+
             // A writer that has returned sends the replica commits that were taken for lost.
             if let Some(id) = promotion::candidate(self.survey.snapshot(), &self.request())
                 && let Ok(cut) = self.standby_cut(id).await
             {
                 terms.took_over = cut;
             }
+
             self.report.leave_request(Some(terms.request(state)));
+
             // An open session would delay the restart.
             self.survey.close();
             if until.sleep(OBSERVE_EVERY).await.is_err() || self.is_resolved() {
@@ -106,6 +110,7 @@ impl<S: Server> Attempt<'_, S> {
                     failure.kind_and_text().1
                 )));
             }
+
             self.done.clear();
             self.fenced.clear();
             self.survey = Survey::open(self.task, |_| false).await;
@@ -134,6 +139,7 @@ impl<S: Server> Attempt<'_, S> {
                 }
                 self.done.push(step.clone());
             }
+
             if plan.writer.is_some() {
                 return self.report.finished(&plan, self.survey.snapshot());
             }

@@ -48,6 +48,7 @@ impl<S: Server> Attempt<'_, S> {
                         .demoted
                         .take_if(|_| matches!(outcome, Outcome::NotApplied { .. }));
                 })?;
+
                 // The server is about to stop answering, and will not return as the primary that it
                 // was.
                 self.fenced.retain(|(fenced, _)| *fenced != id);
@@ -57,6 +58,7 @@ impl<S: Server> Attempt<'_, S> {
                 self.remark_on(id, change, result);
             }
         }
+
         Ok(())
     }
 
@@ -107,6 +109,7 @@ impl<S: Server> Attempt<'_, S> {
             self.survey.retry(Depth::State).await;
             return Ok(());
         }
+
         Err(if self.task.call.act == Act::Observe {
             unknown(why)
         } else {

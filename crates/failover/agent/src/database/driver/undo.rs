@@ -29,9 +29,11 @@ impl<'a, S: Server> Attempt<'a, S> {
         } else {
             self.survey.continue_as(task).await;
         }
+
         if let Some(id) = self.report.retired {
             self.resume(task, id, was_interrupted).await?;
         }
+
         promotion::give_back(self.survey.snapshot(), &self.request())?;
         let servers: Vec<ServerId> = self
             .survey
@@ -47,6 +49,7 @@ impl<'a, S: Server> Attempt<'a, S> {
                 .await
                 .map_err(|Late| UNDO_TIMED_OUT)?;
         }
+
         self.survey
             .refresh(if task.op.is_managed() {
                 Depth::Defects
@@ -58,6 +61,7 @@ impl<'a, S: Server> Attempt<'a, S> {
         if !servers.iter().all(|id| self.survey.is_locked(*id)) {
             return Err("a session has ended meanwhile".to_owned());
         }
+
         let entry = Entry {
             number: None,
             owed: None,
@@ -90,6 +94,7 @@ impl<'a, S: Server> Attempt<'a, S> {
         let Some((id, _)) = snapshot.absent().next() else {
             return;
         };
+
         if promotion::may_resume(snapshot, &self.request(), id).is_ok()
             && self.survey.hosts.has_retired(self.task, id).await
         {
@@ -125,9 +130,11 @@ impl<'a, S: Server> Attempt<'a, S> {
         if !others.iter().all(|id| self.survey.is_locked(*id)) {
             return Err("a session has ended meanwhile".to_owned());
         }
+
         self.survey.hosts.resume(task, id).await?;
         self.report.retired = None;
         self.report.retirement = None;
+
         // The first observation only ends the session that the shutdown has broken.
         self.survey.refresh(Depth::State).await;
         while self.survey.snapshot().state(id).is_none()
@@ -135,6 +142,7 @@ impl<'a, S: Server> Attempt<'a, S> {
         {
             self.survey.retry(Depth::State).await;
         }
+
         Ok(())
     }
 
@@ -154,6 +162,7 @@ impl<'a, S: Server> Attempt<'a, S> {
                 }
             }
         }
+
         Ok(())
     }
 }

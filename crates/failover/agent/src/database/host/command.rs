@@ -20,6 +20,7 @@ pub(in crate::database) async fn run(
     let Some((name, arguments)) = command.split_first() else {
         return Ok(String::new());
     };
+
     let limit = deadline.left();
     match program::run_for(OUTPUT_BYTES_MAX, name, arguments, variable, deadline).await {
         Ok(ended) if ended.status.is_some_and(|status| status.success()) => Ok(ended.stdout),

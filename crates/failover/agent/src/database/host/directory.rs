@@ -75,6 +75,7 @@ impl<'a, L: Layout> Directory<'a, L> {
                 layout: PhantomData,
             })
         };
+
         Ok(tokio::task::spawn_blocking(run).await?)
     }
 
@@ -97,33 +98,39 @@ impl<'a, L: Layout> Directory<'a, L> {
                 "is a symbolic link: configure the directory that it points to",
             );
         }
+
         if !self.data.join(L::MARKER).exists() {
             return refuse(
                 self.data,
                 &format!("is not a readable data directory of {}", L::PRODUCT),
             );
         }
+
         if data.uid() != rustix::process::geteuid().as_raw() {
             return refuse(
                 self.data,
                 "belongs to another user: run the agent as that user",
             );
         }
+
         if above.dev() != data.dev() {
             return refuse(
                 self.data,
                 "is a mount point, which cannot be renamed: move the data into a subdirectory",
             );
         }
+
         if work.dev() != data.dev() {
             return refuse(self.work, "is not on the file system of the data directory");
         }
+
         for path in [self.work, parent] {
             at(
                 path,
                 rustix::fs::access(path, rustix::fs::Access::WRITE_OK).map_err(io::Error::from),
             )?;
         }
+
         Ok(())
     }
 
@@ -160,6 +167,7 @@ impl<'a, L: Layout> Directory<'a, L> {
                  that `pointsman status` lists with `pointsman agent discard`"
             )));
         }
+
         Ok(())
     }
 
@@ -204,11 +212,13 @@ impl<'a, L: Layout> Directory<'a, L> {
         if L::is_in_use(self.data) {
             return started();
         }
+
         at(self.data, swap().map_err(io::Error::from))?;
         if L::is_in_use(other) {
             at(self.data, swap().map_err(io::Error::from))?;
             return started();
         }
+
         sync(self.work)?;
         sync(self.data.parent().unwrap_or(self.data))
     }
@@ -233,6 +243,7 @@ impl<'a, L: Layout> Directory<'a, L> {
                 )?;
             }
         }
+
         at(
             to,
             fs::set_permissions(to, fs::metadata(self.data)?.permissions()),
@@ -267,6 +278,7 @@ pub(in crate::database) fn readable(directory: &Path) -> io::Result<()> {
         let (path, Ok(kind)) = (entry.path(), entry.file_type()) else {
             continue;
         };
+
         if !kind.is_symlink()
             && rustix::fs::access(&path, rustix::fs::Access::READ_OK)
                 == Err(rustix::io::Errno::ACCESS)
@@ -277,6 +289,7 @@ pub(in crate::database) fn readable(directory: &Path) -> io::Result<()> {
                 path.display()
             )));
         }
+
         // A database may be dropped meanwhile.
         match kind.is_dir().then(|| readable(&path)) {
             Some(Err(why)) if why.kind() != io::ErrorKind::NotFound => return Err(why),
@@ -292,12 +305,14 @@ fn started() -> io::Result<()> {
 
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     let found = at(from, fs::symlink_metadata(from))?;
+
     // The writer's entry may be a link, which must not be written through.
     match fs::symlink_metadata(to) {
         Ok(old) if old.is_dir() => at(to, fs::remove_dir_all(to))?,
         Ok(_) => at(to, fs::remove_file(to))?,
         Err(_) => {}
     }
+
     if found.is_symlink() {
         return at(to, symlink(fs::read_link(from)?, to));
     } else if found.is_dir() {
@@ -311,6 +326,7 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
     } else {
         return Ok(());
     }
+
     sync(to)
 }
 

@@ -163,6 +163,7 @@ impl<L: Layout> Directory<'_, L> {
             contents: copy.contents(),
             expires: copy.expires(self.keep_for),
         };
+
         let copies: Vec<KeptCopy> = self.kept().into_iter().map(describe).collect();
         let mut found: Vec<ReadinessFinding> = copies
             .iter()
@@ -172,6 +173,7 @@ impl<L: Layout> Directory<'_, L> {
         let Ok((free, all)) = self.space() else {
             return found;
         };
+
         let free = free
             + copies
                 .iter()
@@ -190,6 +192,7 @@ impl<L: Layout> Directory<'_, L> {
                     quoted(&copy.path)
                 )
             });
+
             // The free space changes all the time, and each new text would be logged.
             let work = self.work.display();
             found.push(ReadinessFinding::stops(format!(
@@ -198,6 +201,7 @@ impl<L: Layout> Directory<'_, L> {
                 Lag::Bytes(wanted.next_power_of_two())
             )));
         }
+
         found
     }
 }
@@ -219,6 +223,7 @@ pub(in crate::database) fn discard(
             path.display()
         )));
     };
+
     let busy = || {
         io::Error::other(format!(
             "a rejoin is working in {}: wait for its end",
@@ -239,12 +244,14 @@ fn remove(copy: &Path, is_in_use: impl Fn(&Path) -> bool) -> io::Result<()> {
     if is_in_use(copy) {
         return Err(in_use());
     }
+
     // Half of a copy must not look like a copy.
     let doomed = directory::scratch(copy.parent().unwrap_or(copy));
     at(copy, fs::rename(copy, &doomed))?;
     if is_in_use(&doomed) {
         return at(copy, fs::rename(&doomed, copy)).and(Err(in_use()));
     }
+
     // A copy of an earlier release has no note.
     let _ = fs::remove_file(note_of(copy));
     at(copy, fs::remove_dir_all(doomed))

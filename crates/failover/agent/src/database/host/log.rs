@@ -70,14 +70,17 @@ fn files<P>(host: &DatabaseHost<P>) -> Vec<PathBuf> {
             .flatten()
             .map(|entry| entry.path())
     };
+
     let usual = entries(&host.data)
         .chain(entries(&host.data.join("log")))
         .chain(host.start.iter().map(PathBuf::from));
+
     // MySQL has binary files that end in `.log`, which have no serious lines.
     let usual = usual.filter(|path| {
         path.extension()
             .is_some_and(|end| end == "log" || end == "err")
     });
+
     // PostgreSQL's logging collector writes lines such as `stderr log/postgresql.log` into this
     // file.
     let collected = fs::read_to_string(host.data.join("current_logfiles")).unwrap_or_default();
@@ -128,6 +131,7 @@ fn serious_lines(log: &str) -> Vec<String> {
             found.push((text, line));
         }
     }
+
     let printable = |line: &str| {
         line.chars()
             .filter(|it| !it.is_control())

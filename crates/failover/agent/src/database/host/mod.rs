@@ -48,6 +48,7 @@ pub(super) fn local_server<P>(
             host.cluster, op.cluster
         )));
     }
+
     let id = op
         .nodes
         .iter()
@@ -119,6 +120,7 @@ pub(super) fn begin(directory: Directory<'_, impl Layout>, call: &Call) -> CallR
             RetryAdvice::Backoff,
         ));
     }
+
     Ok(alone)
 }
 
@@ -158,6 +160,7 @@ pub(super) async fn stop<P>(
             .await
             .map_err(|_| not_applied(why(), RetryAdvice::Backoff))?;
     }
+
     Ok(())
 }
 
@@ -230,6 +233,7 @@ impl Summary {
             self.inventory
                 .extend(copy.note.into_iter().flat_map(|note| note.inventory));
         }
+
         self.outputs
             .extend((!paths.is_empty()).then(|| ("saved".to_owned(), paths.join(", "))));
         Ok(())
@@ -258,6 +262,7 @@ impl Summary {
                 _ => None,
             };
         }
+
         if !self.inventory.is_empty() {
             output(
                 ONLY_THERE,
@@ -268,6 +273,7 @@ impl Summary {
                     .join(", "),
             );
         }
+
         Outcome::applied_owing(self.sentences.join("; "), self.outputs, Vec::new())
     }
 }

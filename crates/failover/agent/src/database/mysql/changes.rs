@@ -28,6 +28,7 @@ pub(super) async fn connect(target: &mut Node, task: Task<'_>) -> CallResult<()>
     let Some(trouble) = source.trouble() else {
         return Ok(());
     };
+
     let key = task.call.idempotency_key();
     let stopped_by_us = task.call.attempt > 1
         || target
@@ -45,6 +46,7 @@ pub(super) async fn connect(target: &mut Node, task: Task<'_>) -> CallResult<()>
             return Err(not_applied(why, RetryAdvice::Backoff));
         }
     };
+
     target.nudged = true;
     for statement in statements {
         target
@@ -55,6 +57,7 @@ pub(super) async fn connect(target: &mut Node, task: Task<'_>) -> CallResult<()>
             )
             .await?;
     }
+
     Ok(())
 }
 
@@ -72,6 +75,7 @@ pub(super) async fn replay(
         if short == 0 {
             return Ok(());
         }
+
         let lacks = format!(
             "{region} lacks {} of the writer",
             amount(short, LagUnit::Entries)
@@ -82,6 +86,7 @@ pub(super) async fn replay(
             );
             return Err(not_applied(why, RetryAdvice::Backoff));
         };
+
         if !source.applies {
             let why = source.trouble().unwrap_or_default();
             let discards = state.product == Product::Mariadb
@@ -98,6 +103,7 @@ pub(super) async fn replay(
                 RetryAdvice::Backoff,
             ));
         }
+
         let trouble = source
             .trouble()
             .map_or(String::new(), |why| format!(": {why}"));
@@ -151,6 +157,7 @@ pub(super) async fn promote(
         replay(target, task, &received, task.before_promotion()).await?;
         stop_replicating(target, task, "STOP REPLICA").await
     };
+
     if let Err(outcome) = drained.await {
         if let Err(error) = target.sql(task, &target.of_replica("START REPLICA")).await {
             pointsman_log::warn!(
@@ -161,6 +168,7 @@ pub(super) async fn promote(
         }
         return Err(outcome);
     }
+
     *requested = true;
     let forgotten = target
         .change(

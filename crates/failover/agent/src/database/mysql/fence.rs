@@ -76,6 +76,7 @@ pub(super) async fn fence(
         && writers::sessions(node, task)
             .await
             .is_ok_and(|users| !users.unknown.is_empty());
+
     // Read this first: once the fence sets `read_only`, the configured value is no longer visible.
     let comes_back = starts_read_only(node, task)
         .await
@@ -84,6 +85,7 @@ pub(super) async fn fence(
         unseal(node, task).await?;
         record::write(node, task, RejoinStage::Fencing, &entry).await?;
     }
+
     // From here on applications may be without a writer, even if Pointsman ends.
     *begun = wrote.then(Vec::new);
     if fencing.was_writer {
@@ -91,6 +93,7 @@ pub(super) async fn fence(
     } else {
         shut(node, task).await?;
     }
+
     pointsman_log::info!(region, "the server refuses writes");
     end_sessions(node, task)
         .await
@@ -108,9 +111,11 @@ pub(super) async fn fence(
         Writes::NotTried => "read_only is ON".to_owned(),
         Writes::Unproven { why } => format!("read_only is ON; no write was tried: {why}"),
     };
+
     if recorded {
         record::write(node, task, RejoinStage::Fenced, &entry).await?;
     }
+
     seal(node, task).await?;
     if comes_back {
         description.push_str(
@@ -118,6 +123,7 @@ pub(super) async fn fence(
              configuration",
         );
     }
+
     let executed = node.current(task).await?.executed.clone();
     pointsman_log::info!(region, %executed, proof = description, "fenced");
     let position = ("fence_gtids", executed.to_string());
@@ -125,6 +131,7 @@ pub(super) async fn fence(
     if may_bypass {
         let _ = task.deadline.sleep(RECONNECTS_WITHIN).await;
     }
+
     Ok(Fence {
         proof: description,
         position,
@@ -187,6 +194,7 @@ async fn shut_between_statements(node: &mut Node, task: Task<'_>) -> CallResult<
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     };
+
     // The statement must end either way, because its session is used again.
     let helping = async {
         let ended: Result<(), MysqlFailure> = end_idle_sessions.await;
@@ -205,6 +213,7 @@ async fn shut_between_statements(node: &mut Node, task: Task<'_>) -> CallResult<
     else {
         return shut.map(drop).map_err(failed);
     };
+
     let running = node
         .sql(
             task,
@@ -286,6 +295,7 @@ async fn end_sessions(node: &mut Node, task: Task<'_>) -> Result<(), MysqlFailur
                 return Ok(());
             }
         }
+
         if sessions.is_empty() || until.sleep(Duration::from_millis(50)).await.is_err() {
             return Ok(());
         }

@@ -48,6 +48,7 @@ pub(super) async fn follow(node: &mut Node, task: Task<'_>, writer: &DatabaseNod
             statements.join("; ")
         );
     };
+
     let password = match password {
         None => String::new(),
         Some(place) => match read_secret(place, task.statement()).await {
@@ -60,6 +61,7 @@ pub(super) async fn follow(node: &mut Node, task: Task<'_>, writer: &DatabaseNod
             }
         },
     };
+
     let statements = statements(
         node,
         &writer.target.address,

@@ -40,6 +40,7 @@ pub(super) async fn defects(
         );
         defects.push(Defect::new(Concern::Promotion, what));
     }
+
     let settings = Settings::of(node, task).await?;
     if let Some(setting) = settings.not_followable() {
         let what =
@@ -47,6 +48,7 @@ pub(super) async fn defects(
         defects.push(Defect::new(Concern::Promotion, what.clone()));
         defects.push(Defect::new(Concern::Readiness, what));
     }
+
     if let Some((setting, timeout)) = settings.would_hang() {
         let what = format!(
             "once {name} is the writer and no standby is there, each commit waits for {}: \
@@ -61,6 +63,7 @@ pub(super) async fn defects(
         };
         defects.push(defect.fix([format!("SET GLOBAL {setting} = 1000;")]));
     }
+
     if let Some(setting) = settings.read_only_by_default()
         && node.role() != ServerRole::Writer
     {
@@ -68,6 +71,7 @@ pub(super) async fn defects(
             format!("applications would get read-only transactions on {name}: {setting} is ON");
         defects.push(Defect::unfit(setting, what).fix([format!("SET GLOBAL {setting} = OFF;")]));
     }
+
     if node.role() == ServerRole::Writer {
         // A readiness test is about lasting obstacles.
         if depth == Depth::Defects {
@@ -76,9 +80,11 @@ pub(super) async fn defects(
         defects.extend(log_filters(node, task, &name).await);
         defects.extend(writers::outside_fence(node, task, &settings, depth).await?);
     }
+
     if depth == Depth::Notes {
         defects.extend(readiness(node, task, &name, &settings).await?);
     }
+
     Ok(defects)
 }
 
@@ -96,6 +102,7 @@ fn replication(node: &Node, name: &str) -> Option<Defect> {
     if role == ServerRole::Writer {
         return None;
     }
+
     let (concern, what) = if state.sources > 1 {
         (
             Concern::Cluster,
@@ -132,6 +139,7 @@ fn replication(node: &Node, name: &str) -> Option<Defect> {
     } else {
         return None;
     };
+
     Some(Defect::new(concern, what))
 }
 
@@ -183,12 +191,14 @@ async fn readiness(
             ),
         });
     }
+
     if let Some(why) = super::follow::obstacle(node, task).await {
         let what = format!(
             "{name} could not follow a new writer with the password of `replication`: {why}"
         );
         defects.push(Defect::new(Concern::Readiness, what));
     }
+
     if settings.logs_elsewhere() && node.role() == ServerRole::Writer {
         let what = format!(
             "{name} has its binary log outside the data directory, so a full data volume may start \
@@ -196,6 +206,7 @@ async fn readiness(
         );
         defects.push(Defect::new(Concern::Note, what));
     }
+
     defects.extend(super::role::obstacle(node, task).await?);
     if let Some(source) = node.state.source.clone()
         && node.role() == ServerRole::Replica
@@ -214,6 +225,7 @@ async fn readiness(
             defect.fix([format!("SET GLOBAL {setting} = {};", advised.as_secs())])
         }));
     }
+
     if let Some((user, password)) = task.op.application.proof.as_ref()
         && node.role() == ServerRole::Writer
     {
@@ -225,5 +237,6 @@ async fn readiness(
             defects.push(Defect::new(Concern::Readiness, what));
         }
     }
+
     Ok(defects)
 }

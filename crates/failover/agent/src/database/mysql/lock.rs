@@ -55,6 +55,7 @@ impl Node {
                 return Err(not_applied(why, RetryAdvice::Backoff));
             }
         }
+
         self.record = record::read(self, task).await.map_err(failed)?;
         record::not_stale(self, task)
     }

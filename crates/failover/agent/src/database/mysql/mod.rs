@@ -75,6 +75,7 @@ impl Node {
         let Some(source) = self.state.source.clone().filter(|source| source.connected) else {
             return Ok(None);
         };
+
         let heartbeats = match self.state.product {
             Product::Mariadb => 0.0,
             // The missing privilege is reported as a defect.
@@ -85,6 +86,7 @@ impl Node {
                 .parse()
                 .unwrap_or_default(),
         };
+
         let (setting, timeout) = Settings::of(self, task).await?.receiver_timeout();
         let stream = Stream {
             from: Some(source.id),
@@ -234,6 +236,7 @@ impl Server for Node {
                 "the record of the promotion has no valid GTIDs",
             ))
         };
+
         // The server is not read again: a replica may have got more from the writer since the cut.
         let transactions = read(&cut.snapshot)
             .ok_or_else(odd)?
@@ -261,6 +264,7 @@ impl Server for Node {
                  standby` does"
             ));
         }
+
         let follows = self
             .state
             .source

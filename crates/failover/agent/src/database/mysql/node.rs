@@ -61,6 +61,7 @@ impl Node {
                 Failure::rubbish(format!("{} is older than {name}", target.address)).into(),
             );
         }
+
         // An abandoned session must time out, and a statement must not wait for a lock
         // indefinitely.
         let longest = (task.call.timeout + Duration::from_secs(10)).as_secs();
@@ -82,6 +83,7 @@ impl Node {
             );
             session.query(&contact, &channel).await?;
         }
+
         let phases = contact.phases;
         Ok(Self {
             spec: spec.clone(),

@@ -86,6 +86,7 @@ impl Node {
             Some((cells.next()??, cells.next()??))
         });
         let mut has: BTreeSet<(String, String)> = pairs.collect();
+
         // The tables above leave out what the user has through its active roles.
         let grants = self.sql(task, "SHOW GRANTS").await?;
         has.extend(
@@ -142,6 +143,7 @@ fn missing(
         let split = privilege.ends_with("ADMIN") || privilege.ends_with("MONITOR");
         product == Product::Mariadb && version < SUPER_IS_LESS_SINCE && split && has("", "SUPER")
     };
+
     // MariaDB grants this privilege by either name, and lists it by the old name.
     let listed = |privilege: &str| {
         has("", privilege) || (privilege == "REPLICA MONITOR" && has("", "SLAVE MONITOR"))
@@ -165,12 +167,14 @@ fn missing(
             grant: format!("GRANT {privileges} ON pointsman.* TO {user};"),
         });
     }
+
     if product == Product::Mysql && !has("", "SELECT") && !has("performance_schema", "SELECT") {
         lacking.push(Lacking {
             what: "see whether a server restarts read-only".to_owned(),
             grant: format!("GRANT SELECT ON performance_schema.* TO {user};"),
         });
     }
+
     lacking
 }
 

@@ -39,6 +39,7 @@ pub(super) async fn writes(node: &Node, task: Task<'_>) -> Writes {
     let Some((user, password)) = &task.op.application.proof else {
         return Writes::NotTried;
     };
+
     let mut contact = Contact::new(task.deadline.left().min(task.or_distant(TIME_MAX)));
     let tried = async {
         let mut session = log_in(&mut contact, task, &node.spec, (user, password.as_ref())).await?;

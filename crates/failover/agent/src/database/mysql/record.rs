@@ -79,6 +79,7 @@ pub(super) async fn write(
     let failed =
         |error: MysqlFailure| stopped(&format!("{region}: cannot write the fence record"), &error);
     let key = task.call.idempotency_key();
+
     // It may have replicated from another server since.
     node.record = read(node, task).await.map_err(failed)?;
     let known = node.record.as_ref().filter(|known| known.is_of(&key));
@@ -126,6 +127,7 @@ pub(super) async fn write(
         );
         node.sql(task, &update).await.map_err(failed)?;
     }
+
     node.record = read(node, task).await.map_err(failed)?;
     not_stale(node, task)?;
     match &node.record {

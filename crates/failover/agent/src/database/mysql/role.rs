@@ -60,6 +60,7 @@ pub(super) async fn assume(
         }
         own = node.semi_sync(task).await.ok()?;
     }
+
     for statement in own.as_writer(wanted) {
         if let Err(error) = set(node, task, &statement).await {
             return Some(format!(
@@ -67,6 +68,7 @@ pub(super) async fn assume(
             ));
         }
     }
+
     Some(format!("semi-synchronous replication is enabled on {name}"))
 }
 
@@ -75,6 +77,7 @@ pub(super) async fn give_up(node: &mut Node, task: Task<'_>) {
     let Ok(own) = node.semi_sync(task).await else {
         return;
     };
+
     let was_writer = own.is_enabled() || node.role() != ServerRole::Replica;
     if was_writer && task.op.context.semi_sync.is_some() {
         for statement in own.as_replica().iter() {
@@ -98,6 +101,7 @@ pub(super) async fn obstacle(
     if task.op.context.semi_sync.is_none() {
         return Ok(None);
     }
+
     let lost = format!(
         "a move from or to {} cannot carry semi-synchronous replication over",
         task.op.name_of(&node.spec)
@@ -109,6 +113,7 @@ pub(super) async fn obstacle(
     if node.state.product == Product::Mysql {
         return Ok(None);
     }
+
     let grant = node.missing_grant(task, PRIVILEGE).await?;
     Ok(grant.map(|grant| {
         Defect::new(Concern::Readiness, format!("{lost} without {PRIVILEGE}")).fix_on_writer(grant)

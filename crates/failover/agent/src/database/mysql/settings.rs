@@ -35,6 +35,7 @@ impl Settings {
                 cells.next()?,
             ))
         };
+
         Ok(Self {
             product: node.state.product,
             values: rows.into_iter().filter_map(pair).collect(),
@@ -59,12 +60,14 @@ impl Settings {
         if !self.is("log_bin", "ON") {
             return Some("log_bin");
         }
+
         if !self.is("log_replica_updates", "ON") {
             return Some(match self.product {
                 Product::Mysql => "log_replica_updates = ON",
                 Product::Mariadb => "log_slave_updates = ON",
             });
         }
+
         (self.product == Product::Mysql && !self.is("gtid_mode", "ON")).then_some("gtid_mode = ON")
     }
 
@@ -129,6 +132,7 @@ pub(super) async fn starts_read_only(
              FROM performance_schema.variables_info WHERE variable_name = 'read_only'"
         }
     };
+
     let mut cells = node
         .sql(task, question)
         .await?

@@ -34,6 +34,7 @@ pub(super) async fn sessions(node: &mut Node, task: Task<'_>) -> Result<Sessions
     if node.state.product != Product::Mariadb {
         return Ok(sessions);
     }
+
     let passing = if node.version() < SUPER_IS_LESS_SINCE {
         "'READ_ONLY ADMIN', 'SUPER'"
     } else {
@@ -60,6 +61,7 @@ pub(super) async fn sessions(node: &mut Node, task: Task<'_>) -> Result<Sessions
             _ => {}
         }
     }
+
     Ok(sessions)
 }
 
@@ -80,10 +82,12 @@ pub(super) async fn outside_fence(
         let later = sessions(node, task).await?.privileged;
         privileged.retain(|session| later.contains(session));
     }
+
     let mut users: Vec<String> = privileged.into_iter().map(|(_, user)| user).collect();
     if is_mariadb {
         users.extend(proof::privileged(node, task).await);
     }
+
     users.sort();
     users.dedup();
     defects.extend(users.into_iter().map(|user| {
@@ -101,9 +105,11 @@ pub(super) async fn outside_fence(
         );
         defects.push(Defect::new(Concern::Note, what));
     }
+
     if settings.is("event_scheduler", "ON") {
         defects.extend(events(node, task, &name, is_mariadb).await?);
     }
+
     Ok(defects)
 }
 

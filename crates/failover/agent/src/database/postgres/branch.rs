@@ -69,6 +69,7 @@ pub(super) async fn recall(node: &Node, task: Task<'_>) -> Result<Option<TookOve
                 .forked_at
                 .is_none_or(|fork| u64::from(fork) == cut.position)
     };
+
     let comment: Option<String> = node
         .session
         .row(COMMENT, &[], task.statement())
@@ -104,6 +105,7 @@ impl Recorder {
                    AS wanted (name, value)
               JOIN pg_settings USING (name)
             UNION ALL SELECT set_config('pointsman.cut', $2::text, false)";
+
         // A promotion that was requested at the end of an attempt can take effect after it.
         let longest = format!(
             "{}ms",
@@ -171,6 +173,7 @@ impl Recorder {
                 );
             }
         };
+
         tokio::pin!(recording, promotion);
         tokio::select! {
             biased;

@@ -132,8 +132,10 @@ pub(super) async fn beyond(
             task.statement(),
         )
         .await?;
+
     // A standby may have received commits that it has not replayed.
     let is_replayed = node.facts.replayed >= node.facts.received || node.facts.starved;
+
     // A server on a later timeline has left the common log at its own fork.
     let fork = if cut.timeline.is_some_and(|at| at < node.facts.timeline) {
         node.facts.forked_at
@@ -141,6 +143,7 @@ pub(super) async fn beyond(
         None
     };
     let common = fork.map_or(cut.position, |fork| cut.position.min(fork.into()));
+
     // A late cut on a later timeline has a position in the new writer's own log, which says nothing
     // about this one.
     let is_comparable = !cut.late || cut.timeline.is_none_or(|at| at <= node.facts.timeline);
@@ -182,6 +185,7 @@ pub(super) async fn after_fence(node: &Node, task: Task<'_>) -> Result<u64, SqlF
         SELECT count(*)
           FROM generate_series($1::bigint + 1, least(txid_snapshot_xmax(txid_current_snapshot()) - 1, $1 + $2::bigint)) AS xid
          WHERE txid_status(xid) IS DISTINCT FROM 'aborted'";
+
     // A provider commits heartbeats on a fenced server too, and a transaction id does not show its
     // role.
     let fence = node.record.as_ref().filter(|record| {
@@ -190,6 +194,7 @@ pub(super) async fn after_fence(node: &Node, task: Task<'_>) -> Result<u64, SqlF
     let Some(last) = fence.and_then(|fence| fence.notes.own.iter().max()) else {
         return Ok(0);
     };
+
     Ok(node
         .session
         .row(LATE, &[last, &LATE_MAX], task.statement())

@@ -43,6 +43,7 @@ pub(super) async fn synchronous(
     let Some(setting) = written::awaited_standbys(node, task).await? else {
         return Ok(None);
     };
+
     let source = node.session.row(SOURCE, &[], task.statement()).await?;
     let is_possible: bool = source.get(0);
     let is_superuser: bool = source.get(1);
@@ -77,6 +78,7 @@ async fn alter(node: &Node, task: Task<'_>, change: &str) -> CallResult<()> {
             .await
             .map_err(failed)?;
     }
+
     Ok(())
 }
 
@@ -122,6 +124,7 @@ pub(in crate::database) async fn restore(
             "synchronous_standby_names on {name} is `{current}`"
         )));
     }
+
     let Lowered {
         setting,
         was_altered,
@@ -150,12 +153,14 @@ pub(in crate::database) async fn restore(
             return Err(lacking);
         }
     }
+
     if task.call.act == Act::Observe {
         return Err(not_applied(
             "the setting is still empty",
             RetryAdvice::Backoff,
         ));
     }
+
     // An escape string means the same whatever `standard_conforming_strings` is.
     let set = format!(
         "SET synchronous_standby_names = E{}",

@@ -113,6 +113,7 @@ pub(super) async fn fence(
         owed: None,
         notes,
     };
+
     // Write as little as possible, because standbys may still replicate from a replaced server.
     let is_new = fencing.record || !stands(node, &roles);
     if is_new {
@@ -131,14 +132,17 @@ pub(super) async fn fence(
             if let Ok(false) = any_lost(node, task, &roles).await {
                 *shut = None;
             }
+
             // Small updates still commit on a full disk. Clients that reconnect by name reach the
             // new writer. Their login stays, because a standby could receive that change without
             // the record that undoes it.
             if task.op.owed.is_some() && disk::fails(node, task).await {
                 let _ = sessions::end(node, task, &all).await;
             }
+
             return Err(outcome);
         }
+
         pointsman_log::info!(
             region,
             roles = losing.join(", "),
@@ -146,6 +150,7 @@ pub(super) async fn fence(
         );
         sessions::end(node, task, &all).await?;
     }
+
     // A refused login proves more for a role that had a login than for one that never had.
     let mut proof =
         match proof::shut_out(node, task, if losing.is_empty() { &all } else { &losing }).await {
@@ -164,13 +169,16 @@ pub(super) async fn fence(
                 )
             }
         };
+
     if is_new {
         record::write(node, task, RejoinStage::Fenced, &entry).await?;
     }
+
     let lsn = position(node, task).await.map_err(unread)?;
     for remark in remarks(node, task, &all, fencing).await.map_err(unread)? {
         proof.push_str(&format!("; {remark}"));
     }
+
     pointsman_log::info!(region, %lsn, proof, "fenced");
     Ok(Fence {
         proof,
@@ -193,6 +201,7 @@ async fn take_logins(
     if names.is_empty() {
         return Ok(());
     }
+
     let failed = |error: SqlFailure| {
         let why = format!(
             "{}: cannot take the login of {}: {error}",
@@ -208,6 +217,7 @@ async fn take_logins(
             },
         )
     };
+
     node.session
         .query(RECORD, &[&task.op.cluster, &names], task.statement())
         .await
@@ -285,16 +295,19 @@ pub(super) async fn remarks(
                 .to_owned(),
         );
     }
+
     if let Some(superusers) = row.get::<_, Option<String>>(0) {
         remarks.push(format!(
             "superusers are logged in ({superusers}), whom no fence shuts out"
         ));
     }
+
     if let Some(others) = row.get::<_, Option<String>>(1) {
         remarks.push(format!(
             "roles that were not to be shut out are logged in ({others})"
         ));
     }
+
     match row.get::<_, i64>(2) {
         0 => {}
         n if fencing.was_writer => {
@@ -306,9 +319,11 @@ pub(super) async fn remarks(
             "{n} prepared transactions are open; those that the writer lacks count as lost"
         )),
     }
+
     match row.get::<_, i64>(3) {
         0 => {}
         n => remarks.push(format!("{n} subscriptions continue to write there")),
     }
+
     Ok(remarks)
 }

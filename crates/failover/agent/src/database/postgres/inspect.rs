@@ -31,6 +31,7 @@ pub(super) async fn defects(
         );
         return Ok(vec![Defect::new(Concern::Access, what)]);
     }
+
     let mut defects = node.lacking(task).await?;
     defects.extend(super::operators::interference(node, task).await?);
     if state.is_primary() {
@@ -46,6 +47,7 @@ pub(super) async fn defects(
             .collect();
         let unfit = unfit_roles(node, task, &roles).await?.into_iter();
         defects.extend(unfit.map(|what| Defect::new(Concern::Fence, what).permanent()));
+
         // Patroni shuts the leader down for a switchover, which stops every writer.
         if task.op.spanning_patroni().is_none() {
             defects.extend(writers::outside_fence(node, task, &roles).await?);
@@ -53,9 +55,11 @@ pub(super) async fn defects(
     } else {
         defects.extend(standby(node, task, &name).await?);
     }
+
     if depth == Depth::Notes && task.op.cloud.is_some() {
         defects.extend(super::trial::forbidden(node, task, state).await?);
     }
+
     if depth == Depth::Notes && state.role == WriteRole::Writer {
         if let Some((role, _)) = &task.op.application.proof
             && let Err(error) = proof::log_in(node, task, role).await
@@ -64,6 +68,7 @@ pub(super) async fn defects(
                 format!("{name}: `{role}`, which is used to verify writes, cannot log in: {error}");
             defects.push(Defect::new(Concern::Fence, what));
         }
+
         if task.op.patroni.is_none()
             && task.op.provider.is_none()
             && fence::roles(node, task)
@@ -77,9 +82,11 @@ pub(super) async fn defects(
             );
             defects.push(Defect::new(Concern::Fence, what));
         }
+
         defects.extend(notes::left_behind(node, task).await?);
         defects.extend(publications::with_own_tables(node, task).await?);
     }
+
     Ok(defects)
 }
 
@@ -94,6 +101,7 @@ async fn is_pooled(node: &mut Node, task: Task<'_>) -> Result<bool, SqlFailure> 
             .await?;
         Ok(rows.first().and_then(|row| row.get(0)).map(str::to_owned))
     }
+
     if node.pooled.is_none() {
         let other = node
             .another_session(task, &node.spec.target.database)
@@ -102,6 +110,7 @@ async fn is_pooled(node: &mut Node, task: Task<'_>) -> Result<bool, SqlFailure> 
         let others = process(&other, task).await?;
         node.pooled = Some(before == others || before != process(&node.session, task).await?);
     }
+
     Ok(node.pooled == Some(true))
 }
 
@@ -144,6 +153,7 @@ async fn unfit_roles(
             )
         }));
     }
+
     let missing = application
         .roles
         .iter()
@@ -158,11 +168,13 @@ async fn unfit_roles(
             "`{role}` is used to verify the fence, but is not among the roles that it shuts out"
         ));
     }
+
     if roles.len() > ROLES_MAX {
         unfit.push(format!(
             "{region} has more than {ROLES_MAX} application roles"
         ));
     }
+
     Ok(unfit)
 }
 
@@ -182,6 +194,7 @@ async fn standby(node: &Node, task: Task<'_>, name: &str) -> Result<Vec<Defect>,
         let paused = Defect::new(Concern::Promotion, format!("replay is paused on {name}"));
         defects.push(paused.fix(["SELECT pg_wal_replay_resume();".to_owned()]));
     }
+
     if let Some((defect, advised)) = node
         .facts
         .receiver
@@ -190,6 +203,7 @@ async fn standby(node: &Node, task: Task<'_>, name: &str) -> Result<Vec<Defect>,
     {
         defects.push(defect.fix(set("wal_receiver_timeout", &show_span(advised))));
     }
+
     let delay = Duration::from_millis(
         node.session
             .row(DELAY, &[], task.statement())
@@ -199,6 +213,7 @@ async fn standby(node: &Node, task: Task<'_>, name: &str) -> Result<Vec<Defect>,
     );
     let delayed = Defect::of_delay(name, delay, "recovery_min_apply_delay");
     defects.extend(delayed.map(|defect| defect.fix(set("recovery_min_apply_delay", "0"))));
+
     // Patroni names the synchronous standbys of its own members.
     if task.op.patroni.is_some() && task.op.nodes.len() <= 2 {
         let waits = durability::synchronous(node, task)
@@ -206,6 +221,7 @@ async fn standby(node: &Node, task: Task<'_>, name: &str) -> Result<Vec<Defect>,
             .filter(|waits| !waits.is_met());
         defects.extend(waits.map(|waits| hang(name, &waits, &[])));
     }
+
     if written::is_read_only(node, task).await? {
         let what = format!(
             "applications would get read-only transactions on {name}: \
@@ -214,6 +230,7 @@ async fn standby(node: &Node, task: Task<'_>, name: &str) -> Result<Vec<Defect>,
         let setting = "default_transaction_read_only";
         defects.push(Defect::unfit(setting, what).fix(set(setting, "off")));
     }
+
     // A standby that has replayed a fence refuses the role until its promotion.
     if let Some((role, _)) = &task.op.application.proof
         && let Err(error) = proof::log_in(node, task, role).await
@@ -228,5 +245,6 @@ async fn standby(node: &Node, task: Task<'_>, name: &str) -> Result<Vec<Defect>,
             format!("`{role}` cannot log in at {name}: {error}"),
         ));
     }
+
     Ok(defects)
 }

@@ -31,6 +31,7 @@ impl Node {
             if row.map_err(failed)?.get(0) {
                 return Ok(());
             }
+
             for holder in holders(&self.session, key, task.statement())
                 .await
                 .map_err(failed)?
@@ -59,6 +60,7 @@ impl Node {
                     }
                 }
             }
+
             if until.sleep(Duration::from_millis(50)).await.is_err() {
                 let why = format!("{}: an older attempt's session does not end", self.region());
                 return Err(not_applied(why, RetryAdvice::Backoff));
@@ -146,6 +148,7 @@ mod tests {
         ] {
             assert_eq!(token_of(other), None, "{other}");
         }
+
         assert_ne!(lock_key("one"), lock_key("two"));
     }
 }

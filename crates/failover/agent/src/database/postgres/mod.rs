@@ -70,6 +70,7 @@ impl Server for Node {
         task: Task<'_>,
     ) -> Result<(ReportedState, Option<Pulse>), NoAnswer> {
         let mut record = self.record(task).await?;
+
         // Release 0.1 does not record the open transactions, so read them from the new writer.
         if let Some(cut) = record
             .as_mut()
@@ -78,12 +79,14 @@ impl Server for Node {
         {
             commits::find_open(self, task, cut).await?;
         }
+
         let late_commits = commits::after_fence(self, task).await?;
         let facts = self.refresh(task.statement()).await?.clone();
         if facts.in_recovery {
             // A later promotion of this standby, perhaps by hand, has another branch point.
             branch::forget(self);
         }
+
         let roles = if facts.in_recovery {
             Vec::new()
         } else {
@@ -125,6 +128,7 @@ impl Server for Node {
         depth: Depth,
     ) -> Result<Vec<Defect>, NoAnswer> {
         let mut defects = inspect::defects(self, task, state, depth).await?;
+
         // A standby usually runs out of space together with its writer.
         if self.facts.in_recovery && disk::fails(self, task).await {
             defects.push(Defect::unfit(
@@ -135,6 +139,7 @@ impl Server for Node {
                 ),
             ));
         }
+
         Ok(defects)
     }
 
@@ -196,7 +201,9 @@ impl Server for Node {
         if let Some(cut) = branch::recall(self, task).await.map_err(unread)? {
             return Ok(cut);
         }
+
         let cut = commits::cut(self, task).await?;
+
         // A recorded promotion has taken over from the timeline before it already.
         let is_recorded = self
             .record
@@ -232,6 +239,7 @@ impl Server for Node {
         if entry.notes.lowered.is_some() {
             durability::lower(self, task).await?;
         }
+
         operators::await_restart(self, task).await?;
         let proof = takeover::prove(self, task, entry).await?;
         Ok(if operators::needs_restart(self, task).await {
@@ -278,6 +286,7 @@ impl Server for Node {
                 )
             });
         }
+
         // Two timelines with the same number may also begin at the same position, and then pass for
         // one.
         if own >= record.map_or(newest, |record| record.timeline) {
@@ -290,6 +299,7 @@ impl Server for Node {
                 )
             });
         }
+
         let behind = format!(
             "{} is on timeline {own} and the writer on {newest}",
             self.region()

@@ -120,6 +120,7 @@ impl Node {
     ) -> Result<Self, SqlFailure> {
         let mut contact = Contact::for_login(task.deadline.left().min(budget));
         let session = log_in(&mut contact, task, spec, None).await?;
+
         // A little longer than the attempt, so that the server never gives up first.
         let longest = format!(
             "{}ms",
@@ -226,10 +227,12 @@ async fn read_facts(
         }
         asked => asked?,
     };
+
     let place = &spec.target.address;
     if get::<i32>(&row, "version").is_some_and(|version| version < VERSION_MIN) {
         return Err(Failure::rubbish(format!("{place} is older than PostgreSQL 12")).into());
     }
+
     facts(&row)
         .ok_or_else(|| Failure::rubbish(format!("{place} does not answer like PostgreSQL")).into())
 }
@@ -256,6 +259,7 @@ fn receiver(row: &Row) -> Option<Option<(Stream, Pulse)>> {
     let Some(connection) = get::<Option<i32>>(row, "receiver")? else {
         return Some(None);
     };
+
     let sender =
         get::<Option<&str>>(row, "sender_host")?.zip(get::<Option<i32>>(row, "sender_port")?);
     let stream = Stream {

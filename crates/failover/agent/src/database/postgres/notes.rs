@@ -36,6 +36,7 @@ pub(super) async fn left_behind(node: &Node, task: Task<'_>) -> Result<Vec<Defec
             listed(&logical)
         ));
     }
+
     // A manager creates the slots of its members on each leader.
     if !physical.is_empty() && !task.op.is_managed() {
         note(format!(
@@ -43,6 +44,7 @@ pub(super) async fn left_behind(node: &Node, task: Task<'_>) -> Result<Vec<Defec
             listed(&physical)
         ));
     }
+
     let unlogged = unlogged_tables(node, task, false).await?;
     if !unlogged.is_empty() {
         note(format!(
@@ -50,17 +52,20 @@ pub(super) async fn left_behind(node: &Node, task: Task<'_>) -> Result<Vec<Defec
             listed(&unlogged)
         ));
     }
+
     if row.get("cron") {
         note(format!(
             "jobs of pg_cron that run as a superuser continue on {name} after its fence"
         ));
     }
+
     if !row.get::<_, bool>("rewinds") && task.op.cloud.is_none() {
         note(format!(
             "pg_rewind cannot make {name} a standby after a move: set wal_log_hints = on, which \
              takes a restart"
         ));
     }
+
     if let Some(setting) = row.get::<_, Option<&str>>("keeps_none") {
         let what = format!(
             "{name} retains no WAL, so pg_rewind may fail to make it a standby after a move: \
@@ -77,6 +82,7 @@ pub(super) async fn left_behind(node: &Node, task: Task<'_>) -> Result<Vec<Defec
         ];
         notes.push(Defect::new(Concern::Note, what).fix(fix));
     }
+
     Ok(notes)
 }
 
@@ -113,6 +119,7 @@ pub(super) async fn unlogged_tables(
         let Ok(session) = node.another_session(task, &database).await else {
             continue;
         };
+
         let tables: Vec<String> = session
             .row(UNLOGGED, &[&with_rows], task.statement())
             .await?
@@ -123,5 +130,6 @@ pub(super) async fn unlogged_tables(
                 .map(|table| format!("{database}.{table}")),
         );
     }
+
     Ok(unlogged)
 }

@@ -39,6 +39,7 @@ pub(super) async fn interference(
     if task.op.provider.is_some() || task.op.spanning_patroni().is_some() {
         return Ok(None);
     }
+
     let row = node.session.row(MARKS, &[], task.statement()).await?;
     let Some(operator) = (0..OPERATORS.len())
         .find(|at| row.get(at))
@@ -46,6 +47,7 @@ pub(super) async fn interference(
     else {
         return Ok(None);
     };
+
     let what = format!(
         "{} seems to be managed by {operator}",
         task.op.name_of(&node.spec)
@@ -56,6 +58,7 @@ pub(super) async fn interference(
             format!("{what}; `ignore_operator` allows the move"),
         )));
     }
+
     // Neither concern keeps a replaced writer from being fenced.
     let concern = if node.facts.in_recovery {
         Concern::Promotion
@@ -82,6 +85,7 @@ pub(super) async fn await_restart(node: &mut Node, task: Task<'_>) -> CallResult
     if node.has_awaited_restart || !needs_restart(node, task).await {
         return Ok(());
     }
+
     loop {
         // The statement ends its own session, so it always fails.
         let _ = node
@@ -107,6 +111,7 @@ pub(super) async fn await_restart(node: &mut Node, task: Task<'_>) -> CallResult
                 ));
             }
         }
+
         if !has_time
             || (!node.facts.in_recovery && (begun.over() || !needs_restart(node, task).await))
         {
@@ -120,6 +125,7 @@ pub(super) async fn needs_restart(node: &Node, task: Task<'_>) -> bool {
     if task.op.provider.is_none() {
         return false;
     }
+
     let row = node
         .session
         .row(

@@ -56,6 +56,7 @@ impl Node {
         if is("superuser") {
             return Ok(lacking);
         }
+
         let user = quoted(&self.spec.target.user);
         let mut lacks = |needed: bool, what: &str, grant: String| {
             let concern = if needed {
@@ -66,6 +67,7 @@ impl Node {
             let what = format!("{}: {user} may not {what}", self.region());
             lacking.push(Defect::new(concern, what).fix_on_writer(format!("{grant};")));
         };
+
         if !is("alters") {
             lacks(
                 true,
@@ -73,6 +75,7 @@ impl Node {
                 format!("ALTER ROLE {user} CREATEROLE"),
             );
         }
+
         // A role without INHERIT gets the privileges of a membership only if the grant itself says
         // so.
         let by_grant = version >= ADMIN_OPTION_SINCE && !is("inherits");
@@ -84,6 +87,7 @@ impl Node {
                 format!("GRANT pg_signal_backend TO {user}{with}"),
             );
         }
+
         if !is("monitors") {
             lacks(
                 false,
@@ -91,6 +95,7 @@ impl Node {
                 format!("GRANT pg_monitor TO {user}{with}"),
             );
         }
+
         if !(by_grant || is("inherits") || (is("signals") && is("monitors"))) {
             lacks(
                 true,
@@ -98,6 +103,7 @@ impl Node {
                 format!("ALTER ROLE {user} INHERIT"),
             );
         }
+
         if !is("promotes") && !task.op.is_managed() {
             let grant = format!("GRANT EXECUTE ON FUNCTION pg_promote(boolean, integer) TO {user}");
             lacks(
@@ -106,6 +112,7 @@ impl Node {
                 grant,
             );
         }
+
         if !is("writes_down") {
             let database = quoted(&self.spec.target.database);
             lacks(
@@ -114,6 +121,7 @@ impl Node {
                 format!("GRANT CREATE ON DATABASE {database} TO {user}"),
             );
         }
+
         if is("lacks_schema") {
             let grant = format!(
                 "GRANT ALL ON SCHEMA pointsman TO {user}; GRANT ALL ON ALL TABLES IN SCHEMA \
@@ -121,6 +129,7 @@ impl Node {
             );
             lacks(true, "write in the schema `pointsman`", grant);
         }
+
         if version >= ADMIN_OPTION_SINCE {
             for role in get::<Vec<String>>(&row, "strangers") {
                 let grant = format!(
@@ -130,6 +139,7 @@ impl Node {
                 lacks(true, &format!("take the login of {role}"), grant);
             }
         }
+
         Ok(lacking)
     }
 }

@@ -13,6 +13,7 @@ pub(super) async fn read(node: &Node, task: Task<'_>) -> Result<ServerProfile, S
     const STANDBY: &str = "
         SELECT coalesce((SELECT setting FROM pg_settings WHERE name = 'primary_conninfo'), ''),
                current_setting('cluster_name'), current_setting('recovery_min_apply_delay') <> '0'";
+
     // The queries share one round trip.
     let (row, limits, role) = tokio::try_join!(
         node.session.row(STANDBY, &[], task.statement()),

@@ -47,6 +47,7 @@ pub(super) async fn shut_out(node: &Node, task: Task<'_>, fenced: &[String]) -> 
             Err(error) => why = error.to_string(),
         }
     }
+
     ShutOut::Unproven { why }
 }
 
@@ -67,6 +68,7 @@ pub(super) async fn can_write(node: &Node, task: Task<'_>, role: &str) -> Result
             "`{role}` gets read-only transactions: default_transaction_read_only is on"
         ));
     }
+
     let written = written::write(node, task, &session).await;
     written.map_err(|error| format!("a write as `{role}` does not complete: {error}"))
 }

@@ -100,6 +100,7 @@ impl Publication {
         } else {
             ("remove them from the publication", self.removals())
         };
+
         let what = format!(
             "the publication `{}` on {server_name} includes the tables in the schema `pointsman`, \
              so a move or a heartbeat stops each subscriber that lacks them. Create the tables on \
@@ -111,6 +112,7 @@ impl Publication {
         for table in [FENCE_TABLE, FENCED_ROLE_TABLE, HEARTBEAT_TABLE] {
             on_subscribers.push(format!("CREATE TABLE IF NOT EXISTS {table};"));
         }
+
         Some(Defect {
             fix_on_subscribers: on_subscribers,
             ..Defect::new(Concern::Note, what).fix(on_writer)
@@ -146,9 +148,11 @@ impl Publication {
         if self.has_schema {
             statements.push(format!("{alter} DROP TABLES IN SCHEMA pointsman;"));
         }
+
         for table in &self.tables {
             statements.push(format!("{alter} DROP TABLE pointsman.{};", quoted(table)));
         }
+
         statements
     }
 }

@@ -43,6 +43,7 @@ pub(super) async fn read(
         }
         rows => rows?,
     };
+
     let odd = || Failure::rubbish("the table pointsman.fence has an unexpected format");
     rows.first()
         .map(|row| record(row).ok_or_else(|| odd().into()))
@@ -90,6 +91,7 @@ pub(super) async fn prepare(node: &Node, task: Task<'_>) -> CallResult<()> {
             &error,
         )
     };
+
     const THERE: &str =
         "SELECT to_regnamespace('pointsman') IS NOT NULL, to_regclass('pointsman.fence') IS NOT NULL,
                                 to_regclass('pointsman.fenced_role') IS NOT NULL,
@@ -113,9 +115,11 @@ pub(super) async fn prepare(node: &Node, task: Task<'_>) -> CallResult<()> {
                 .map_err(failed)?;
         }
     }
+
     if let Some(what) = foreign_owner(node, task).await.map_err(failed)? {
         return Err(not_applied(what, RetryAdvice::Never));
     }
+
     if there.get::<_, bool>(1) && !there.get::<_, bool>(3) {
         const ADD: &str =
             "ALTER TABLE pointsman.fence ADD COLUMN notes jsonb NOT NULL DEFAULT '{}'";
@@ -124,6 +128,7 @@ pub(super) async fn prepare(node: &Node, task: Task<'_>) -> CallResult<()> {
             .await
             .map_err(failed)?;
     }
+
     Ok(())
 }
 

@@ -50,6 +50,7 @@ pub(super) async fn end(node: &Node, task: Task<'_>, roles: &[String]) -> CallRe
             ),
             (None, Some(login)) => format!("a login under way, process {}", login.pid),
         };
+
         found_none = rows.is_empty() && under_way.is_empty();
         let has_time = if found_none {
             until.sleep(SECOND_CHECK_AFTER).await.is_ok()
@@ -62,6 +63,7 @@ pub(super) async fn end(node: &Node, task: Task<'_>, roles: &[String]) -> CallRe
             );
             return Err(not_applied(why, RetryAdvice::Backoff));
         }
+
         if !under_way.is_empty() {
             let now = logins_under_way(node, task).await.map_err(failed)?;
             under_way.retain(|login| now.contains(login));
@@ -126,5 +128,6 @@ async fn end_logins(node: &Node, task: Task<'_>, logins: &mut Vec<Login>) {
             harmless.push(*pid);
         }
     }
+
     logins.retain(|login| !harmless.contains(&login.pid));
 }

@@ -61,12 +61,14 @@ pub(super) async fn replay(
         if facts.replayed >= to || starved_checks >= STARVED_CHECKS {
             return Ok(());
         }
+
         if facts.paused {
             return Err(not_applied(
                 format!("replay is paused on {region}"),
                 RetryAdvice::Backoff,
             ));
         }
+
         if !pause(until).await {
             let behind = u64::from(to).saturating_sub(facts.replayed.into());
             let received = facts.received;
@@ -155,12 +157,14 @@ pub(super) async fn promote(
         Some(recorder) => recorder.during(task, request(target, task, manager)).await,
         None => request(target, task, manager).await,
     };
+
     // A promotion that the server refuses does not happen later.
     *requested = !matches!(confirmed, Err(Outcome::NotApplied { .. }));
     if !*requested {
         branch::forget(target);
         branch::end_recorders(target, task).await;
     }
+
     confirmed?;
     cut.position = target.facts.forked_at.map_or(cut.position, u64::from);
     commits::find_prepared(target, task, &mut cut).await;
@@ -205,6 +209,7 @@ async fn ask_to_promote(target: &Node, task: Task<'_>) -> Option<Outcome> {
             task.deadline.less(CONFIRM_TIME / 2),
         )
         .await;
+
     // An error that the server reports before it has done anything. Class 57 (the server is
     // shutting down) proves nothing; "recovery is not in progress" (55000) means that it was
     // promoted before.
@@ -294,6 +299,7 @@ pub(super) async fn give_logins(
                 .await
                 .map_err(failed)?;
         }
+
         target
             .session
             .query(FORGET, &[&task.op.cluster], task.statement())
@@ -309,6 +315,7 @@ pub(super) async fn give_logins(
         let why = format!("{region}: the fence record does not read back as it was written");
         return Err(not_applied(why, RetryAdvice::Backoff));
     }
+
     pointsman_log::info!(
         region,
         roles = roles.join(", "),
@@ -326,11 +333,13 @@ pub(super) async fn prove(target: &Node, task: Task<'_>, entry: &Entry<'_>) -> C
         );
         not_applied(why, RetryAdvice::Backoff)
     };
+
     let mut description = written::prove(target, task).await.map_err(cannot)?;
     if let Some((role, _)) = &task.op.application.proof {
         proof::can_write(target, task, role).await.map_err(cannot)?;
         description.push_str(&format!("; a write as `{role}` succeeds"));
     }
+
     let entry = Entry {
         notes: Notes {
             written: true,

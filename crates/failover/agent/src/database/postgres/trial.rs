@@ -50,12 +50,14 @@ pub(super) async fn forbidden(
             why.kind_and_text().1.to_owned(),
         )),
     }
+
     if state.role == WriteRole::Writer {
         results.push((
             "take the logins of all roles outside `provider_roles`",
             take_logins(node, task).await?,
         ));
     }
+
     for (purpose, failure) in results {
         defects.extend(failure.map(|why| {
             Defect::new(
@@ -64,6 +66,7 @@ pub(super) async fn forbidden(
             )
         }));
     }
+
     Ok(defects)
 }
 
@@ -83,5 +86,6 @@ async fn take_logins(node: &Node, task: Task<'_>) -> Result<Option<SqlFailure>, 
     if failure.is_some() {
         node.session.simple("ROLLBACK", task.statement()).await?;
     }
+
     Ok(failure)
 }

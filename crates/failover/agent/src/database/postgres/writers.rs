@@ -55,6 +55,7 @@ pub(super) async fn outside_fence(
                 "stop that client, or give it an ordinary role",
             )
         };
+
         let pids: Vec<String> = clients
             .iter()
             .map(|client| client.pid.to_string())
@@ -66,6 +67,7 @@ pub(super) async fn outside_fence(
         );
         defects.push(Defect::new(Concern::Handover, what));
     }
+
     for row in node
         .session
         .query(SUBSCRIPTIONS, &[], task.statement())
@@ -82,6 +84,7 @@ pub(super) async fn outside_fence(
         );
         defects.push(Defect::new(Concern::Handover, what));
     }
+
     Ok(defects)
 }
 
@@ -101,18 +104,22 @@ async fn writing(
                 may_write(node, task, &client).await.unwrap_or(true),
             );
         }
+
         if examined.get(&pair) != Some(&false) {
             writing.push(client);
         }
     }
+
     if !writing.is_empty() && task.deadline.sleep(LASTING).await.is_ok() {
         let later = clients(node, task, fenced).await?;
         writing.retain(|client| later.contains(client));
     }
+
     let mut by_role: BTreeMap<String, Vec<Client>> = BTreeMap::new();
     for client in writing {
         by_role.entry(client.role.clone()).or_default().push(client);
     }
+
     Ok(by_role)
 }
 

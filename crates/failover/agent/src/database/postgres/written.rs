@@ -122,6 +122,7 @@ async fn commit(node: &Node, task: Task<'_>, settings: Settings) -> Result<Strin
             "ALTER SYSTEM SET default_transaction_read_only = off; SELECT pg_reload_conf();"
         ));
     }
+
     let session = node
         .another_session(task, &node.spec.target.database)
         .await
@@ -167,6 +168,7 @@ pub(super) async fn write(
     session: &Session,
 ) -> Result<(), SqlFailure> {
     const WRITE: &str = "SELECT lo_unlink(lo_create(0))";
+
     // If a timeout cancelled the wait, the server would report the transaction as committed.
     let prepared = "SET statement_timeout = 0; SELECT pg_backend_pid()";
     let rows = session.simple(prepared, task.statement()).await?;
@@ -184,6 +186,7 @@ pub(super) async fn write(
             .query("SELECT pg_terminate_backend($1)", &[&pid], task.statement())
             .await;
     }
+
     written.map(drop)
 }
 

@@ -85,6 +85,7 @@ pub(super) async fn observe(
 ) -> Result<Declaration, String> {
     let mut declared =
         object::declaration(&read(net, object, until).await?).map_err(|why| about(object, &why))?;
+
     // Even an empty change needs the permission, and passes the operator's webhooks.
     let access = access(object);
     let path = path(object);
@@ -112,6 +113,7 @@ pub(super) async fn request(
                 RetryAdvice::Backoff,
             ));
         }
+
         let patch = json!({
             "metadata": {"resourceVersion": now["metadata"]["resourceVersion"]},
             "spec": {"replica": object::replica(&seen.name, change)},

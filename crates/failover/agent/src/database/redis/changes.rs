@@ -35,6 +35,7 @@ pub(super) async fn fence(
 ) -> CallResult<Fence> {
     let name = node.name(task);
     let wrote = node.current(task).await?.role != ServerRole::Fenced;
+
     // Only a rewrite shows whether the file can be written. A planned move stops here, before
     // applications notice.
     if fencing.was_writer {
@@ -42,6 +43,7 @@ pub(super) async fn fence(
             format!("{NOT_DURABLE}; let the server's user write that file and its directory");
         node.change(task, &doing, &[REWRITE]).await?;
     }
+
     // A second writer is fenced even if a Sentinel does not answer.
     let stopped_sentinels = if fencing.was_writer && wrote {
         sentinels::hand_over(node, task).await.map(|()| None)?
@@ -66,6 +68,7 @@ pub(super) async fn fence(
         )
         .await?;
     }
+
     let mut shutting = Ok(());
     if wrote {
         // From here on applications may be without a writer, even if Pointsman ends.
@@ -75,6 +78,7 @@ pub(super) async fn fence(
         let commands = [DETACH.as_slice(), &END_SESSIONS, &[REWRITE]].concat();
         shutting = node.change(task, "cannot refuse writes", &commands).await;
     }
+
     // A second writer is fenced even if the fence cannot be kept. The call fails, so that an
     // obligation stays open.
     match node.run(task, &[REWRITE]).await {
@@ -94,6 +98,7 @@ pub(super) async fn fence(
             ));
         }
     }
+
     shutting?;
     stopped_sentinels.as_ref().map_or(Ok(()), |stopped| {
         sentinels::undisturbed(&node.spec.region, stopped)
@@ -105,6 +110,7 @@ pub(super) async fn fence(
             RetryAdvice::Backoff,
         ));
     }
+
     let offset = state.offsets.current.offset;
     pointsman_log::info!(region = node.spec.region, offset, "fenced");
     let remark = stopped_sentinels
@@ -136,6 +142,7 @@ pub(super) async fn replay(
             None => format!("{name} has another replication ID than the writer"),
         };
         let trouble = state.source.as_ref().and_then(Source::trouble);
+
         // A fenced server accepts no replica, so a link that is down stays down.
         if let Some(why) = trouble {
             return Err(not_applied(
@@ -143,6 +150,7 @@ pub(super) async fn replay(
                 RetryAdvice::Backoff,
             ));
         }
+
         if !pause(until).await {
             return Err(not_applied(
                 format!("{lacks}, and has not caught up"),
@@ -170,6 +178,7 @@ pub(super) async fn promote(
         .await?;
         node.current(task).await.map(drop)
     };
+
     detached
         .await
         .map_err(|outcome| interrupted(&name, outcome))
@@ -183,11 +192,13 @@ pub(super) async fn accept_writes(
     entry: &Entry<'_>,
 ) -> CallResult<()> {
     let name = node.name(task);
+
     // Sentinels that monitor in a region without a writer have another master, and would make this
     // server follow it.
     if node.state.role != ServerRole::Primary {
         sentinels::stop(task, &node.spec.region).await;
     }
+
     let library = record::next(node, task, RejoinStage::Writer, entry).await?;
     let commands: [&[&str]; 3] = [
         &["REPLICAOF", "NO", "ONE"],

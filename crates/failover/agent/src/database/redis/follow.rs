@@ -32,6 +32,7 @@ pub(super) async fn follow(
     let Log::Offsets(history) = &state.log else {
         return Ok(None);
     };
+
     if node
         .refresh(task)
         .await?
@@ -41,9 +42,11 @@ pub(super) async fn follow(
     {
         return Ok(None);
     }
+
     if let Some(why) = sentinels::release(node, task, writer).await? {
         return Ok(Some(format!("{name} was not changed, because {why}")));
     }
+
     let own = node.refresh(task).await?;
     if !matches!(own.role, ServerRole::Fenced | ServerRole::Replica)
         || state.role != WriteRole::Writer
@@ -52,6 +55,7 @@ pub(super) async fn follow(
             "{name} does not follow {new} yet: their roles are not settled"
         )));
     }
+
     // Whatever a replica has with the writer's own replication ID came from the writer.
     let is_contained =
         own.offsets.current.id == history.current.id || history.lacks(&own.offsets) == Some(0);
@@ -67,6 +71,7 @@ pub(super) async fn follow(
              {port}; CONFIG REWRITE"
         )));
     }
+
     let mut kept = String::new();
     let needs_copy = !resync::is_partial(own.offsets.current.offset, state);
     if needs_copy && may_keep(node, task).await? {
@@ -93,17 +98,20 @@ pub(super) async fn follow(
             }
         }
     }
+
     node.run(task, &[&["REPLICAOF", host, &port], REWRITE])
         .await?;
     let until = task.deadline.within(WAIT_MAX);
     loop {
         let source = node.refresh(task).await?.source.as_ref();
+
         // A replica whose login is refused also reports a copy, for a moment of each try.
         if source
             .is_some_and(|source| source.silent_for.is_some() || (source.copying && needs_copy))
         {
             return Ok(Some(format!("{name} follows {new}{kept}")));
         }
+
         if !pause(until).await {
             return Ok(Some(format!(
                 "{name} is set to follow {new}, and is not connected yet: if that lasts, check its \

@@ -37,11 +37,13 @@ pub(super) async fn defects(
     if let Some(defect) = permissions(node, task, &name).await? {
         return Ok(vec![defect]);
     }
+
     let mut defects = sentinels::defects(node, task, state.role, depth).await?;
     if node.state.role == ServerRole::WritableReplica {
         let what = format!("{name} is a replica that accepts writes, which no other server gets");
         defects.push(Defect::new(Concern::Cluster, what).fix(set("replica-read-only yes")));
     }
+
     // These do not prevent the fence of a second writer, which is better than none.
     let concern = if state.role == WriteRole::Writer {
         Concern::Handover
@@ -55,6 +57,7 @@ pub(super) async fn defects(
         );
         defects.push(Defect::new(concern, what).fix(set("replica-serve-stale-data yes")));
     }
+
     let needed: u64 = node
         .setting(task, "min-replicas-to-write")
         .await?
@@ -69,12 +72,14 @@ pub(super) async fn defects(
         defects
             .push(Defect::unfit("min-replicas-to-write", what).fix(set("min-replicas-to-write 0")));
     }
+
     // With Sentinels, priority 0 is the usual way to keep them from promoting a replica in another
     // region.
     if state.role == WriteRole::Standby && node.state.no_failover && task.op.sentinels.is_none() {
         let what = format!("{name} is marked as not to be promoted: replica-priority is 0");
         defects.push(Defect::unfit("replica-priority", what).fix(set("replica-priority 100")));
     }
+
     if state.role == WriteRole::Standby
         && node.state.has_evicted
         && node.setting(task, IGNORES_LIMIT).await? == "no"
@@ -85,9 +90,11 @@ pub(super) async fn defects(
         );
         defects.push(Defect::unfit(IGNORES_LIMIT, what));
     }
+
     if depth == Depth::Notes {
         defects.extend(notes(node, task, &name, state).await?);
     }
+
     Ok(defects)
 }
 
@@ -134,6 +141,7 @@ async fn restart(
         );
         defects.push(Defect::new(concern, what).fix(set("appendonly yes")));
     }
+
     let undone = format!("a restart of {name} would undo its fence or its promotion");
     if !node.state.has_config_file {
         let what = format!("{undone}: start it with a configuration file that it can write");
@@ -151,6 +159,7 @@ async fn restart(
             Err(failure) => return Err(failure),
         }
     }
+
     Ok(defects)
 }
 
@@ -162,6 +171,7 @@ async fn unsaved(node: &mut Node, task: Task<'_>) -> Result<Option<&'static str>
     if node.setting(task, "save").await?.is_empty() {
         return Ok(Some("saves no data"));
     }
+
     // A replica that loads its first copy directly from the network keeps no file of it.
     let loads_files = node.setting(task, "repl-diskless-load").await? == "disabled";
     let text = node.text(task, &["INFO", "persistence"]).await?;
@@ -191,12 +201,14 @@ async fn notes(
         );
         defects.push(Defect::new(Concern::Note, what).fix(set("appendonly yes")));
     }
+
     if task.op.password.is_some() && node.setting(task, "masterauth").await?.is_empty() {
         let what = format!(
             "{name} has no masterauth, so it cannot follow a primary that requires a password"
         );
         defects.push(Defect::new(Concern::Note, what));
     }
+
     defects.extend(
         state
             .stream

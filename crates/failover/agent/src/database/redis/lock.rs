@@ -38,6 +38,7 @@ pub(super) async fn take(node: &mut Node, task: Task<'_>) -> CallResult<()> {
     else {
         return Err(failed(node.unexpected(&id)));
     };
+
     let own = Holder { token, connection };
     let holders = holders(node, task).await.map_err(failed)?;
     if holders.iter().any(|holder| *holder > own) {
@@ -47,6 +48,7 @@ pub(super) async fn take(node: &mut Node, task: Task<'_>) -> CallResult<()> {
         );
         return Err(not_applied(why, RetryAdvice::Backoff));
     }
+
     for holder in holders.into_iter().filter(|holder| *holder != own) {
         node.run(
             task,
@@ -55,10 +57,12 @@ pub(super) async fn take(node: &mut Node, task: Task<'_>) -> CallResult<()> {
         .await
         .map_err(failed)?;
     }
+
     // A rejoin writes no record.
     if token != Token::default() {
         record::not_stale(node, task).await?;
     }
+
     node.locked = true;
     Ok(())
 }

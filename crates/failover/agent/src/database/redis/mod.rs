@@ -90,6 +90,7 @@ impl Node {
         else {
             return Ok(None);
         };
+
         let timeout = Duration::from_secs(
             self.setting(task, TIMEOUT)
                 .await?
@@ -97,6 +98,7 @@ impl Node {
                 .unwrap_or_default(),
         );
         let end = &self.state.offsets.current;
+
         // A replica may know its source by another address. The replication ID then still names the
         // primary.
         let is_known = task
@@ -116,6 +118,7 @@ impl Node {
             timeout,
             setting: TIMEOUT,
         };
+
         // The primary's pings are part of the stream.
         Ok(Some((
             stream,
@@ -173,6 +176,7 @@ impl Server for Node {
                 Err(failure) => return Err(no_answer(failure)),
             },
         };
+
         let stalled = if role == WriteRole::Standby {
             self.state.source.as_ref().and_then(Source::trouble)
         } else {
@@ -266,6 +270,7 @@ impl Server for Node {
                 "the record of the promotion has no valid offsets",
             ))
         };
+
         // The server is not read again: a replica may have got more from the writer since the cut.
         let cut = Offsets::parse(&cut.snapshot).ok_or_else(odd)?;
         Ok(Counted::by_offsets(

@@ -29,6 +29,7 @@ pub(super) fn read(node: &Node) -> Result<Option<FenceRecord>, Failure> {
     let Some(text) = &node.state.record else {
         return Ok(None);
     };
+
     let Stored {
         token,
         key,

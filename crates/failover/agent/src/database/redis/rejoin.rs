@@ -35,6 +35,7 @@ pub(crate) async fn perform(
             RetryAdvice::Backoff,
         );
     }
+
     // Without a token, its locks yield to every move.
     let yielding = Call {
         act: Act::Apply,
@@ -97,6 +98,7 @@ async fn obstacle(task: Task<'_>, spec: &DatabaseNode) -> Result<Option<String>,
     if let Some(defect) = inspect::permissions(&mut node, task, &name).await? {
         return Ok(Some(defect.what));
     }
+
     if node.setting(task, "masterauth").await?.is_empty()
         && let Some(other) = requiring_password(task).await
     {
@@ -104,6 +106,7 @@ async fn obstacle(task: Task<'_>, spec: &DatabaseNode) -> Result<Option<String>,
             "{name} cannot follow {other}, which requires a password: set `masterauth` on {name}"
         )));
     }
+
     Ok((!may_keep(&mut node, task).await?).then(|| cannot_keep(&name)))
 }
 
@@ -158,6 +161,7 @@ impl Attempt<'_> {
                 RetryAdvice::Backoff,
             ));
         }
+
         node.change(
             task,
             "a restart would undo a change of its source",
@@ -180,6 +184,7 @@ impl Attempt<'_> {
                 RetryAdvice::Backoff,
             ));
         }
+
         let node = self.survey.session(id)?;
         match change {
             Change::Detach => {
@@ -215,6 +220,7 @@ impl Attempt<'_> {
                 lock::release(node, task).await;
             }
         }
+
         Ok(())
     }
 }
@@ -235,15 +241,18 @@ impl Procedure for Attempt<'_> {
             let Ok(node) = self.survey.session(id) else {
                 continue;
             };
+
             locked.extend(node.locked.then_some(id));
             let Some(source) = &node.state.source else {
                 continue;
             };
+
             *known = nodes
                 .iter()
                 .position(|node| node.target.address == source.address);
             copying.extend(source.copying.then_some(id));
         }
+
         let known = Known {
             sources: &sources,
             saved: &self.saved,
@@ -310,6 +319,7 @@ impl Procedure for Attempt<'_> {
                 ));
             }
         }
+
         let replaced = done.values().filter_map(|change| match change {
             Change::Replace(bytes) => Some(*bytes),
             _ => None,
@@ -327,6 +337,7 @@ impl Procedure for Attempt<'_> {
                 "writes of an unknown number".to_owned(),
             );
         }
+
         // Servers of one history hold the same writes.
         let bytes = replaced
             .into_iter()
@@ -358,6 +369,7 @@ async fn save(node: &mut Node, task: Task<'_>, content: Content) -> CallResult<O
     if content == Content::Spare && !may_keep(node, task).await.map_err(failed)? {
         return Ok(None);
     }
+
     until_idle(node, task, until).await.map_err(failed)?;
     let files = Files::of(node, task).await.map_err(failed)?;
     let saving = files.begin(node, task, content).await.map_err(failed)?;
@@ -369,6 +381,7 @@ async fn save(node: &mut Node, task: Task<'_>, content: Content) -> CallResult<O
             Err(refuse(cannot_keep(&name)))
         };
     }
+
     match saving.finish(node, task, until).await.map_err(failed)? {
         Some(true) => Ok(Some(saving.path)),
         Some(false) => Err(refuse(format!(

@@ -69,6 +69,7 @@ impl Files {
             Content::Unique => format!("{}{KEPT}{:.8}-{}", self.usual, end.id, end.offset),
             Content::Spare => format!("{}{KEPT}replaced", self.usual),
         };
+
         // The child process keeps the name that was set when it began.
         let set_name = |name| ["CONFIG", "SET", "dbfilename", name];
         let commands = [
@@ -110,7 +111,9 @@ impl Saving {
         let Some(text) = without(node, task, &["rdb_bgsave_in_progress"], until).await? else {
             return Ok(None);
         };
+
         let info = Info::new(&text);
+
         // The status describes the last save, which may be a later one.
         Ok(Some(
             info.text("rdb_last_bgsave_status") == Some("ok")
@@ -150,6 +153,7 @@ async fn without(
         {
             return Ok(Some(text));
         }
+
         if !pause(until).await {
             return Ok(None);
         }

@@ -72,6 +72,7 @@ impl<S: Server> Survey<'_, S> {
         if has_returned {
             self.publish();
         }
+
         has_returned
     }
 
@@ -127,6 +128,7 @@ impl<S: Server> Slot<S> {
         if self.session.is_none() {
             self.open_if_listening(task, id).await;
         }
+
         self.read_state(task, id).await;
 
         // A server that refuses the login is running, and its applications may well get in.

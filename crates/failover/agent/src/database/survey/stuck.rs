@@ -41,6 +41,7 @@ impl<S: Server> Survey<'_, S> {
         if !may_leave(task, id) {
             return false;
         }
+
         (has_failed_heartbeat(task)
             || session
                 .disk_fails(Task {

@@ -65,9 +65,11 @@ impl Recipients {
                 shared.push(address.clone());
             }
         }
+
         if !shared.is_empty() {
             transactions.insert(0, shared);
         }
+
         transactions
     }
 
@@ -126,6 +128,7 @@ impl UnfinishedMails {
         {
             all.remove(&oldest);
         }
+
         all.insert(key, (recipients, now));
     }
 }

@@ -86,6 +86,7 @@ impl Session {
         if let Some(login) = login {
             reply(deadline, server.auth(DEFAULT_MECHANISMS, login)).await?;
         }
+
         Ok(Self { server, deadline })
     }
 
@@ -143,8 +144,10 @@ impl Session {
             if transactions.is_empty() || last_recipient_by.over() {
                 break;
             }
+
             reply(self.deadline, self.server.command(Rset)).await?;
         }
+
         Ok(())
     }
 
@@ -170,6 +173,7 @@ impl Session {
         if !text.is_ascii() && self.supports(Extension::EightBitMime) {
             parameters.push(MailParameter::Body(MailBodyParameter::EightBitMime));
         }
+
         reply(
             self.deadline,
             self.server.command(Mail::new(from.cloned(), parameters)),
@@ -200,6 +204,7 @@ impl Session {
                 .deadline
                 .bound(self.server.command(Rcpt::new(to.clone(), Vec::new())))
                 .await;
+
             // The same replies can mean a full mailbox. The next transaction, which begins with
             // this recipient, shows that.
             if let Ok(Err(error)) = &replied
@@ -223,10 +228,12 @@ impl Session {
                     return Err(Failure::Broken(format!("{to}: {broken}")));
                 }
             }
+
             if until.over() {
                 break;
             }
         }
+
         Ok(accepted)
     }
 

@@ -21,12 +21,14 @@ pub(in crate::agents) fn plan(config: &Config, id: ClusterId) -> Result<Op, Unpl
             cluster.kind.as_str()
         )));
     };
+
     let [group] = cluster.groups.as_slice() else {
         return Err(
             Unplannable::new(format!("cluster `{name}` consists of several groups"))
                 .help("only one group can be bootstrapped: give each group a cluster of its own"),
         );
     };
+
     let members =
         config.groups[*group]
             .members

@@ -70,6 +70,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             )
             .help("the cluster's `maximum_lag_on_failover` bounds the loss of a promotion");
     }
+
     if role == DatabaseRole::Bootstrap {
         let name = reader.config.clusters.name(cluster);
         let galera = matches!(kind, ClusterKind::Galera(_));
@@ -85,6 +86,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
                      or nothing",
                 );
         }
+
         if let Some(region) = &spec.region {
             reader
                 .diagnostics
@@ -94,8 +96,10 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
                 )
                 .help("leave out `region`");
         }
+
         return galera.then_some(Spec::Bootstrap(cluster));
     }
+
     if kind.failover().is_none() {
         let name = reader.config.clusters.name(cluster);
         let system = kind.as_str();
@@ -112,6 +116,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             );
         return None;
     }
+
     let region = match (region, by_alias) {
         (Some(named), None) => Some(named?),
         (Some(Some(named)), Some(alias)) if named != alias => {
@@ -125,6 +130,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
         }
         (_, by_alias) => by_alias,
     };
+
     let side = match (region, role) {
         (Some(region), _) => Side::Region(region),
         (None, DatabaseRole::Writer) => Side::Activated,
@@ -163,6 +169,7 @@ pub(crate) fn plan(
         );
         return Err(Unplannable::new(why));
     };
+
     let mut nodes: Vec<DatabaseNode> = Vec::new();
     for group in cluster.groups.iter().map(|group| &config.groups[*group]) {
         if group.inside.is_some() {
@@ -182,12 +189,14 @@ pub(crate) fn plan(
             nodes.push(DatabaseNode { region, target });
         }
     }
+
     let region = config.regions.name(region).to_string();
     if !nodes.iter().any(|node| node.region == region) {
         return Err(Unplannable::new(format!(
             "cluster `{name}` has no node in region `{region}`"
         )));
     }
+
     let op = DatabaseOp {
         cluster: name.to_string(),
         role,

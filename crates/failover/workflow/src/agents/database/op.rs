@@ -445,6 +445,7 @@ impl Directed for DatabaseOp {
             }
             DatabaseRole::Writer | DatabaseRole::Reader | DatabaseRole::Bootstrap => return None,
         };
+
         Some(Objection { what, harms: true })
     }
 }
@@ -476,6 +477,7 @@ mod tests {
         let Op::Database(op) = serde_json::from_str(old).unwrap() else {
             panic!()
         };
+
         assert_eq!(
             (op.maximum_lag, op.writer_log, op.mysql),
             (MaximumLag::default(), None, None)

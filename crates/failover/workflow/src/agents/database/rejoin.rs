@@ -15,6 +15,7 @@ pub(super) fn bind(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId)
     if reader.config.clusters[cluster].kind.rejoins_by_region() {
         return bind_for_region(reader, spec, cluster);
     }
+
     if let Some(region) = &spec.region {
         reader
             .diagnostics
@@ -24,6 +25,7 @@ pub(super) fn bind(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId)
             )
             .help("leave out `region`, and name that agent in `runs_on`");
     }
+
     if let ClusterKind::Mysql(own) = &reader.config.clusters[cluster].kind {
         if own.replication.is_none() {
             reader
@@ -52,6 +54,7 @@ pub(super) fn bind(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId)
             .help("name a `postgres`, `mysql` or `redis` cluster");
         return None;
     }
+
     let lost_commits = spec
         .lost_commits
         .as_ref()
@@ -75,6 +78,7 @@ fn bind_for_region(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId)
             )
             .help("leave out `lost_commits`");
     }
+
     if let Some(region) = &spec.region {
         reader
             .diagnostics
@@ -85,6 +89,7 @@ fn bind_for_region(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId)
             .help("leave out `region`");
         return None;
     }
+
     let lost_commits = spec
         .lost_commits
         .as_ref()
@@ -120,12 +125,14 @@ pub(in crate::agents) fn plan(
     if config.clusters[id].kind.rejoins_by_region() {
         return super::plan(config, id, DatabaseRole::Reader, target).map(rejoin);
     }
+
     if runs_on.is_none() {
         return Err(Unplannable::new(
             "`role: standby` changes the files of a server, so it needs an agent on its host",
         )
         .help("start `pointsman agent run --database FILE` there, and name it in `runs_on`"));
     }
+
     let mut members = config.clusters[id]
         .groups
         .iter()
@@ -136,6 +143,7 @@ pub(in crate::agents) fn plan(
             config.clusters.name(id)
         )));
     };
+
     let database = super::plan(config, id, DatabaseRole::Reader, any.region)?;
     Ok(rejoin(DatabaseOp {
         region: String::new(),

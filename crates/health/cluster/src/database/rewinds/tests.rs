@@ -157,6 +157,7 @@ fn gtids_can_be_compared_until_the_writer_reuses_them() {
         ]
         .map(|it| DatabaseFacts { system: 0, ..it })
     };
+
     let mut site = Site::after("wab", &[&round(20, false), &round(10, true)]);
     assert_eq!(site.diverged(), "");
     site.hear(&round(30, false));
@@ -167,11 +168,13 @@ fn gtids_can_be_compared_until_the_writer_reuses_them() {
 fn a_standby_that_is_ahead_shows_a_rewind_from_before_the_first_probe() {
     let round = [writer(500), standby(900)];
     assert_eq!(Site::after("wa", &[&round, &round]).diverged(), "a");
+
     // Two promotions have used one timeline number.
     assert_eq!(
         Site::after("wa", &[&[standby(400), writer(900)], &round, &round]).diverged(),
         ""
     );
+
     // The standby was merely probed later.
     assert_eq!(
         Site::after("wa", &[&round, &[writer(900), standby(950)]]).diverged(),
@@ -187,6 +190,7 @@ fn a_changed_address_hides_no_rewind() {
         site.hear(&[writer(2000), standby(2000), standby(2000)]);
         assert_eq!(site.diverged(), diverged);
     }
+
     let mut site = Site::after("wa", &[&[writer(900), standby(900)]]);
     site.configure("xa");
     site.hear(&[restarted(500, 2000), standby(2000)]);
@@ -203,6 +207,7 @@ fn a_site_that_was_away_follows_the_shared_record() {
 
     leader.settle("a");
     leader.settle("b");
+
     // A restored store brings the old record back.
     let settled = leader.rewinds.reconcile(open.as_ref()).cloned();
     away.rewinds.reconcile(settled.as_ref());
@@ -269,6 +274,7 @@ fn a_promoted_replica_may_reuse_gtids_that_it_has_lost() {
             server("3", true, "0-1-5,0-2-20"),
         ]
     };
+
     let mut site = Site::after("wab", &[&round(true, "0-1-10"), &round(true, "0-1-10")]);
     assert_eq!(site.diverged(), "");
     site.rewinds = serde_json::from_value(serde_json::json!(site.rewinds)).unwrap();
@@ -343,5 +349,6 @@ fn a_rewind_is_noticed_although_all_rounds_overlap() {
             now,
         );
     }
+
     assert_eq!(site.diverged(), "a");
 }

@@ -74,6 +74,7 @@ impl Bench {
                 '-' => return NodeView::Silent("silent".into()),
                 _ => None,
             };
+
             let arbiter = matches!(state, 'a' | 'b' | 'y');
             let (index, committed) = self.log;
             NodeView::Answered(Facts::Raft(RaftFacts {
@@ -155,14 +156,17 @@ fn every_combination_of_three_and_five() {
             if count(&['P']) > 1 || (agreeing > 0 && count(&['P']) == 0) {
                 continue;
             }
+
             number += 1;
             if n == 5 && !wanted(number) {
                 continue;
             }
+
             let majority = n / 2 + 1;
             let mut bench = well(&("P".to_owned() + &"s".repeat(n - 1)));
             bench.terms = terms;
             let judged = bench.settled(&states);
+
             // Copies must be on a majority, or on all members with data if those are fewer.
             let with = count(&['P', 's']);
             let copies = majority.min(n - count(&['a', 'r']));
@@ -181,6 +185,7 @@ fn every_combination_of_three_and_five() {
                 0 if count(&['?']) > 0 => Standing::Unknown,
                 0 => Standing::Unreachable,
             };
+
             assert_eq!(judged.verdict, expected, "{states}: {}", judged.reason);
         }
     }
@@ -196,13 +201,16 @@ fn a_primary_without_a_majority_of_copies_leads_on_and_is_lost() {
         (judged.verdict, judged.evidence.margin),
         (Standing::Quorum, 0)
     );
+
     // The secondary is gone; two votes of three continue. Nothing has been written yet.
     assert_eq!(bench.settled("Pxa").verdict, Standing::Degraded);
+
     // An idle primary writes a no-op entry now and then.
     bench.log = (60, 50);
     for _ in 0..6 {
         assert_eq!(bench.round("Pxa").verdict, Standing::Degraded);
     }
+
     let judged = bench.round("Pxa");
     assert_eq!(
         (judged.verdict, judged.evidence.margin),
@@ -220,10 +228,12 @@ fn a_primary_without_a_majority_of_copies_leads_on_and_is_lost() {
             .values()
             .all(|(standing, _)| *standing == Standing::NoQuorum)
     );
+
     // A read that a majority has confirmed proves otherwise.
     bench.read = Some(LinearizableResult::Passed);
     assert_eq!(bench.round("Pxa").verdict, Standing::Degraded);
     bench.read = None;
+
     // The secondary is back.
     bench.log = (70, 70);
     assert_eq!(bench.settled("Psa").verdict, Standing::Quorum);
@@ -246,11 +256,13 @@ fn a_new_primary_has_the_whole_time_to_truth_unless_it_lacks_copies() {
     ] {
         assert_ne!(bench.round(states).verdict, Standing::NoQuorum, "{states}");
     }
+
     let mut bench = well("Psa");
     bench.log = (60, 50);
     for states in ["xnb", "xnb", "xnb", "xnb", "xPa", "xPa"] {
         assert_ne!(bench.round(states).verdict, Standing::NoQuorum, "{states}");
     }
+
     assert_eq!(bench.round("xPa").verdict, Standing::NoQuorum);
 }
 
@@ -279,6 +291,7 @@ fn a_busy_primary_is_always_a_little_behind() {
         bench.log = (60 + n, 55 + n);
         assert_eq!(bench.round("Pss").verdict, Standing::Quorum);
     }
+
     // It stands still for less than the time to truth, time and again.
     for n in 0..20 {
         bench.log = (90 + n, 75 + n / 4);
@@ -308,8 +321,10 @@ fn the_older_of_two_primaries_is_not_the_one() {
             standings,
             [NoQuorum, NoQuorum, Degraded, Degraded, Degraded]
         );
+
         // The old primary and its secondary have not noticed, and the others are out of sight.
         assert_eq!(bench.settled("oq---").verdict, Standing::Unknown);
+
         // The old primary has noticed; the others may have elected another.
         let judged = bench.settled("nn---");
         assert_eq!(judged.verdict, Standing::Unknown);
@@ -375,6 +390,7 @@ fn stalled_commits_end_only_when_the_primary_commits_again() {
 #[test]
 fn a_former_primary_returns_without_a_quorum_probe_of_its_own() {
     let mut bench = well("Pss");
+
     // Any kind with a quorum probe will do.
     bench.cluster.kind = ClusterKind::Etcd(Default::default());
     bench.read = Some(LinearizableResult::Hung);

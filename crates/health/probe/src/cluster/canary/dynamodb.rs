@@ -61,11 +61,13 @@ async fn write_and_read(
     if written.status != StatusCode::OK {
         return judge_error(&place, &written, "the write");
     }
+
     let get = json!({ "TableName": options.table, "Key": key, "ConsistentRead": true });
     let read = call(net, options, url, contact, "GetItem", &get.to_string()).await?;
     if read.status != StatusCode::OK {
         return judge_error(&place, &read, "the consistent read");
     }
+
     let read: Result<Got, _> = serde_json::from_slice(&read.body);
     let at = read.ok().and_then(|got| got.item?.at.n.parse().ok());
     Ok(check_freshness(&place, now, at, contact.budget() / 2))
@@ -100,6 +102,7 @@ async fn call(
     if let Some(token) = &token {
         headers.push(("x-amz-security-token", token.reveal()));
     }
+
     headers.push(("x-amz-target", &*target));
     let signer = Signer {
         key_id: key_id.reveal(),
@@ -129,6 +132,7 @@ async fn call(
         let name = HeaderName::from_bytes(name.as_bytes()).expect("these are names of headers");
         map.insert(name, value);
     }
+
     let trust = TrustFiles {
         ca: options.access.ca.clone(),
         identity: options.access.identity.clone(),
@@ -225,6 +229,7 @@ mod tests {
             let description = format!("ddb refuses the write with {status} {kind}: m");
             assert_eq!(refused(status, kind), Ok(CanaryFacts::Failed(description)));
         }
+
         for kind in [
             "ProvisionedThroughputExceededException",
             "ThrottlingException",
@@ -236,6 +241,7 @@ mod tests {
         ] {
             assert_eq!(refused(400, kind), Err(FailureClass::Denied), "{kind}");
         }
+
         assert_eq!(
             refused(400, "ResourceNotFoundException"),
             Err(FailureClass::Rubbish)

@@ -76,12 +76,14 @@ async fn write_and_read(
                 _ => Err(complaint(&api, &answer)),
             };
         }
+
         let range: Range = api.parse(&answer)?;
         read = range
             .kvs
             .first()
             .and_then(|pair| plain(&pair.value)?.parse().ok());
     }
+
     Ok(check_freshness(
         &api.place(),
         now,

@@ -58,14 +58,17 @@ async fn write_and_read(
     if !written.status.is_success() {
         return judge_error(&api, &written, "the write");
     }
+
     let mut from = url.clone();
     if let Some(query) = &options.read_query {
         from.set_query(Some(query));
     }
+
     let read = api.send(contact, Method::GET, &from, String::new()).await?;
     if read.status != StatusCode::OK {
         return judge_error(&api, &read, "the read");
     }
+
     Ok(compare(
         &api.place(),
         now,
@@ -115,6 +118,7 @@ mod tests {
         };
         assert_eq!(failed("pointsman-1700000100000"), "Passed");
         assert_eq!(failed(r#"{"value":"pointsman-1700000100001"}"#), "Passed");
+
         // From another site, whose clock is behind.
         assert_eq!(failed("pointsman-1700000041000"), "Passed");
         assert_eq!(

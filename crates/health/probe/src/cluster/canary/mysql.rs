@@ -39,6 +39,7 @@ async fn write_and_read(
     let table = &canary.row.table;
     let site = quoted(&canary.row.site);
     let now = Clock.now().wall.as_millisecond();
+
     // These settings take whole seconds, and at least one.
     let server_timeout = (contact.deadline().left().as_secs() * 3 / 4).max(1);
     let settings = format!(
@@ -54,6 +55,7 @@ async fn write_and_read(
             return judge_error(failed, "the write");
         }
     }
+
     // The key is unique: there is one row at most.
     let select = format!("SELECT written_at_ms FROM {table} WHERE site = {site} LIMIT 1");
     let rows = match session.query(contact, &select).await {
@@ -110,6 +112,7 @@ mod tests {
             };
             judge_error(failed, "the write").map_err(|failure| failure.class)
         };
+
         let description = || "the write fails: db says: m".to_owned();
         for code in [1290, 1792, 1836] {
             assert_eq!(
@@ -118,6 +121,7 @@ mod tests {
                 "{code}"
             );
         }
+
         for code in [3100, 1047, 1021, 1114, 9001, 9002, 9005, 8027] {
             assert_eq!(
                 refused(code),
@@ -125,9 +129,11 @@ mod tests {
                 "{code}"
             );
         }
+
         for code in [1213, 9003, 9004, 9007, 8028] {
             assert_eq!(refused(code), Err(FailureClass::Denied), "{code}");
         }
+
         // The table or a column is missing: a configuration error.
         assert_eq!(refused(1146), Err(FailureClass::Rubbish));
         assert_eq!(refused(1054), Err(FailureClass::Rubbish));

@@ -51,6 +51,7 @@ async fn write_and_read(
     let table = &canary.row.table;
     let site = literal(&canary.row.site);
     let now = Clock.now().wall.as_millisecond();
+
     // Shorter than our own deadline, so that the server gives up first and reports why.
     let server_timeout = contact.deadline().left().as_millis() * 3 / 4;
     let upsert = format!(
@@ -61,6 +62,7 @@ async fn write_and_read(
     if let Err(failed) = session.simple(&upsert, contact.deadline()).await {
         return judge_error(failed, "the write");
     }
+
     // The key is unique: there is one row at most.
     let select = format!("SELECT written_at_ms FROM {table} WHERE site = {site}");
     let rows = match session.simple(&select, contact.deadline()).await {
@@ -113,6 +115,7 @@ mod tests {
             };
             judge_error(failed, "the write").map_err(|failure| failure.class)
         };
+
         let description = || "the write fails: db says: m".to_owned();
         assert_eq!(refused("25006"), Ok(CanaryFacts::ReadOnly(description())));
         for code in ["53100", "58030", "58C00", "XX000", "XXUUU"] {
@@ -122,9 +125,11 @@ mod tests {
                 "{code}"
             );
         }
+
         for code in ["40001", "40P01"] {
             assert_eq!(refused(code), Err(FailureClass::Denied), "{code}");
         }
+
         // The table, a column or the unique key is missing: a configuration error.
         for code in ["42P01", "42P10", "42703"] {
             assert_eq!(refused(code), Err(FailureClass::Rubbish), "{code}");

@@ -56,6 +56,7 @@ async fn write_and_read(
     let now = Clock.now().wall.as_millisecond();
     let value = now.to_string();
     let replicas = canary.replicas.to_string();
+
     // After this time WAIT returns the replicas that it has counted so far; 0 would wait forever.
     let server_timeout = (contact.budget().as_millis() / 2).max(1).to_string();
     let set = ["SET", &canary.key, &value];
@@ -95,10 +96,12 @@ async fn write_and_read(
             }
             replies => replies?,
         };
+
         if is_asking {
             replies.remove(replies.len() - 2);
             replies.remove(0);
         }
+
         match replies.iter().find_map(|reply| redirection(reply, &node)) {
             Some(next) => (node, is_asking) = next,
             None => {
@@ -112,6 +115,7 @@ async fn write_and_read(
             }
         }
     }
+
     Ok(CanaryFacts::Failed(format!(
         "{address} redirects the write more than {REDIRECTIONS_MAX} times"
     )))
@@ -126,6 +130,7 @@ fn redirection(reply: &Reply, from: &HostPort) -> Option<(HostPort, bool)> {
     else {
         return None;
     };
+
     // An IPv6 address has no brackets here, and an empty host is the same host.
     let (host, port) = node.rsplit_once(':')?;
     let host = if host.is_empty() { &from.host } else { host };
@@ -156,6 +161,7 @@ fn judge(
             };
         }
     }
+
     let invalid_response = || Failure::rubbish(format!("{place} does not answer like Redis"));
     let (Some(Reply::Text(set)), Some(get)) = (replies.first(), replies.last()) else {
         return Err(invalid_response());
@@ -163,6 +169,7 @@ fn judge(
     if set != "OK" {
         return Err(invalid_response());
     }
+
     if wanted > 0 {
         let Some(Reply::Number(have)) = replies.get(1) else {
             return Err(invalid_response());
@@ -174,6 +181,7 @@ fn judge(
             return Ok(CanaryFacts::Failed(description));
         }
     }
+
     let read = match get {
         Reply::Text(text) => text.parse().ok(),
         _ => None,
@@ -232,6 +240,7 @@ mod tests {
             ];
             judge("r", 1, 5_000, &replies, Duration::from_secs(1)).map_err(|failure| failure.class)
         };
+
         let description = "READONLY You can't write against a read only replica.";
         assert_eq!(
             judged(description),
@@ -246,6 +255,7 @@ mod tests {
                 Ok(CanaryFacts::Failed(format!("r says: {description}")))
             );
         }
+
         assert_eq!(
             judged("MOVED 3999 127.0.0.1:6381"),
             Err(FailureClass::Rubbish)

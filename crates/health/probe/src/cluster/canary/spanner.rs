@@ -81,6 +81,7 @@ async fn write_and_read(
     if let Err(call_error) = spanner.ask(contact, session, "commit", &commit).await {
         return call_error.judge(&place, "the commit");
     }
+
     let rows = match spanner.ask(contact, session, "read", &read).await {
         Ok(answer) => spanner.api.parse::<Rows>(&answer)?.rows,
         Err(call_error) => return call_error.judge(&place, "the strong read"),
@@ -134,6 +135,7 @@ impl Spanner<'_> {
                     session
                 }
             };
+
             let path = format!("/v1/{}:{method}", session.reveal());
             match self.post(contact, &path, body).await {
                 Err(CallError::Api(error)) if first && error.is_lost_session() => {
@@ -151,10 +153,12 @@ impl Spanner<'_> {
         struct Session {
             name: String,
         }
+
         let path = format!("/v1/{}/sessions", self.canary.database);
         let body = json!({ "session": { "labels": { "by": "pointsman" } } });
         let answer = self.post(contact, &path, &body).await?;
         let Session { name } = self.api.parse(&answer)?;
+
         // The name becomes part of a path. Projects of an organisation may have names like
         // `example.com:shop`.
         let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:".contains(c);
@@ -163,6 +167,7 @@ impl Spanner<'_> {
         {
             return Err(self.api.invalid_response(&answer).into());
         }
+
         let net = self.net.without_cleanups();
         let canary = self.canary.clone();
         let base = self.api.base.clone();
@@ -174,6 +179,7 @@ impl Spanner<'_> {
                 api: api(&net, &canary, &base),
             };
             let contact = &mut Contact::new(CLEANUP_MAX);
+
             // If this fails, Spanner drops the session within an hour.
             let _ = spanner
                 .send(
@@ -214,17 +220,20 @@ impl Spanner<'_> {
                 Some((AUTHORIZATION, value))
             }
         };
+
         let url = self.api.at(path)?;
         let answer = self.api.send_as(contact, method, &url, body, shown).await?;
         if answer.status == StatusCode::OK {
             return Ok(answer);
         }
+
         if let (StatusCode::UNAUTHORIZED, Some((key, shown, token))) = (answer.status, &token) {
             let mut place = self.net.tokens().place(key, contact.deadline()).await?;
             // Sets the credential that the token was requested with; the result does not matter.
             let _ = place.token(shown);
             place.refused(token, &excerpt(&answer));
         }
+
         Err(CallError::Api(ApiError::of(&answer)))
     }
 
@@ -242,10 +251,12 @@ impl Spanner<'_> {
             ),
             SpannerIdentity::Machine(server) => (format!("google {server}"), Secret::new("")),
         };
+
         let mut place = self.net.tokens().place(&key, contact.deadline()).await?;
         if let Some(token) = place.token(&shown)? {
             return Ok(Some((key, shown, token)));
         }
+
         // The token server is contacted separately, within the same time limit: if it does not
         // answer, that says nothing about Spanner.
         let own = &mut Contact::new(contact.deadline().left());
@@ -260,6 +271,7 @@ impl Spanner<'_> {
                 google::by_key(self.net, own, &shown, SCOPE, &trust).await
             }
         };
+
         match asked {
             Ok(given) => {
                 place.keep(given.token.clone(), Some(given.good_for));
@@ -315,6 +327,7 @@ impl ApiError {
         struct Wrapped {
             error: ApiError,
         }
+
         let http = answer.status.as_u16();
         match serde_json::from_slice::<Wrapped>(&answer.body) {
             Ok(Wrapped { error }) => Self { http, ..error },
@@ -380,6 +393,7 @@ mod tests {
                 .judge("s", "the commit")
                 .map_err(|failure| failure.class)
         };
+
         let told = |http: u16, status: &str| {
             refused(
                 http,
@@ -394,6 +408,7 @@ mod tests {
             let description = format!("s refuses the commit with {http} {status}: m");
             assert_eq!(told(http, status), Ok(CanaryFacts::Failed(description)));
         }
+
         for (http, status) in [
             (401, "UNAUTHENTICATED"),
             (403, "PERMISSION_DENIED"),
@@ -402,6 +417,7 @@ mod tests {
         ] {
             assert_eq!(told(http, status), Err(FailureClass::Denied), "{status}");
         }
+
         for (http, status) in [
             (400, "INVALID_ARGUMENT"),
             (404, "NOT_FOUND"),
@@ -409,6 +425,7 @@ mod tests {
         ] {
             assert_eq!(told(http, status), Err(FailureClass::Rubbish), "{status}");
         }
+
         assert!(matches!(
             refused(502, "<html>".to_owned()),
             Ok(CanaryFacts::Failed(_))

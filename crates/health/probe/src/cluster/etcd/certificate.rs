@@ -133,6 +133,7 @@ fn read_status(message: &[u8]) -> Option<Status> {
             _ => {}
         }
     }
+
     let Header {
         cluster_id,
         member_id,
@@ -173,6 +174,7 @@ mod tests {
             (status.errors, status.is_learner),
             (vec!["etcdserver: no leader".to_owned()], true)
         );
+
         // The answer of another service.
         assert!(read_status(&[]).is_none());
         assert!(read_status(b"\x08\x01").is_none());

@@ -152,5 +152,6 @@ fn number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
             Ok(number)
         }
     }
+
     deserializer.deserialize_any(Number)
 }

@@ -156,6 +156,7 @@ mod tests {
         ] {
             assert_eq!(class(400, body), FailureClass::Denied, "{body}");
         }
+
         assert_eq!(
             class(400, "Client sent an HTTP request to an HTTPS server."),
             FailureClass::Rubbish

@@ -143,10 +143,12 @@ fn read(api: &Api<'_>, answer: &Answer) -> Result<RaftFacts, Failure> {
     }
 
     let status: Status = api.parse(answer)?;
+
     // Another service may answer every request with 200 and a JSON object.
     if status.header.cluster_id == 0 || status.header.member_id == 0 {
         return Err(api.invalid_response(answer));
     }
+
     Ok(facts_of(status))
 }
 

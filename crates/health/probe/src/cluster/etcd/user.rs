@@ -35,6 +35,7 @@ pub(in crate::cluster) async fn post(
     let Some(user) = user else {
         return api.post(contact, path, body).await;
     };
+
     let password = read_secret(&user.password, contact.deadline()).await?;
     let key = token_key(api, user);
     let mut first = true;
@@ -56,6 +57,7 @@ pub(in crate::cluster) async fn post(
                 }
             },
         };
+
         drop(place);
         let answer = post_with_token(api, &token, contact, path, body).await?;
         match gateway_error(&answer) {
@@ -159,6 +161,7 @@ async fn log_in_to_group(
             Ok(decided) => return Ok(decided),
         }
     }
+
     Ok(own)
 }
 
@@ -172,6 +175,7 @@ async fn log_in(
     struct Given {
         token: String,
     }
+
     let body = json!({ "name": user.name, "password": password.reveal() }).to_string();
     let answer = api.post(contact, "/v3/auth/authenticate", &body).await?;
     if answer.status == StatusCode::OK {
@@ -182,6 +186,7 @@ async fn log_in(
             None => Err(invalid_response(api, "no token after a login")),
         };
     }
+
     match gateway_error(&answer) {
         Some(error) if error.kind() == EtcdErrorKind::AuthenticationOff => Ok(LoggedIn::NotNeeded),
         Some(error) if error.is_no_quorum() => Ok(LoggedIn::NoQuorum(answer)),

@@ -31,6 +31,7 @@ pub(in crate::cluster) async fn until_leader_lost(
     let Ok(url) = base.join("/v3/watch") else {
         return StreamEnd::Refused;
     };
+
     let trust = TrustFiles {
         ca: access.ca,
         identity: access.identity,
@@ -45,6 +46,7 @@ pub(in crate::cluster) async fn until_leader_lost(
     let Ok(answer) = exchange(&mut contact, &net, request).await else {
         return StreamEnd::Broken;
     };
+
     match answer.status {
         StatusCode::OK if contact.took() < LIFETIME_MIN => StreamEnd::Refused,
         StatusCode::OK if String::from_utf8_lossy(&answer.body).contains(NO_LEADER) => {

@@ -54,7 +54,9 @@ async fn write(
     if let Some(result) = beat.judge_unfinished(&earlier) {
         return Ok(result);
     }
+
     session.query(contact, SETTINGS).await?;
+
     // An unfinished heartbeat may hold the lock of its row.
     let site = quoted(beat.site);
     let slot = earlier.len();
@@ -73,11 +75,13 @@ async fn write(
             ),
         )
         .await?;
+
     // The heartbeat is not replicated, so it does not wait as the applications do.
     if session.waits_for_absent_replica(contact).await? {
         let why = "commits wait for a semi-synchronous replica, and none is connected";
         return Ok(LinearizableResult::Unmeasured(why.to_owned()));
     }
+
     Ok(LinearizableResult::Passed)
 }
 

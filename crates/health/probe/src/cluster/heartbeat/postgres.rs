@@ -52,6 +52,7 @@ pub(super) async fn commit(
                 "a fence would not stop `{user}`; use an ordinary role"
             )));
         }
+
         let earlier = rows.iter().filter_map(|row| {
             let age = Duration::from_secs(row.try_get(1).ok()??.parse().ok()?);
             Some(Unfinished {
@@ -62,11 +63,13 @@ pub(super) async fn commit(
         if let Some(result) = beat.judge_unfinished(&Vec::from_iter(earlier)) {
             return Ok(result);
         }
+
         session
             .simple(&transaction(beat.site), contact.deadline())
             .await?;
         Ok::<_, SqlFailure>(LinearizableResult::Passed)
     };
+
     committed.await.unwrap_or_else(|error| {
         if error.is(&SqlState::DISK_FULL) || error.is(&SqlState::IO_ERROR) {
             LinearizableResult::NoQuorum(error.failure.description)

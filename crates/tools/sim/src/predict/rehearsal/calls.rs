@@ -59,6 +59,7 @@ impl<'a> TestedWorld<'a> {
                 it.guard_lease.unwrap_or(it.standby_timeout)
             }));
         }
+
         Self {
             damaged,
             tests,
@@ -73,6 +74,7 @@ impl<'a> TestedWorld<'a> {
         if !self.losses.insert(outage.named(config)) {
             return;
         }
+
         let Some(id) = outage
             .writer_of
             .and_then(|cluster| daemon.situation().servers(cluster))
@@ -86,14 +88,17 @@ impl<'a> TestedWorld<'a> {
                     .map(|(_, it)| it.host)
                     .collect()
             };
+
             self.lost_hosts = &hosts(true) - &hosts(false);
             return;
         };
+
         let group = &config.groups[id];
         let members = &mut self.damaged.groups[id];
         let Some(writer) = members.leader() else {
             return;
         };
+
         members.lose(writer, MemberState::Silent, now);
         let cluster = &config.clusters[group.cluster];
         let tested = self
@@ -121,6 +126,7 @@ impl<'a> TestedWorld<'a> {
         now: Now,
     ) -> Option<(Duration, Outcome)> {
         let config = &daemon.setup().config;
+
         // Obligations stay open, because what they wait for is lost.
         let plan = daemon.engine().plan(&call.execution)?;
         let stage = plan.all_stages().find(|stage| stage.name == call.stage)?;
@@ -133,6 +139,7 @@ impl<'a> TestedWorld<'a> {
                 },
             ));
         }
+
         let mut obstacles = self
             .tests
             .and_then(|it| it.obstacles.get(&plan.workflow))
@@ -145,6 +152,7 @@ impl<'a> TestedWorld<'a> {
             // The test does not tell whether the real call would fail at once.
             return Some((call.timeout, not_applied(&obstacle.what)));
         }
+
         let name = &stage.name;
         let mut remark = |remark| self.remark(&plan.workflow, now.mono, remark);
         match call.op.inner() {
@@ -156,6 +164,7 @@ impl<'a> TestedWorld<'a> {
                 } else {
                     format!("stage `{name}` is an approval")
                 };
+
                 remark(Remark::Limit {
                     result: Survival::Asks,
                     why,
@@ -194,6 +203,7 @@ impl<'a> TestedWorld<'a> {
             }
             Op::Dial(_) | Op::Notify(_) | Op::Remote(_) => {}
         }
+
         self.damaged.call(config, call, now)
     }
 
@@ -210,6 +220,7 @@ impl<'a> TestedWorld<'a> {
             },
             _ => return None,
         };
+
         let is_local = |host: &str| {
             host == "localhost"
                 || host
@@ -244,6 +255,7 @@ impl<'a> TestedWorld<'a> {
             };
             uses.any(|(_, use_)| use_.activate.is_some() || use_.when.iter().any(names_target))
         };
+
         let standbys = config.groups[id]
             .members
             .iter()
@@ -281,6 +293,7 @@ impl<'a> TestedWorld<'a> {
                 ),
             );
         }
+
         let takeovers = self.tests.and_then(|it| it.takeovers_for(&call.op));
         let fitting = takeovers
             .iter()
@@ -310,6 +323,7 @@ impl<'a> TestedWorld<'a> {
                 ended => return ended,
             },
         };
+
         if let Some(rival) = self.unchosen_standby(daemon, plan, op)
             && result == Survival::Recovers
         {
@@ -320,13 +334,16 @@ impl<'a> TestedWorld<'a> {
                 op.region
             );
         }
+
         if result == Survival::Fails || (result == Survival::Asks && !may_ask) {
             return (CALL_TAKES, not_applied(&why));
         }
+
         let dialled = plan.dialled().filter_map(|name| config.services.id(name));
         let mut regions = dialled
             .filter(|id| config.services[*id].switched_by == SwitchedBy::Workflow)
             .flat_map(|id| answered(daemon, id));
+
         // After the first promotion, the clients in the target region may be those of that
         // database.
         let first = plan.stages.iter().find(|it| {
@@ -345,6 +362,7 @@ impl<'a> TestedWorld<'a> {
                 op.region, call.stage
             );
         }
+
         let ended = self.damaged.database(config, call, op, true, now);
         let mut remark = |remark| self.remark(&plan.workflow, now.mono, remark);
         remark(Remark::Limit {
@@ -357,12 +375,14 @@ impl<'a> TestedWorld<'a> {
                 PROMOTION_TAKES + takeovers.and_then(|it| it.guard_lease).unwrap_or_default() / 2,
             ));
         }
+
         if op.application.proof.is_none() && !op.redis {
             remark(Remark::Trusted(format!(
                 "the new writer of `{}` admits applications (`application.proof` would test that)",
                 op.cluster
             )));
         }
+
         if let Some(stage) = plan
             .stages
             .iter()
@@ -379,6 +399,7 @@ impl<'a> TestedWorld<'a> {
                 op.cluster
             )));
         }
+
         ended
     }
 }

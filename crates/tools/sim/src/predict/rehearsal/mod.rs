@@ -72,6 +72,7 @@ pub fn rehearse(setup: &Setup, evidence: Option<Evidence<'_>>) -> Rehearsals {
     {
         return results;
     }
+
     let setup = as_only_site(setup, evidence);
     let config = &setup.config;
     let mut note = |scope: &Scope, rehearsal| {
@@ -97,6 +98,7 @@ pub fn rehearse(setup: &Setup, evidence: Option<Evidence<'_>>) -> Rehearsals {
             note(scope, Rehearsal::pending(outage.named(config), why));
             continue;
         }
+
         let kind = outage.writer_of.map(|id| {
             (
                 (writers.len() <= SEPARATE_WRITERS_MAX).then_some(id),
@@ -118,6 +120,7 @@ pub fn rehearse(setup: &Setup, evidence: Option<Evidence<'_>>) -> Rehearsals {
             .zip(play.lose(&cases))
             .for_each(|((scope, _), rehearsal)| note(scope, rehearsal));
     }
+
     results
 }
 
@@ -135,6 +138,7 @@ fn under_way(
     {
         return Some("an execution is open".to_owned());
     }
+
     let region = setup.config.regions.name(outage.region);
     let key = setup
         .config
@@ -156,6 +160,7 @@ fn as_only_site(setup: &Setup, evidence: Option<Evidence<'_>>) -> Arc<Setup> {
     config.store.etcd = None;
     config.traces = None;
     config.channels.clear();
+
     // The journal is not copied, so a failback or a rejoin that has run would run again.
     for use_ in &mut config.workflows {
         use_.when.retain(Trigger::leaves);
@@ -163,6 +168,7 @@ fn as_only_site(setup: &Setup, evidence: Option<Evidence<'_>>) -> Arc<Setup> {
         // The prediction must not depend on the time of day.
         use_.schedules.clear();
     }
+
     let checks = config
         .checks
         .iter_mut()
@@ -175,6 +181,7 @@ fn as_only_site(setup: &Setup, evidence: Option<Evidence<'_>>) -> Arc<Setup> {
     ) {
         schedule.interval = schedule.interval.max(INTERVAL_MIN);
     }
+
     // An expired lease proves the loss of a writer, as this setting does without etcd.
     for (id, cluster) in config.clusters.iter_mut() {
         if evidence
@@ -188,6 +195,7 @@ fn as_only_site(setup: &Setup, evidence: Option<Evidence<'_>>) -> Arc<Setup> {
             cluster.silent_means.get_or_insert(SilentMeans::NoQuorum);
         }
     }
+
     let mut setup = setup.clone();
     setup.config = Arc::new(config);
     setup.changed_checks.clear();

@@ -43,6 +43,7 @@ impl<'a> Play<'a> {
                 .daemon
                 .assume(state, &state.loads, simulation.now);
         }
+
         let mut play = Self {
             simulation,
             world: TestedWorld::new(setup, state, evidence.map(|it| it.tests)),
@@ -59,6 +60,7 @@ impl<'a> Play<'a> {
                 break;
             }
         }
+
         play
     }
 
@@ -68,6 +70,7 @@ impl<'a> Play<'a> {
         let Some(evidence) = self.evidence else {
             return;
         };
+
         let config = Arc::clone(&self.daemon().setup().config);
         let mut detached = Vec::new();
         for (id, members) in self.world.damaged.groups.iter_mut() {
@@ -85,12 +88,14 @@ impl<'a> Play<'a> {
                 }
             }
         }
+
         if !detached.is_empty() {
             for _ in 0..WARM_UP_ROUNDS.start {
                 self.simulation.probe_everything(0);
                 self.run_for(SECOND);
             }
         }
+
         for (id, at) in detached {
             self.world.damaged.groups[id].states[at] = MemberState::Detached;
         }
@@ -121,6 +126,7 @@ impl<'a> Play<'a> {
             let Some(happenings) = self.simulation.step(end, &mut self.world) else {
                 return;
             };
+
             let now = self.simulation.now;
             for (site, happening) in happenings {
                 if let Happening::Call(call) = happening
@@ -131,6 +137,7 @@ impl<'a> Play<'a> {
                     self.simulation.end_call(site, call, takes, outcome);
                 }
             }
+
             if self.daemon().wants_fences() {
                 self.simulation.sites[0].daemon.fences_read(&[], now);
             }
@@ -149,6 +156,7 @@ impl<'a> Play<'a> {
             self.world
                 .lose(&self.simulation.sites[0].daemon, *outage, began);
         }
+
         let noticed = began + self.time_to_notice(began);
         let mut busy_at = began;
         let is_complete = loop {
@@ -170,10 +178,12 @@ impl<'a> Play<'a> {
             } else if has_recovered || now.mono.since(busy_at) >= IDLE_MIN {
                 break true;
             }
+
             if now.mono.since(began) >= HORIZON {
                 break false;
             }
         };
+
         let ending = Ending::new(
             self.daemon(),
             &self.world,
@@ -188,6 +198,7 @@ impl<'a> Play<'a> {
                 .inspect(|why| rehearsal.limit_to(Survival::Unknown, why));
             rehearsal
         };
+
         courses.iter().map(judge).collect()
     }
 
@@ -238,6 +249,7 @@ impl<'a> Play<'a> {
             Some(Hindrance::Question(why)) => (why, false),
             Some(Hindrance::Blocked(_)) | None => return,
         };
+
         let setup = Arc::clone(daemon.setup());
         let workflow = &setup.workflows[course.scope.workflow].name;
         let regions = &setup.config.regions;
@@ -265,6 +277,7 @@ impl<'a> Play<'a> {
             reason: why.clone(),
             what,
         };
+
         // The other lines advise a command, which nobody should give before the outage.
         course.refusal = daemon
             .order(order, now)

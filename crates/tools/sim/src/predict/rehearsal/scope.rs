@@ -67,6 +67,7 @@ impl Scope {
             .flat_map(|id| situation.clusters_of(id))
             .filter(|id| promoted.contains(id));
         let mut databases: BTreeSet<_> = workflow.promoted().into_iter().chain(shared).collect();
+
         // The region depends on a database that nothing promotes, not even a program.
         if databases.is_empty()
             && switched().next().is_some()
@@ -85,6 +86,7 @@ impl Scope {
                 !promoted.contains(id) && !config.clusters[*id].kind.is_spanning_patroni()
             }));
         }
+
         databases.retain(|id| {
             config.clusters[*id].kind.failover().is_some() && situation.servers(*id).is_some()
         });
@@ -108,6 +110,7 @@ impl Scope {
         if regions.is_empty() {
             regions.extend(services.iter().flat_map(|id| answered(daemon, *id)));
         }
+
         let outages = regions
             .into_iter()
             .map(|region| Outage {
@@ -140,6 +143,7 @@ impl Scope {
                 ));
             }
         }
+
         for &cluster in &self.databases {
             let name = config.clusters.name(cluster);
             let group = daemon.situation().servers(cluster)?;
@@ -147,6 +151,7 @@ impl Scope {
             let Some(writer) = world.groups[group].leader() else {
                 return Some(format!("`{name}` gets no new writer"));
             };
+
             let is_standby = |region: &RegionId| {
                 *region != members[writer].region && members.iter().any(|it| it.region == *region)
             };
@@ -164,6 +169,7 @@ impl Scope {
                 }
             }
         }
+
         None
     }
 }

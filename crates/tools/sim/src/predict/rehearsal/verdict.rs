@@ -94,9 +94,11 @@ impl<'a> Course<'a> {
             // The database has replaced its writer itself.
             None => self.outage.writer_of.is_some() && !daemon.engine().has_open(workflow),
         };
+
         if self.recovered.is_none() {
             self.cached_until = self.cached_until.max(now + self.ttl);
         }
+
         self.ttl = longest_ttl(daemon, self.scope);
         let works = is_done && self.scope.failure(daemon, world, self.outage).is_none();
         self.recovered = works.then(|| self.recovered.unwrap_or(now));
@@ -144,6 +146,7 @@ impl<'a> Ending<'a> {
             }
             executions.insert(view.workflow.clone(), view);
         }
+
         Self {
             daemon,
             world,
@@ -162,6 +165,7 @@ impl<'a> Ending<'a> {
         let Some(recovered) = course.recovered else {
             return self.explain_failure(course);
         };
+
         let mut rehearsal = Rehearsal::new(course.outage.named(config), Survival::Recovers, "");
         let mut time = course.cached_until.since(self.began);
         let remarks = self
@@ -169,6 +173,7 @@ impl<'a> Ending<'a> {
             .into_iter()
             .filter_map(|it| self.world.remarks.get(it))
             .flatten();
+
         // The recovery is noticed up to a second late, and stages that begin after it do not count.
         for (_, remark) in remarks.filter(|(at, _)| recovered.since(*at) > Duration::from_secs(1)) {
             match remark {
@@ -188,6 +193,7 @@ impl<'a> Ending<'a> {
                 Remark::Limit { .. } | Remark::Trusted(_) => {}
             }
         }
+
         let unmoved = rehearsal
             .lost
             .writer_of
@@ -204,6 +210,7 @@ impl<'a> Ending<'a> {
         {
             rehearsal.limit_to(Survival::Unknown, &why);
         }
+
         rehearsal
     }
 
@@ -233,6 +240,7 @@ impl<'a> Ending<'a> {
                 None::<()>
             });
         }
+
         all
     }
 
@@ -243,6 +251,7 @@ impl<'a> Ending<'a> {
         if evidence.state.health.get(&**region) == Some(&Health::Unknown) {
             return Some(format!("the health of {region} is unknown"));
         }
+
         let fails = |service, region| {
             self.daemon
                 .senses()
@@ -250,6 +259,7 @@ impl<'a> Ending<'a> {
                 .get(&(service, region))
                 .is_some_and(|it| it.health().is_bad())
         };
+
         let mut places = course
             .scope
             .services
@@ -262,6 +272,7 @@ impl<'a> Ending<'a> {
                 config.regions.name(target)
             ));
         }
+
         let (twin, server) = self
             .twin
             .get_or_init(|| config.twin_of(course.outage.region))
@@ -269,6 +280,7 @@ impl<'a> Ending<'a> {
         if course.outage.writer_of.is_some() {
             return None;
         }
+
         Some(format!(
             "{region} and {} check the same server, {server}",
             config.regions.name(twin)
@@ -305,6 +317,7 @@ impl<'a> Ending<'a> {
                 format!("stage `{}` fails: {}", stage.name, stage.why),
             );
         }
+
         let blocked = match daemon.triggers().hindrance(
             daemon.situation(),
             scope.workflow,
@@ -314,6 +327,7 @@ impl<'a> Ending<'a> {
             Some(Hindrance::Blocked(why)) => Some(why),
             _ => course.refusal.clone(),
         };
+
         if let Some(why) = blocked {
             // A rejected password shows as an unknown health, and only the test names it.
             let cause = self
@@ -324,6 +338,7 @@ impl<'a> Ending<'a> {
                 why + &cause.map(|it| format!("; {}", it.what)).unwrap_or_default(),
             );
         }
+
         let mut triggers = config.workflows[scope.workflow]
             .when
             .iter()
@@ -335,12 +350,14 @@ impl<'a> Ending<'a> {
                 format!("the workflow has no trigger for {region}"),
             );
         }
+
         if !self.is_complete {
             return by_design(
                 Survival::Unknown,
                 format!("the failover takes longer than {}", show_span(HORIZON)),
             );
         }
+
         match (self.executions.get(workflow), course.health) {
             (Some(view), _) => {
                 let state = Some(view.state)

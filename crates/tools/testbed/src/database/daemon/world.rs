@@ -26,6 +26,7 @@ impl World {
         if !self.daemon.is_running {
             return;
         }
+
         let seconds = self.cluster.now;
         let now = Now {
             mono: Mono(Duration::from_secs(seconds)),
@@ -39,6 +40,7 @@ impl World {
                 .rewinds
                 .hear(&self.daemon.op.addresses(), &round, now.wall);
         }
+
         let is_urgent = memory.rewinds.branches() != self.daemon.stored.rewinds.branches();
         self.witness();
         if is_urgent || seconds.is_multiple_of(STORED_EVERY) || self.daemon.stored.log.is_none() {
@@ -115,6 +117,7 @@ impl World {
         if !self.daemon.is_running {
             return;
         }
+
         let assessment = self.assess();
         self.check_alerts(&assessment);
         let daemon = &mut self.daemon;
@@ -125,6 +128,7 @@ impl World {
         let Some((successor, token)) = daemon.promotion else {
             return;
         };
+
         for at in assessment.restore {
             let fence = OwedFence {
                 undone: true,
@@ -139,6 +143,7 @@ impl World {
                 .into_iter()
                 .for_each(|op| daemon.owe(op.clone(), self.truth.execution_of(token)));
         }
+
         if daemon
             .superseded_since
             .is_some_and(|since| now - since >= SUPERSEDED_AFTER)
@@ -188,6 +193,7 @@ impl World {
         let Some(mut execution) = self.daemon.execution.clone().filter(is_ready) else {
             return false;
         };
+
         let (role, region) = execution.stages[0];
         let mut op = DatabaseOp {
             role,
@@ -209,6 +215,7 @@ impl World {
                 for op in owed.iter().filter_map(|owed| owed.op.database()) {
                     self.daemon.owe(op.clone(), execution.id);
                 }
+
                 if let Some((writer, token)) = promotion {
                     self.daemon.promotion = promotion;
                     self.check_completion(writer, token, &owed);
@@ -217,9 +224,11 @@ impl World {
             End::Asked(hazards) => execution.asked = Some(hazards),
             End::NotApplied | End::Unreachable | End::Unknown => {}
         }
+
         if execution.stages.is_empty() {
             self.daemon.dns = self.cluster.servers[execution.target].region;
         }
+
         self.daemon.execution = Some(execution).filter(|execution| !execution.stages.is_empty());
         is_done
     }
@@ -237,6 +246,7 @@ impl World {
             if is_undone && !is_current {
                 continue;
             }
+
             let may_call = self.daemon.is_running && (!is_undone || self.assess().may_restore);
             if may_call && (self.cluster.answers(obligation.server) || self.cluster.has_operator())
             {
@@ -251,6 +261,7 @@ impl World {
                     continue;
                 }
             }
+
             self.daemon.obligations.push(obligation);
         }
     }
@@ -262,6 +273,7 @@ impl World {
         for server in &mut self.cluster.servers {
             server.lock.take_if(|holder| *holder == Holder::Move);
         }
+
         if self.daemon.is_running {
             end
         } else {

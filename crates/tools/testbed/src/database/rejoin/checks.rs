@@ -75,8 +75,10 @@ impl Run {
         if lost.is_empty() {
             return;
         }
+
         world.reach("rejoin: commits saved");
         let covers = |hazard: &Hazard| matches!(hazard, Hazard::Discards { commits, .. } if commits.is_none_or(|most| most >= lost.len() as u64));
+
         // Unknowable: that two logs differ under one timeline number, once the log file to compare
         // is gone. The data is saved for that reason.
         let is_unknowable = self.lineage == Lineage::Unknown;
@@ -102,6 +104,7 @@ impl Run {
     pub fn check_done(&self, world: &mut World, at: usize) {
         let writer = self.writer;
         let [own, writers] = [at, writer].map(|at| &world.cluster.servers[at]);
+
         // Unknowable: what the writer has lost in a restart after the server began to follow it.
         if self
             .reached
@@ -109,6 +112,7 @@ impl Run {
         {
             return;
         }
+
         // Unknowable: that a standby which has just connected has other entries up to the same
         // position.
         if !world.cluster.has_prefix_of(at, writer) && own.position() != writers.position() {

@@ -37,9 +37,11 @@ impl World {
                     return Some(copy);
                 }
             }
+
             world.advance_rejoins();
             world.pass(1);
         }
+
         None
     }
 
@@ -64,6 +66,7 @@ impl World {
             Disturbance::Move => {
                 server.stop(Power::Stopped);
                 self.cluster.start(at);
+
                 // The agent is held up meanwhile. The rules allow this move only once the writer is
                 // lost.
                 let rejoins = std::mem::take(&mut self.rejoins);
@@ -95,6 +98,7 @@ impl World {
                         "rule 9: s{at} starts as a writer after an interrupted rejoin"
                     ));
                 };
+
                 if !self.rejoin(at, writer, false) {
                     self.violate(format!(
                         "expected that an interrupted rejoin of s{at} continues"

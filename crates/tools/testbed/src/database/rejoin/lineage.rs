@@ -16,6 +16,7 @@ fn timelines(log: &Log) -> Option<Timelines> {
             lsn(log.after(entry).position)
         )
     };
+
     Timelines::parse(1 + log.end().forks, &forks.map(line).collect::<String>())
 }
 
@@ -34,6 +35,7 @@ pub(super) fn lineage(own: &Log, writers: &Log, is_recycled: bool) -> Lineage {
     let Some(kinship) = claimed(own, writers) else {
         return Lineage::Differs;
     };
+
     let shared = match kinship {
         Kinship::Same => own.end().position,
         Kinship::ForkedAt(fork) => own.end().position.min(fork),

@@ -65,6 +65,7 @@ impl World {
             self.rejoin_by_operator(at);
             return;
         }
+
         let at = self.rejoined_with(at)[0];
         let policy = if self.rng.u32(..3) == 0 {
             LostCommits::Save
@@ -108,6 +109,7 @@ impl World {
         else {
             return;
         };
+
         rejoin.approved = rejoin.asked.take().unwrap_or(rejoin.approved.clone());
         let policy = rejoin.policy;
         let approved = rejoin.approved.clone();
@@ -133,6 +135,7 @@ impl World {
             else {
                 continue;
             };
+
             let is_on_host = self.cluster.product == Product::Postgres;
             let dies = (is_on_host && self.cluster.servers[at].power == Power::Dead)
                 || self.rng.u32(..200) < self.interference;
@@ -148,6 +151,7 @@ impl World {
                         .take_if(|holder| *holder == Holder::Rejoin);
                 }
             }
+
             let Some(rejoin) = self.rejoins.get_mut(&at) else {
                 continue;
             };
@@ -155,6 +159,7 @@ impl World {
                 rejoin.run = Some(run);
                 continue;
             };
+
             match &ended {
                 Ended::Done => drop(self.rejoins.remove(&at)),
                 Ended::Asked(hazards) => rejoin.asked = Some(hazards.clone()),
@@ -163,6 +168,7 @@ impl World {
                 }
                 Ended::Killed | Ended::Refused => {}
             }
+
             trace!(self, "rejoin of s{at}: {ended:?}");
         }
     }
@@ -183,12 +189,15 @@ impl World {
                 == Some(pointsman_promotion::provider::Rejoin::Done)
                 && self.cluster.has_prefix_of(at, writer);
         }
+
         self.rejoins.insert(at, Rejoin::new(LostCommits::Ask));
+
         // The count after the server is detached may raise a second question.
         for _ in 0..if approves { 3 } else { 1 } {
             self.call_agent(at);
             self.finish_rejoins();
         }
+
         !self.rejoins.contains_key(&at) && self.cluster.has_prefix_of(at, writer)
     }
 }

@@ -44,6 +44,7 @@ impl Run {
         if !world.daemon.is_running {
             return Err(Ended::Killed);
         }
+
         let cluster = &world.cluster;
         let observe = |at: usize| {
             if cluster.answers(at) {
@@ -56,6 +57,7 @@ impl Run {
                 cluster.absent()
             }
         };
+
         self.snapshot = Snapshot::new(cluster.all().map(observe).collect(), wall(cluster.now));
         self.starts = cluster.servers.iter().map(|server| server.starts).collect();
         let servers = cluster.servers.iter().enumerate();
@@ -103,6 +105,7 @@ impl Run {
         let has_session =
             |at: usize| cluster.answers(at) && cluster.servers[at].starts == self.starts[at];
         let is_locked = has_session(at) && cluster.servers[at].lock == Some(Holder::Rejoin);
+
         // Unknowable: a promotion by hand in the moment between two commands. The attempt ends
         // instead.
         let is_opened = cluster.servers[at].is_open();
@@ -111,6 +114,7 @@ impl Run {
             world.reach("resync: interrupted");
             return Err(Ended::Refused);
         }
+
         let server = &mut world.cluster.servers[at];
         match change {
             Change::Detach => {
@@ -129,6 +133,7 @@ impl Run {
                 world.note_overwritten(at);
             }
         }
+
         Ok(())
     }
 
@@ -151,9 +156,11 @@ impl Run {
                 ));
             }
         }
+
         if lost(at) == 0 {
             return;
         }
+
         world.reach("resync: commits saved");
         let covers = |hazard: &Hazard| matches!(hazard, Hazard::Discards { server, .. } if *server == address(at));
         if self.policy == LostCommits::Ask && !self.approved.iter().any(covers) {

@@ -149,8 +149,10 @@ impl Run {
                     self.reached
                         .get_or_insert((self.writer, writer.commits(), writer.starts));
                 }
+
                 let is_done = matches!(turn, Turn::Done);
                 (of.course)(self).observed(turn, now);
+
                 // The checks are about the moment of the last observation.
                 return if is_done {
                     self.advance(world, of)
@@ -204,6 +206,7 @@ impl Run {
                 busy: server.lock == Some(Holder::Move),
                 ..cluster.state(at)
             };
+
             // A standby that has diverged connects again and again, until its source or it notices.
             if connects_briefly
                 && server
@@ -212,12 +215,14 @@ impl Run {
             {
                 state.stream.get_or_insert_with(|| cluster.stream(at, None));
             }
+
             if self.reaches(world, at) {
                 Server::Answers(state)
             } else {
                 cluster.absent()
             }
         };
+
         self.snapshot = Snapshot::new(cluster.all().map(observe).collect(), wall(cluster.now));
         rejoin::source(&self.snapshot, &self.request(), self.at)
             .map_err(|verdict| self.ended_by(world, verdict))
@@ -269,6 +274,7 @@ impl Run {
         if installation == Installation::StoppedPrimary {
             world.reach("rejoin: a stopped primary is detached");
         }
+
         Ok(turn)
     }
 
@@ -287,6 +293,7 @@ impl Run {
         let at = self.at;
         let server = &world.cluster.servers[self.at];
         let is_locked = server.lock == Some(Holder::Rejoin);
+
         // Unknowable: a start in the moment between two commands of the agent. The attempt ends
         // instead.
         let is_untouched = !server.is_running() && server.starts == self.starts[at];
@@ -338,6 +345,7 @@ impl Run {
                     }
                     return Err(Ended::Refused);
                 };
+
                 self.check_install(world, plan, &new);
                 let server = &mut world.cluster.servers[at];
                 server.replayed = new.len();
@@ -348,6 +356,7 @@ impl Run {
             Step::Start if is_untouched => world.cluster.start(at),
             _ => return Err(Ended::Refused),
         }
+
         Ok(None)
     }
 

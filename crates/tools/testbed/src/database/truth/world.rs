@@ -50,6 +50,7 @@ impl Sight {
             let mut records = answering.filter_map(|(server, _)| server.applied().record.as_ref());
             records.any(|record| execution_of(&record.key) == promotion.execution)
         };
+
         let unrecorded = world.truth.promotions.last().filter(|last| {
             let server = &world.cluster.servers[last.server];
             !last.is_completed && server.is_primary() && promotion_in(server) == last.token
@@ -74,6 +75,7 @@ impl World {
         if number == Commits::BITS as usize {
             return;
         }
+
         self.cluster.write(at, Change::Commit(number));
         let own = &self.cluster.servers[at].log;
         let size = own.entries().last().map_or(0, |entry| entry.size);
@@ -97,6 +99,7 @@ impl World {
             witnessed.is_open[at] = writers.contains(&at);
             witnessed.answered_at[at] = cluster.now;
         }
+
         for at in cluster.all().filter(|at| cluster.answers(*at)) {
             let server = &cluster.servers[at];
             let entries = || server.log.entries().iter().map(|entry| entry.id);
@@ -115,19 +118,23 @@ impl World {
                     .count();
                 witnessed.unused[at].extend(&had[kept..]);
             }
+
             if !server.is_primary() {
                 witnessed.unused[at].clear();
             } else if !cluster.product.has_gtids() || has_grown || cluster.resumed_at(at).is_none()
             {
                 witnessed.dropped.extend(witnessed.unused[at].drain(..));
             }
+
             if server.is_primary() {
                 witnessed.newest[at] = entries().fold(witnessed.newest[at], u32::max);
             }
+
             witnessed.primaries[at] = server
                 .is_primary()
                 .then(|| (server.timeline(), server.position(), entries().collect()));
         }
+
         for at in writers.iter().copied().filter(|at| cluster.answers(*at)) {
             let commits = cluster.servers[at].commits();
             if commits != witnessed.probes[at].1 {
@@ -135,6 +142,7 @@ impl World {
                     .first_seen
                     .push((cluster.now, commits & !witnessed.probes[at].1));
             }
+
             witnessed.probes[at] = (cluster.now, commits);
             if writers.len() == 1 && witnessed.writer != Some(at) {
                 let recorded = self
@@ -179,6 +187,7 @@ impl Attempt {
 
     pub fn note_promotion(&self, world: &mut World, server: usize) {
         let seen = &self.sight.servers;
+
         // Unknowable: that a server is open which no probe has seen so, while the last writer
         // answers or is demoted.
         let is_demoted = |writer: usize| {

@@ -54,6 +54,7 @@ impl Drains {
         if measured.is_empty() && self.is_empty() {
             return;
         }
+
         readings.expect(config, now.mono);
         let fresh = |id: &RegionId| {
             Some((
@@ -67,6 +68,7 @@ impl Drains {
             self.begin_for_loss(inputs, readings, storage, region, &loads, now);
             self.begin_for_drain(inputs, storage, region, &loads, now);
         }
+
         self.begin_for_dials(inputs, storage, &dials, &loads, now);
         for drain in self.current_mut() {
             let region = config
@@ -77,6 +79,7 @@ impl Drains {
                 drain.close(DrainEnd::Unconfigured, now.wall);
                 continue;
             };
+
             let health = inputs.senses.regions[region].known_health();
             let lasts = match &drain.cause {
                 DrainCause::Drained => inputs
@@ -86,12 +89,14 @@ impl Drains {
                 DrainCause::Lost => health.is_some_and(Health::is_bad),
                 DrainCause::Dialled(execution) => moves_away(&dials, execution, region),
             };
+
             if lasts {
                 drain.advance(&loads, health, now.wall);
             } else {
                 drain.close(DrainEnd::CauseEnded, now.wall);
             }
         }
+
         self.keep(now.mono, storage);
     }
 
@@ -116,6 +121,7 @@ impl Drains {
         else {
             return;
         };
+
         if !self.is_measuring(name, &DrainCause::Lost) {
             let baseline = readings.before_loss(config, region, now.mono);
             let baseline = if is_within(LATE, known.since, now) {
@@ -146,9 +152,11 @@ impl Drains {
         else {
             return;
         };
+
         if self.is_measuring(name, &DrainCause::Drained) {
             return;
         }
+
         let dials = self.current(name).filter(|drain| {
             matches!(drain.cause, DrainCause::Dialled(_)) && is_within(SAME_MOVE, drain.began, now)
         });
@@ -157,6 +165,7 @@ impl Drains {
             .filter_map(|drain| drain.baseline)
             .chain(own)
             .reduce(f64::max);
+
         // The order's own time is that of another site's clock, so it counts only if the difference
         // is large.
         let (began, baseline) = if is_within(LATE, order.since, now) {
@@ -193,6 +202,7 @@ impl Drains {
                 self.dialling
                     .insert(execution.clone(), recent.map(|view| view.deactivate));
             }
+
             let has_left = |name: &mut String| {
                 let region = config
                     .regions
@@ -200,11 +210,14 @@ impl Drains {
                     .filter(|id| config.regions[*id].load.is_some());
                 region.is_some_and(|region| moves_away(dials, execution, region))
             };
+
             let waiting = self.dialling.get_mut(execution);
             let Some(name) = waiting.and_then(|source| source.take_if(has_left)) else {
                 continue;
             };
+
             let cause = DrainCause::Dialled(execution.clone());
+
             // After a loss, only the measurement of the loss knows the load that the region had.
             if !self.is_measuring(&name, &cause) && !self.is_measuring(&name, &DrainCause::Lost) {
                 let baseline = loads.get(name.as_str()).map(|load| load.value);
@@ -233,12 +246,14 @@ fn dials_of_executions(setup: &Setup, traffic: &Traffic) -> Dials {
         let Some(execution) = execution.filter(|id| id.number().is_some()) else {
             continue;
         };
+
         let targets = dial.shares.iter().filter(|(_, share)| **share > 0);
         dials
             .entry(execution)
             .or_default()
             .extend(targets.filter_map(|(name, _)| config.regions.id(name)));
     }
+
     dials
 }
 

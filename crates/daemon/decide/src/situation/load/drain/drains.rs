@@ -102,6 +102,7 @@ impl Drains {
                     .cause_ended
                     .is_none_or(|ended| ended >= execution.started)
         };
+
         all.clone().find(is_own).or_else(|| all.find(is_loss))
     }
 
@@ -130,6 +131,7 @@ impl Drains {
                 None => {}
             }
         }
+
         self.all.insert(number, Entry { drain, kept: None });
     }
 

@@ -142,6 +142,7 @@ impl Drain {
     /// Uses the current loads. `health`: the last known health of the region.
     pub(super) fn advance(&mut self, loads: &Loads<'_>, health: Option<Health>, now: Timestamp) {
         let own = loads.get(self.region.as_str()).copied();
+
         // The load of a dead region drops to zero although its clients have gone nowhere. An
         // operator who drains a region asks only whether it is idle.
         let may_estimate = self.cause != DrainCause::Drained && health.is_some_and(Health::is_bad);
@@ -150,6 +151,7 @@ impl Drain {
         } else {
             own
         };
+
         // `region drain --wait` needs a baseline even after the time limit.
         let wants_baseline = match self.cause {
             DrainCause::Drained => true,
@@ -162,9 +164,11 @@ impl Drain {
                 .seconds_to(reading.age, now)
                 .filter(|delay| *delay > 0.0);
         }
+
         if self.ended.is_some() {
             return;
         }
+
         if self
             .seconds_to(Duration::ZERO, now)
             .is_some_and(|seconds| seconds > SPAN_MAX.as_secs_f64())
@@ -174,6 +178,7 @@ impl Drain {
                 self.began.checked_add(SPAN_MAX).unwrap_or(now),
             );
         }
+
         let baseline = match self.baseline {
             Some(baseline) if baseline > 0.0 => baseline,
             Some(_) => return self.end(DrainEnd::NoLoad, now),
@@ -193,6 +198,7 @@ impl Drain {
         });
         self.unknown = left.is_none();
         let Some(left) = left else { return };
+
         // A sample from before the start says nothing about the drain.
         let Some(seconds) = self
             .seconds_to(left.age, now)
@@ -200,6 +206,7 @@ impl Drain {
         else {
             return;
         };
+
         self.estimated |= own.is_none();
         self.record(
             Progress {

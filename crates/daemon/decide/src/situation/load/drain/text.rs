@@ -52,6 +52,7 @@ impl Drain {
                 format!("when {execution} dialled away from {region} at {at}")
             }
         };
+
         match (self.baseline.map(show_load), self.baseline_delay) {
             (None, _) => format!("unknown {when}"),
             (Some(load), None) => format!("{load} {when}"),
@@ -76,6 +77,7 @@ impl Drain {
             (Some(DrainEnd::CauseEnded), DrainCause::Lost) => "then the region returned",
             (Some(DrainEnd::CauseEnded), DrainCause::Dialled(_)) => "then the dial ended",
         };
+
         let result = match (self.newest, self.unknown) {
             (Some(newest), false) => progress(newest),
             (Some(newest), true) => format!("{}, unknown since", progress(newest)),
@@ -101,6 +103,7 @@ impl fmt::Display for Drain {
         if self.estimated {
             write!(f, "; {ESTIMATED}")?;
         }
+
         Ok(())
     }
 }

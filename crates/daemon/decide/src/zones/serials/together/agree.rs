@@ -27,6 +27,7 @@ impl Together {
         if same && let Some(digest) = self.digest {
             return digest;
         }
+
         self.dynamic = dynamic;
         let mut change = ZoneDifference::Records { deleted, added };
         if let Some(pending) = pending {
@@ -34,6 +35,7 @@ impl Together {
             self.soa = pending.soa;
             self.basis = pending.basis;
         }
+
         self.since = self.since.take().map(|since| joined(since, change));
         let digest = whole(self.basis.digest, &self.basis.soa, &self.dynamic);
         self.digest = Some(digest);
@@ -91,6 +93,7 @@ impl ZoneKeeper {
                 |serial: Serial| updates.map_or(serial, |updates| serial.newest(updates));
             let wanted = serial_of(&versioned.together.basis.soa).unwrap_or_default();
             let stored = newest(&key);
+
             // A store that has lost its newest content must not bring back serials that were
             // published.
             let newest =
@@ -115,6 +118,7 @@ impl ZoneKeeper {
                     next_serial(versioned.policy, wanted, with_updates(last), now)
                 }
             };
+
             Some((
                 key,
                 SharedVersion {
@@ -162,7 +166,9 @@ impl VersionedZone {
                     format!("its records are not those that the sites share under serial {serial}")
                 }
             };
+
             let why = self.barred.clone().or(Some(why));
+
             // After a restart the state has the serial of the file.
             let serial = with_updates(self.state.serial);
             let serial = if self.has_published_after(serial) {
@@ -173,6 +179,7 @@ impl VersionedZone {
             let is_news = self.state.withheld != why || self.state.serial != serial;
             let state = Arc::make_mut(&mut self.state);
             state.withheld = why;
+
             // Answers show the serial of each update, although no server may fetch that version
             // here.
             if state.serial != serial {
@@ -180,8 +187,10 @@ impl VersionedZone {
                 state.soa = soa_with_serial(&state.soa, serial);
                 self.together.since = None;
             }
+
             return (is_news, None);
         };
+
         let old = Arc::clone(&self.state);
         Arc::make_mut(&mut self.state)
             .withheld
@@ -190,6 +199,7 @@ impl VersionedZone {
         if since.is_some() && old.serial == serial {
             return (old.withheld != self.barred, None);
         }
+
         let soa = self.together.soa.clone();
         let dynamic = self.together.dynamic.clone();
         let ceiling = serial.plus(SERIALS_RESERVED);
@@ -210,6 +220,7 @@ impl VersionedZone {
             let history = extended(&old, &self.state, change);
             Arc::make_mut(&mut self.state).history = Arc::new(history);
         }
+
         (
             true,
             Some(version_event(&self.state, from, records, None, by_update)),

@@ -124,11 +124,13 @@ impl<'a> Attempt<'a> {
                 limit: STARTED_WITHIN,
             });
         }
+
         if !done.is_empty() {
             return Ok(Turn::wait(format!(
                 "{name} does not run although it was started"
             )));
         }
+
         installation::starts_read_only(self.host, self.task.statement())
             .await
             .map_err(failed)?;
@@ -170,6 +172,7 @@ impl<'a> Attempt<'a> {
             );
             return Ok(());
         };
+
         Err(not_applied(why, RetryAdvice::Backoff))
     }
 
@@ -186,12 +189,14 @@ impl<'a> Attempt<'a> {
         {
             return Ok(false);
         }
+
         let node = self.survey.session(self.id)?;
         let cannot = |error| stopped(&format!("cannot lock {name}"), &error);
         let is_held = node.has_rejoin_lock(task).await.map_err(cannot)?;
         if !is_held {
             node.lock_for_rejoin(task).await.map_err(cannot)?;
         }
+
         Ok(is_held)
     }
 
@@ -226,6 +231,7 @@ impl<'a> Attempt<'a> {
                 self.stalled()
             )
         };
+
         Ok(Turn::Wait {
             why,
             progress: own.count(),
@@ -264,6 +270,7 @@ impl Procedure for Attempt<'_> {
         if self.survey.snapshot().state(id).is_none() {
             return self.await_answer(course.done()).await;
         }
+
         self.check_server().await?;
         let replication = self.replication(writer).await?;
         let snapshot = self.survey.snapshot();
@@ -330,6 +337,7 @@ impl Procedure for Attempt<'_> {
             }
             Step::Replace(plan) => Box::pin(self.replace(writer, plan)).await?,
         }
+
         Ok(None)
     }
 
@@ -362,6 +370,7 @@ impl Procedure for Attempt<'_> {
             Some(Step::Repoint) => ("repoint", "was repointed, and follows"),
             _ => (self.terms.unchanged(), "follows"),
         };
+
         source::forget(self.host);
         let mut summary = Summary::new(&self.name(self.id), method, &self.name(writer));
         summary.kept(
@@ -372,6 +381,7 @@ impl Procedure for Attempt<'_> {
         if let Some(remark) = role::assume(self.survey.session(writer)?, self.task, true).await {
             summary.say(remark);
         }
+
         Ok(summary.outcome())
     }
 }

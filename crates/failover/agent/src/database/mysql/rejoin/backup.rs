@@ -85,15 +85,18 @@ pub(super) async fn fetch(
         mknodat(CWD, &pipe, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0).map_err(io::Error::from),
     )?;
     let extract = vec![mbstream, "-x".to_owned(), "-C".to_owned(), text(new)];
+
     // A shell's pipeline would hide the failure of its first command.
     let (sent, extracted) = tokio::join!(
         redirected(addressed(command, writer)?, '>', &pipe, deadline),
         redirected(extract, '<', &pipe, deadline)
     );
+
     // Either failure causes the other.
     if let (Err(one), Err(other)) = (&sent, &extracted) {
         return Err(io::Error::other(format!("{one}; {other}")));
     }
+
     sent.and(extracted)?;
     at(&pipe, std::fs::remove_file(&pipe))?;
     let prepare = [
@@ -103,6 +106,7 @@ pub(super) async fn fetch(
         format!("--target-dir={}", text(new)),
     ];
     command::run(&prepare, None, deadline).await?;
+
     // The file has one line: a binary log, an offset, and the GTIDs.
     let line = POSITION
         .iter()
@@ -125,6 +129,7 @@ pub(super) async fn finish(
     deadline: Deadline,
 ) -> io::Result<()> {
     let last = last_of_domains(transactions).unwrap_or_default();
+
     // A replica does not run the events of its source.
     let mut sql =
         "UPDATE mysql.event SET status = 'SLAVESIDE_DISABLED' WHERE status = 'ENABLED';\n\
@@ -138,8 +143,10 @@ pub(super) async fn finish(
              {number});"
         );
     }
+
     let script = new.join("pointsman.sql");
     write(&script, &sql)?;
+
     // The option file may name paths of the running server.
     let mut server = vec![
         text(&host.product.program),
@@ -170,6 +177,7 @@ pub(super) async fn finish(
     );
     redirected(server, '<', &script, deadline).await?;
     at(&script, std::fs::remove_file(&script))?;
+
     // A server without binary logs reads its `gtid_binlog_state` from this file.
     let log = Path::new(own.get("log_bin_basename"))
         .file_name()
@@ -186,6 +194,7 @@ fn binlog_state(transactions: &GtidSet) -> String {
     let GtidSet::Mariadb(domains) = transactions else {
         return String::new();
     };
+
     let all = domains.iter().flat_map(|(domain, servers)| {
         servers
             .iter()
@@ -213,6 +222,7 @@ mod tests {
                 },
             )
         };
+
         assert_eq!(of("db-1.example.com").unwrap(), ["db-1.example.com/1"]);
         assert!(of("::1").is_ok() && of("-v").is_err() && of("a b").is_err() && of("a;b").is_err());
     }

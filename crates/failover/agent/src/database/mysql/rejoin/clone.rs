@@ -31,6 +31,7 @@ pub(super) async fn check(
         let fix = "write `plugin_load_add = mysql_clone.so` into its configuration, and restart it";
         return Err(Failure::rubbish(format!("the clone plugin is not loaded: {fix}")).into());
     }
+
     log_in(
         &mut Contact::new(task.statement().left()),
         task,
@@ -113,5 +114,6 @@ pub(super) async fn end(node: &mut Node, task: Task<'_>) -> Result<(), MysqlFail
             return Err(Failure::silent("an earlier clone does not end").into());
         }
     }
+
     Ok(())
 }

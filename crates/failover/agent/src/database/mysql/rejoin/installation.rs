@@ -67,6 +67,7 @@ impl Layout for Mysql {
     fn is_in_use(data: &Path) -> bool {
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let processes = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
+
         // The directory of a process with capabilities is hidden even from its own user.
         let may_use = |pid| {
             has_process(data, pid).unwrap_or_else(|why| {
@@ -140,6 +141,7 @@ fn tables(data: &Path, is_wanted: impl Fn(&Path, &str) -> bool) -> Vec<String> {
             .flatten()
             .map(|entry| entry.path())
     };
+
     let databases =
         entries(data).filter(|path| !["mysql", "sys"].iter().any(|own| path.ends_with(own)));
     let tables = databases
@@ -212,6 +214,7 @@ impl Variables {
             };
             !self.get(name).is_empty() && directory != Some(data)
         };
+
         DIRECTORIES.into_iter().chain(FILES).find(is_outside)
     }
 
@@ -242,6 +245,7 @@ pub(super) fn is_local(host: &Host, product: Product, variables: &Variables) -> 
             host.server
         ));
     }
+
     let is_same = |one: &Path, other: &Path| {
         one.canonicalize()
             .is_ok_and(|one| other.canonicalize().is_ok_and(|other| one == other))
@@ -254,6 +258,7 @@ pub(super) fn is_local(host: &Host, product: Product, variables: &Variables) -> 
     {
         return Ok(());
     }
+
     Err(format!(
         "the server at {} is not seen to run on {} with a binary log: correct `server` and `data` \
          in the agent's file, and run the agent on the server's host, with its user",
@@ -280,6 +285,7 @@ pub(super) async fn starts_read_only(host: &Host, deadline: Deadline) -> io::Res
         )?,
         None => Value::Null,
     };
+
     if is_read_only(&arguments, &persisted) {
         Ok(())
     } else {
@@ -343,6 +349,7 @@ mod tests {
                 "{arguments}"
             );
         }
+
         let persisted = |name: &str, value: &str| json!({"Version": 2, "mysql_dynamic_variables": {name: {"Value": value}}});
         assert!(is_read_only("", &persisted("super_read_only", "ON")));
         assert!(!is_read_only("--read_only", &persisted("read_only", "OFF")));

@@ -32,6 +32,7 @@ pub(crate) async fn perform(
         if let Some(why) = obstacles(&host).into_iter().next() {
             return Err(not_applied(why, RetryAdvice::Backoff));
         }
+
         let _alone = host::begin(Directory::of(&host), call)?;
         let deadline = deadline.less(RESERVE);
         let observing = inspection("rejoin", &op.database, deadline);
@@ -75,6 +76,7 @@ pub(crate) async fn ready(
     if !found.is_empty() {
         return found;
     }
+
     found = host::findings(Directory::of(&host), attempt.name(id)).await;
     let tables = Directory::of(&host)
         .blocking(|own| installation::memory_tables(own.data))
@@ -88,9 +90,11 @@ pub(crate) async fn ready(
             pointsman_base::listed(&tables)
         )));
     }
+
     if attempt.survey.snapshot().state(id).is_none() {
         return found;
     }
+
     let other = attempt
         .survey
         .snapshot()
@@ -107,6 +111,7 @@ pub(crate) async fn ready(
             text(outcome)
         )));
     }
+
     found
 }
 
@@ -128,5 +133,6 @@ fn obstacles(host: &Host) -> Vec<String> {
         );
         programs.extend(backup::TOOLS.map(|name| ("tools", tools.join(name))));
     }
+
     host::obstacles(host, Directory::of(host), programs)
 }

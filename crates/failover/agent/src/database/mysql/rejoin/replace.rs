@@ -54,6 +54,7 @@ async fn tablespaces(node: &mut Node, task: Task<'_>) -> Result<(u64, u64), Mysq
         ),
         Product::Mysql => ("innodb_tablespaces", "innodb_datafiles", "path"),
     };
+
     let bytes = format!(
         "SELECT SUM(file_size) FROM information_schema.{sizes} WHERE name <> 'innodb_temporary'"
     );
@@ -88,12 +89,14 @@ impl Attempt<'_> {
                  data directory: move those files there, or rebuild the server by hand"
             ));
         }
+
         if let Some(setting) = own.in_subdirectory() {
             return refuse(format!(
                 "{name} could not start on a copy, because `{setting}` names a subdirectory of its \
                  data directory: choose another place"
             ));
         }
+
         let tables = installation::non_transactional_tables(&self.host.data);
         if matches!(self.host.product.copy, CopyMethod::Clone { .. }) && !tables.is_empty() {
             return refuse(format!(
@@ -102,6 +105,7 @@ impl Attempt<'_> {
                 listed(&tables)
             ));
         }
+
         if let Some(((setting, _), _)) = own
             .format()
             .into_iter()
@@ -112,6 +116,7 @@ impl Attempt<'_> {
                 "{name} could not start on a copy of {writer_name}: `{setting}` differs"
             ));
         }
+
         let mut bytes = 0;
         let mut series = Vec::new();
         for id in [self.id, writer] {
@@ -125,18 +130,22 @@ impl Attempt<'_> {
                     "{name} has tablespaces outside its data directory: rebuild the server by hand"
                 ));
             }
+
             if let CopyMethod::Clone { user, password } = &self.host.product.copy {
                 clone::check(node, task, (user, password))
                     .await
                     .map_err(cannot)?;
             }
+
             series.push((node.version().0, node.version().1));
         }
+
         if series[0] != series[1] {
             return refuse(format!(
                 "{name} and {writer_name} run different release series: install the same on both"
             ));
         }
+
         self.check_restart(writer).await?;
         let redo = ["innodb_log_file_size", "innodb_redo_log_capacity"]
             .map(|name| own.get(name).parse().unwrap_or(0));
@@ -165,12 +174,14 @@ impl Attempt<'_> {
             );
             return Err(not_applied(why, RetryAdvice::Backoff));
         }
+
         if let Some(why) = follow::obstacle(node, task).await {
             return Err(stopped(
                 "the password of `replication` cannot be used",
                 &why,
             ));
         }
+
         let Some((user, password)) = task
             .op
             .mysql
@@ -179,6 +190,7 @@ impl Attempt<'_> {
         else {
             return Ok(());
         };
+
         let mut contact = Contact::new(task.statement().left());
         let session = log_in(
             &mut contact,
@@ -221,6 +233,7 @@ impl Attempt<'_> {
             self.discard_copies().await;
             return Err(outcome);
         }
+
         let exchanged = async {
             self.recheck(&Basis { own: None, ..basis }).await?;
             let tables = Some(installation::non_transactional_tables(directory.data));
@@ -244,6 +257,7 @@ impl Attempt<'_> {
                 .note_rebuilt(self.terms.execution(), self.task.op, (self.id, writer))
                 .map_err(failed)
         };
+
         match exchanged.await {
             Ok(()) => self.start().await,
             Err(outcome) => {
@@ -263,6 +277,7 @@ impl Attempt<'_> {
         let servers = (&task.op.nodes[self.id], &task.op.nodes[writer]);
         let node = self.survey.session(self.id)?;
         source::keep(node, task, host).await?;
+
         // The copy gets the file with this setting, so not even an event can write when it starts.
         seal(node, task).await?;
         match &host.product.copy {
@@ -290,6 +305,7 @@ impl Attempt<'_> {
                     );
                     return Err(not_applied(why, RetryAdvice::Backoff));
                 }
+
                 let transactions = before.and(position);
                 let finish =
                     backup::finish(host, (&own, &theirs), &transactions, new, task.deadline);
@@ -309,6 +325,7 @@ impl Attempt<'_> {
                     .map_err(cannot)?;
             }
         }
+
         self.directory().copy_local_files(new).map_err(failed)?;
         self.watching(basis, command::flush(new, task.deadline))
             .await?
@@ -366,6 +383,7 @@ impl Attempt<'_> {
         } else {
             return Ok(());
         };
+
         Err(not_applied(why, RetryAdvice::Backoff))
     }
 }

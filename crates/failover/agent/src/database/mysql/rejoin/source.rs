@@ -105,9 +105,11 @@ async fn login(task: Task<'_>) -> CallResult<(String, String)> {
             RetryAdvice::Never,
         ));
     };
+
     let Some(place) = password else {
         return Ok((quoted(user), quoted("")));
     };
+
     let password = read_secret(place, task.statement()).await;
     let password =
         password.map_err(|failure| not_applied(failure.description, RetryAdvice::Backoff))?;
@@ -130,6 +132,7 @@ pub(super) async fn repoint(
     writer: &DatabaseNode,
 ) -> CallResult<()> {
     let (user, password) = login(task).await?;
+
     // A server that has a source keeps the options that the statement does not name.
     let options = if node.state.source.is_some() {
         Vec::new()
@@ -160,6 +163,7 @@ pub(super) async fn repoint(
         node.change(task, "cannot follow the writer", &statement)
             .await?;
     }
+
     Ok(())
 }
 
@@ -192,10 +196,12 @@ pub(super) async fn keep(node: &mut Node, task: Task<'_>, host: &Host) -> CallRe
         };
         Some((option, value))
     };
+
     let options: Vec<_> = KEPT.into_iter().filter_map(option).collect();
     if options.is_empty() {
         return Ok(());
     }
+
     write(
         &file(host),
         &serde_json::to_string(&options).expect("options are texts"),

@@ -37,6 +37,7 @@ pub(super) async fn count(
         .own;
     let beyond: i64 = cut.snapshot.split(':').nth(1)?.parse().ok()?;
     let first = beyond.max(own.iter().max()? + 1);
+
     // The log has only the lower half of a transaction's number.
     maintenance(&dump(node, task, files, cut, &[]).await?, first as u32)
 }
@@ -86,6 +87,7 @@ fn maintenance(dump: &str, first: u32) -> Option<u64> {
             Effect::None => continue,
         };
     }
+
     let is_late = |transaction: u32| transaction.wrapping_sub(first) < 1 << 31;
     Some(
         statistics
@@ -112,6 +114,7 @@ fn record(line: &str) -> Option<(u32, Effect)> {
             .and_then(|file| file.rsplit('/').next())
             .is_some_and(|it| STATISTICS.contains(&it))
     };
+
     let blocks: Vec<&str> = description.split(": rel ").skip(1).collect();
     let effect = match (
         head.split(' ').next()?,
@@ -133,6 +136,7 @@ fn record(line: &str) -> Option<(u32, Effect)> {
         | ("Transaction", "INVALIDATION") => Effect::None,
         _ => Effect::Data,
     };
+
     Some((transaction, effect))
 }
 
@@ -177,6 +181,7 @@ mod tests {
         ] {
             assert_eq!(count(700, records), Some(0), "{records:?}");
         }
+
         assert_eq!(
             count(700, &[ANALYZE, ("Heap", "text\nof a user"), COMMIT]),
             None

@@ -26,6 +26,7 @@ pub(super) fn space(data: &Path) -> io::Result<u64> {
             .sum::<u64>()
             + directory::size(data));
     }
+
     let size = |name: &String| {
         data.join("pg_wal")
             .join(name)
@@ -61,10 +62,12 @@ pub(super) async fn keep(
         .kept()
         .iter()
         .any(|copy| copy.note.as_ref().is_some_and(|note| note.origin == origin));
+
     // A new copy of the writer has the writer's control file.
     if is_kept || data.join("backup_label").exists() {
         return Ok(());
     }
+
     // After a crash, unlogged tables are empty however the server starts.
     let tables = if control::last_record(&control).is_some() {
         unlogged_tables(data)?
@@ -107,6 +110,7 @@ pub(super) async fn keep(
                 .recursive(true)
                 .create(copy.join("pg_wal")),
         )?;
+
         // A command line has a limited length.
         for some in files.chunks(500) {
             command::copy(some, &copy.join("pg_wal"), deadline).await?;
@@ -114,10 +118,12 @@ pub(super) async fn keep(
     } else {
         return Ok(());
     }
+
     command::flush(&copy, deadline).await?;
     if directory.is_in_use() || directory.control_file()? != control {
         return Err(io::Error::other("the server was started meanwhile"));
     }
+
     directory
         .keep(
             &copy,
@@ -165,6 +171,7 @@ async fn copy_all(data: &Path, copy: &Path, deadline: Deadline) -> io::Result<()
             fs::remove_file(&link).and_then(|()| symlink(Path::new(up).join(name), &link)),
         )?;
     }
+
     let settings = [
         ("archive_mode", "off"),
         ("default_transaction_read_only", "on"),

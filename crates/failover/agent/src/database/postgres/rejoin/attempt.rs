@@ -147,10 +147,12 @@ impl<'a> Attempt<'a> {
         .await?;
         let at_risk = aside::log_at_risk(self.directory()).map_err(failed)?;
         let facts = &self.survey.session(self.id)?.facts;
+
         // A primary archives what it can when it stops, and is compared again as a standby.
         if facts.in_recovery {
             found.extend(inventory::gap(&at_risk));
         }
+
         self.inventory = found;
         let log = (facts.timeline, facts.received.into());
         let is_detached =
@@ -187,6 +189,7 @@ impl<'a> Attempt<'a> {
                 RetryAdvice::Backoff,
             ));
         }
+
         facts::writer_timelines(source, timeline)
             .await
             .map_err(failed)
@@ -206,6 +209,7 @@ impl<'a> Attempt<'a> {
         if let Some(why) = cannot_follow((&name, &own), (&writer, &writers)) {
             return refuse(format!("{}; on {name}: {}", why.what, why.fix.join(" ")));
         }
+
         // This server may be the way back from a promotion that has not been verified.
         if node
             .record
@@ -217,6 +221,7 @@ impl<'a> Attempt<'a> {
                 "{name} stays as it is, because {writer} cannot commit: {why}"
             ));
         }
+
         if let Some(method) = method {
             let files = facts::writer_files(node, task).await.map_err(failed)?;
             let is_primary = !self.survey.session(self.id)?.facts.in_recovery;
@@ -239,6 +244,7 @@ impl<'a> Attempt<'a> {
                 return Ok(Some(Turn::wait(why)));
             }
         }
+
         let timelines = self.timelines().await?;
         let settings = self.settings().await?;
         self.connection = Some((
@@ -262,6 +268,7 @@ impl<'a> Attempt<'a> {
                 RetryAdvice::Backoff,
             ));
         }
+
         host::stop(
             self.host,
             self.directory(),
@@ -299,6 +306,7 @@ impl<'a> Attempt<'a> {
             }
             fetched => fetched,
         };
+
         let new = new.map_err(failed)?;
         self.connect(&new)?;
         self.fetched = Some((new, method, control));
@@ -309,6 +317,7 @@ impl<'a> Attempt<'a> {
         self.terms
             .recheck(&mut self.survey, &[self.id], self.writer)
             .await?;
+
         // Nothing holds the lock of a stopped server, so it may have been promoted and stopped
         // again during a copy.
         let now = self.directory().control_file().map_err(failed)?;
@@ -322,6 +331,7 @@ impl<'a> Attempt<'a> {
                 RetryAdvice::Backoff,
             ));
         };
+
         let inventory = [plan.inventory(), self.inventory.clone()].concat();
         let compared_with = self
             .survey
@@ -333,10 +343,12 @@ impl<'a> Attempt<'a> {
             compared_with,
             ..CopyNote::default()
         };
+
         // A diverged standby still has its source, whose log would overwrite the saved data.
         if self.task.op.have_diverged(self.id, self.writer) {
             replace::detach(&self.host.data).map_err(failed)?;
         }
+
         self.directory()
             .install(new, self.terms.execution(), &note)
             .map_err(failed)?;
@@ -411,6 +423,7 @@ impl Procedure for Attempt<'_> {
             facts.is_delayed = settings.is_delaying && settings.has_source(self.source().address);
             facts.is_awaited = self.is_awaited(&settings).await?;
         }
+
         let snapshot = self.survey.snapshot();
         let request = self.terms.request();
         Ok(wal::assess(
@@ -481,6 +494,7 @@ impl Procedure for Attempt<'_> {
                 ));
             }
         }
+
         Ok(summary.outcome())
     }
 }

@@ -86,6 +86,7 @@ fn is_local(name: &str) -> bool {
 
 fn is_in_use(data: &Path) -> bool {
     let file = fs::read_to_string(data.join("postmaster.pid")).unwrap_or_default();
+
     // A server in single-user mode writes a negative number.
     let Some(pid) = file
         .lines()
@@ -95,6 +96,7 @@ fn is_in_use(data: &Path) -> bool {
     else {
         return false;
     };
+
     has_process(data, pid).unwrap_or_else(|why| {
         // After a reboot, the number may belong to another user's process.
         let owner = fs::metadata(format!("/proc/{pid}")).map(|process| process.uid());

@@ -177,6 +177,7 @@ pub(super) fn awaited_record(
     if !is_waiting {
         return Ok(None);
     }
+
     let (name, _) = own.segment(replayed + 1, segment_size);
     let file = directory::read_start(&data.join("pg_wal").join(name), segment_size)?;
     Ok(file.map(|file| NextRecord::read(&file, replayed % segment_size)))
@@ -196,6 +197,7 @@ pub(super) async fn lineage(
     let Some(kinship) = own.within(theirs) else {
         return Ok(Lineage::Differs);
     };
+
     let shared = match kinship {
         Kinship::Same => end,
         Kinship::ForkedAt(fork) => end.min(fork),
@@ -207,6 +209,7 @@ pub(super) async fn lineage(
     else {
         return Ok(Lineage::Unknown);
     };
+
     let own_digest = ring::digest::digest(&ring::digest::SHA256, &bytes);
     let own_digest: String = own_digest
         .as_ref()
@@ -216,6 +219,7 @@ pub(super) async fn lineage(
     if own_digest != digest {
         return Ok(Lineage::Differs);
     }
+
     if shared == end {
         for file in theirs.first_files_from(end, segment_size).iter() {
             if source.digest(file, 1).await?.is_none() {
@@ -223,5 +227,6 @@ pub(super) async fn lineage(
             }
         }
     }
+
     Ok(Lineage::Shared(kinship))
 }

@@ -31,10 +31,12 @@ pub(super) async fn prepared(
         .await
         .ok()?
         .get(0);
+
     // The count of a primary includes them.
     if !allows || !node.facts.in_recovery || u64::from(node.facts.replayed) <= cut.position {
         return Some(Vec::new());
     }
+
     Some(unfinished(
         &analyze::dump(node, task, files?, cut, &["--rmgr=Transaction"]).await?,
     ))
@@ -66,6 +68,7 @@ fn unfinished(dump: &str) -> Vec<String> {
             _ => {}
         }
     }
+
     open.into_values().collect()
 }
 
@@ -154,6 +157,7 @@ pub(super) fn unlogged_tables(data: &Path) -> io::Result<usize> {
             databases.extend(entries(&version)?);
         }
     }
+
     let size = |path: &Path| path.metadata().map_or(0, |file| file.len());
     let has_rows = |fork: &PathBuf| {
         let table = fork.to_str().and_then(|fork| fork.strip_suffix("_init"));

@@ -47,6 +47,7 @@ pub(crate) async fn perform(
         if let Some(why) = obstacles(host, &op.database).into_iter().next() {
             return Err(not_applied(why, RetryAdvice::Backoff));
         }
+
         retire::await_start(directory, deadline).await;
         let _alone = host::begin(directory, call)?;
         directory.remove_scratch().await;
@@ -54,6 +55,7 @@ pub(crate) async fn perform(
         if directory.rebuilt_by(&call.execution.0).is_some() {
             op.database.context.branches = Branches::default();
         }
+
         let deadline = deadline.less(RESERVE);
         let observing = inspection("rejoin", &op.database, deadline);
         let task = Task {
@@ -93,6 +95,7 @@ pub(crate) async fn ready(
         )
         .await;
     }
+
     if Directory::of(host).has_outside_parts() {
         let what = "has tablespaces or a link `pg_wal`, so the server can be repointed, but not \
                     rewound or copied";
@@ -101,6 +104,7 @@ pub(crate) async fn ready(
             host.data.display()
         )));
     }
+
     let observing = inspection("ready", &op.database, deadline);
     let task = Task {
         agents,
@@ -111,6 +115,7 @@ pub(crate) async fn ready(
     if let Some(rest) = &op.database.patroni {
         found.extend(patroni::ready(task, rest, id).await);
     }
+
     let own = async {
         let node = Node::connect(task, &op.database.nodes[id], deadline.left() / 2)
             .await
@@ -121,17 +126,20 @@ pub(crate) async fn ready(
         {
             return Some(ReadinessFinding::stops(why));
         }
+
         // Patroni maintains its own slots.
         let slots = facts::unused_slots(&node, task).await.ok()??;
         if op.database.patroni.is_some() {
             return None;
         }
+
         Some(ReadinessFinding::advice(format!(
             "unused replication slots keep log files on the standby {} until its disk is full: \
              {slots}. Drop them there with pg_drop_replication_slot()",
             op.database.name_of(&node.spec)
         )))
     };
+
     let others = op
         .database
         .nodes
@@ -152,6 +160,7 @@ pub(crate) async fn ready(
     });
     let (own, logins) = tokio::join!(own, futures_util::future::join_all(logins));
     found.extend(own);
+
     // One server may be down, which does not prevent a rejoin with another writer.
     let has_login = logins.iter().any(|(_, statements)| statements.is_ok());
     found.extend(
@@ -189,6 +198,7 @@ fn obstacles(host: &Host, op: &DatabaseOp) -> Vec<String> {
             "Patroni {fix} `stop` and `start` in the agent's file"
         )];
     }
+
     let tools = tools::PROGRAMS
         .into_iter()
         .chain(op.patroni.as_ref().map(|_| "pg_ctl"));
@@ -231,6 +241,7 @@ async fn inspect(
     let Some(cut) = cut else {
         return Ok((None, found));
     };
+
     let uncounted = |error| {
         stopped(
             &format!(
@@ -240,6 +251,7 @@ async fn inspect(
             &error,
         )
     };
+
     let mut lost = commits::beyond(node, task, cut).await.map_err(uncounted)?;
     let files = host.map(|host| (&*host.product.programs, &*host.data));
     if let Some(files) = files
@@ -249,6 +261,7 @@ async fn inspect(
         let harmless = analyze::count(node, task, files, cut).await;
         lost.transactions -= harmless.filter(|it| *it <= lost.transactions).unwrap_or(0);
     }
+
     match inventory::prepared(node, task, files, cut).await {
         Some(names) if names.is_empty() => {}
         Some(names) => {
@@ -257,6 +270,7 @@ async fn inspect(
         }
         None => found.push(Unique::Unknown("prepared transactions".to_owned())),
     }
+
     Ok((Some(lost.unless_diverged(task.op, id, Some(writer))), found))
 }
 

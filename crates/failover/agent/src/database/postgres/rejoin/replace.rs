@@ -88,15 +88,18 @@ impl Connection {
                 "the server's primary_conninfo gets the credentials of the agent's `login`"
             );
         }
+
         if settings.syncs_slots && !login.has("dbname") {
             login = login.with("dbname", "postgres");
         }
+
         let slot = Some(slot)
             .filter(|slot| !slot.is_empty())
             .or_else(|| source.host.product.slot.clone());
         if let Some(slot) = &slot {
             source.create_slot(slot).await?;
         }
+
         Ok(Self {
             conninfo: login.reveal(),
             slot: slot.unwrap_or_default(),
@@ -133,6 +136,7 @@ impl Connection {
                 directory::write(&path, &content)?;
             }
         }
+
         let settings = [
             ("primary_conninfo", self.conninfo.as_str()),
             ("primary_slot_name", &self.slot),
@@ -185,6 +189,7 @@ pub(super) fn foreign_history(directory: Directory<'_>) -> io::Result<Option<Pat
     } else {
         None
     };
+
     // The control file of a new copy does not describe its data.
     let Some((timeline, position)) = end else {
         return Ok(None);
@@ -192,6 +197,7 @@ pub(super) fn foreign_history(directory: Directory<'_>) -> io::Result<Option<Pat
     if data.join("backup_label").exists() {
         return Ok(None);
     }
+
     // PostgreSQL's search for the latest timeline ends at the first missing file too.
     let history = |number: u32| {
         Some((
@@ -200,12 +206,14 @@ pub(super) fn foreign_history(directory: Directory<'_>) -> io::Result<Option<Pat
         ))
         .filter(|it| it.1.exists())
     };
+
     let Some((latest, file)) = (timeline.saturating_add(1)..u32::MAX)
         .map_while(history)
         .last()
     else {
         return Ok(None);
     };
+
     Ok(own_timelines(data, latest)?
         .filter(|latest| !latest.continues(timeline, position))
         .map(|_| file))
@@ -225,6 +233,7 @@ pub(super) async fn check(
              this server by hand",
         ));
     }
+
     let own =
         directory.blocking(|own| directory::readable(own.data).map(|()| directory::size(own.data)));
     let own = own.await??;
@@ -256,10 +265,12 @@ pub(super) async fn fetch(source: Source<'_>, method: Method) -> io::Result<Path
                     "the writer no longer has the log since the last common checkpoint",
                 ));
             }
+
             // `pg_rewind` flushes nothing if it finds nothing to do.
             command::flush(&new, source.deadline).await?;
         }
     }
+
     directory.copy_local_files(&new).map(|()| new)
 }
 
@@ -270,7 +281,9 @@ fn has_first_log_file(data: &Path) -> io::Result<bool> {
     let Some(label) = directory::read_start(&data.join("backup_label"), u64::MAX)? else {
         return Ok(true);
     };
+
     let label = String::from_utf8_lossy(&label);
+
     // `START WAL LOCATION: 0/2000028 (file 000000010000000000000002)`. A later timeline's copy of
     // that file is as good.
     let number = label

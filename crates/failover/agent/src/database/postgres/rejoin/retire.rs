@@ -106,6 +106,7 @@ pub(crate) async fn serve(agents: &Agents, order: &HostOrder) -> Result<HostAnsw
     if let Some(why) = obstacles(&host, op).into_iter().next() {
         return Err(failure(&why, false));
     }
+
     let deadline =
         Clock.deadline(Duration::try_from_secs_f64(order.timeout_seconds).unwrap_or_default());
     let observing = inspection("retire", op, deadline);
@@ -180,6 +181,7 @@ async fn retire(
             && state
                 .record
                 .is_some_and(|it| is_own(&it.key) && it.token <= order.token);
+
         // Tokens start again if the daemon has lost its state, but then another execution has
         // written the fence.
         let marker = Marker::read(directory)?;
@@ -188,11 +190,13 @@ async fn retire(
                 "this attempt has not fenced {name}"
             )));
         }
+
         settings.can_follow(&name).map_err(io::Error::other)?;
         directory.check_space(aside::space(&host.data)?).await?;
         Connection::keep(directory, &settings)?;
         Ok(alone)
     };
+
     let _alone = prepared.await.map_err(|why| failure(&why, false))?;
     let retirement = Retirement {
         execution: order.execution.clone(),
@@ -227,6 +231,7 @@ async fn resume(task: Task<'_>, host: &Host, id: ServerId, order: &HostOrder) ->
             "another execution has shut {name} down"
         )));
     }
+
     if retirement.is_some() {
         let is_primary = own_server(task, host, id)
             .await
@@ -237,11 +242,13 @@ async fn resume(task: Task<'_>, host: &Host, id: ServerId, order: &HostOrder) ->
                 .await
                 .map_err(failed)?;
         }
+
         directory::make_primary(&host.data, &[])?;
         if !is_primary {
             host::start(host, &name, deadline).await.map_err(failed)?;
         }
     }
+
     Marker {
         spent: order.token,
         retirement: None,
@@ -262,6 +269,7 @@ pub(crate) async fn tend(agents: &Agents) -> Option<Duration> {
         pointsman_log::warn!(%error, "the server that a move has shut down is not started");
         return None;
     }
+
     let age = Duration::try_from(Clock.now().wall.duration_since(since)).unwrap_or_default();
     (age < EAGER_FOR).then_some(EAGER_PAUSE)
 }
@@ -276,6 +284,7 @@ async fn settle(agents: &Agents, host: &Host, id: ServerId, op: &DatabaseOp) -> 
         op,
         deadline,
     };
+
     // A login to a distant successor can take longer than a quick try, and this server would then
     // stay down.
     let snapshot = Survey::<Node>::open(task, |other| other != id)
@@ -292,10 +301,12 @@ async fn settle(agents: &Agents, host: &Host, id: ServerId, op: &DatabaseOp) -> 
     let Some(_alone) = host::directory::lock(directory.work)? else {
         return Ok(());
     };
+
     let marker = Marker::read(directory)?;
     let Some(Retirement { execution, .. }) = &marker.retirement else {
         return Ok(());
     };
+
     let done = Marker {
         spent: marker.spent,
         retirement: None,

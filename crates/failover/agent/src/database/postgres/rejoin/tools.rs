@@ -51,10 +51,12 @@ impl Source<'_> {
         login_option: &str,
     ) -> io::Result<String> {
         let mut login = login.at(self.address);
+
         // Other users can read the arguments of a program.
         let password = login
             .take("password")
             .map(|password| ("PGPASSWORD".to_owned(), password));
+
         // Without these, a connection to a lost writer would hang until the end of the attempt.
         let defaults = [
             ("dbname", "postgres"),
@@ -67,6 +69,7 @@ impl Source<'_> {
                 login = login.with(keyword, value);
             }
         }
+
         let program = self
             .host
             .product
@@ -155,6 +158,7 @@ impl Source<'_> {
         if login.has("sslpassword") {
             return Ok(());
         }
+
         let login = login
             .clone()
             .with("replication", "true")

@@ -140,6 +140,7 @@ fn notes(cluster: &Value) -> Vec<String> {
              less"
         ));
     }
+
     let managed = items(&cluster["spec"]["managed"]["roles"]).filter(|role| role["login"] == true);
     let managed: Vec<&str> = managed.filter_map(|role| text(&role["name"])).collect();
     if !managed.is_empty() {
@@ -149,6 +150,7 @@ fn notes(cluster: &Value) -> Vec<String> {
             managed.join(", ")
         ));
     }
+
     notes
 }
 
@@ -167,6 +169,7 @@ fn gitops(metadata: &Value) -> Option<(&'static str, &'static str)> {
              RespectIgnoreDifferences=true",
         ));
     }
+
     if manages("helm-controller") {
         return Some((
             "Flux",
@@ -174,6 +177,7 @@ fn gitops(metadata: &Value) -> Option<(&'static str, &'static str)> {
              updated before the next upgrade",
         ));
     }
+
     let is_exempt = mark("kustomize.toolkit.fluxcd.io/reconcile") == Some("disabled")
         || matches!(
             mark("kustomize.toolkit.fluxcd.io/ssa"),

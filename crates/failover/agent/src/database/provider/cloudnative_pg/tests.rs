@@ -101,6 +101,7 @@ async fn serve(listener: TcpListener, replies: Vec<Reply>) {
                 Reply::Close => return,
                 Reply::Hang => {}
             }
+
             let _ = stream.read_to_end(&mut Vec::new()).await;
         });
     }

@@ -110,6 +110,7 @@ impl<'a> Group<'a> {
                 denied.join(", ")
             )));
         }
+
         let mut servers = self
             .task
             .op
@@ -129,6 +130,7 @@ impl<'a> Group<'a> {
                 ));
             }
         }
+
         Ok(watch)
     }
 
@@ -149,6 +151,7 @@ impl<'a> Group<'a> {
         if results.iter().flatten().any(Option::is_some) {
             pointsman_log::info!(region = self.region, "stopped the Sentinels' monitoring");
         }
+
         let failure = results
             .into_iter()
             .zip(&self.own.addresses)
@@ -168,6 +171,7 @@ impl<'a> Group<'a> {
     /// Returns what the Sentinel monitored until then.
     async fn stop_one(self, address: &HostPort) -> Result<Option<Watch>, Failure> {
         let (mut session, contact) = self.open(address).await?;
+
         // `REMOVE` fails if it is stopped already, so the state afterwards decides.
         let before = session
             .send(
@@ -194,6 +198,7 @@ impl<'a> Group<'a> {
                     .map_err(|it| it.description),
                 Err(why) => Err(why),
             };
+
             started
                 .err()
                 .map(|why| format!("the Sentinel {address} ({why})"))
@@ -244,6 +249,7 @@ impl<'a> Group<'a> {
         let Reply::Array(masters) = reply else {
             return Err(odd());
         };
+
         let own = masters
             .iter()
             .map(fields)

@@ -68,6 +68,7 @@ pub(in crate::database::redis) async fn defects(
     let op = task.op;
     let name = node.name(task);
     let is_candidate = op.role == DatabaseRole::Writer && op.candidate() == Some(&node.spec);
+
     // Sentinels that do not answer take time, so they are asked only for the servers that matter.
     let matters = is_candidate || role == WriteRole::Writer || depth == Depth::Notes;
     let group = Group::of(task, region_of(task, &node.spec));
@@ -81,6 +82,7 @@ pub(in crate::database::redis) async fn defects(
         defects = monitoring.defects(role);
         known = monitoring.connections_max();
     }
+
     if has_more_than(node, task, known).await? {
         let what = match op.sentinels {
             None => format!(
@@ -97,9 +99,11 @@ pub(in crate::database::redis) async fn defects(
             .map(|concern| Defect::new(concern, what.clone()))
             .into());
     }
+
     if matters {
         defects.extend(logins(&node.spec, task, role).await);
     }
+
     Ok(defects)
 }
 
@@ -112,6 +116,7 @@ async fn logins(spec: &DatabaseNode, task: Task<'_>, role: WriteRole) -> Vec<Def
     let Some(all) = task.op.sentinels.as_deref() else {
         return Vec::new();
     };
+
     let name = &task.op.name_of(spec);
     let own = region_of(task, spec);
     let concern = if role == WriteRole::Writer {
@@ -141,8 +146,10 @@ async fn logins(spec: &DatabaseNode, task: Task<'_>, role: WriteRole) -> Vec<Def
                 return Some(Defect::new(Concern::Handover, what));
             }
         };
+
         Some(Defect::new(concern, what))
     });
+
     // A Sentinel whose login fails continues as the default user.
     let nobody = RedisLogin::default();
     let (tests, anonymous) = tokio::join!(join_all(tests), can_log_in(spec, task, &nobody));

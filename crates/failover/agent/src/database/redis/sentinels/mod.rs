@@ -58,6 +58,7 @@ pub(super) async fn hand_over(node: &Node, task: Task<'_>) -> CallResult<()> {
     let Some(group) = Group::of(task, &node.spec.region) else {
         return Ok(());
     };
+
     let sentinels = group.read().await;
     let mut defects = group
         .monitoring(&sentinels, node)
@@ -66,6 +67,7 @@ pub(super) async fn hand_over(node: &Node, task: Task<'_>) -> CallResult<()> {
     if let Some(defect) = defects.find(|defect| defect.concern == Concern::Handover) {
         return Err(not_applied(defect.what, RetryAdvice::Backoff));
     }
+
     let stopped = group.stop().await;
     undisturbed(group.region, &stopped)?;
     stopped
@@ -89,6 +91,7 @@ pub(super) async fn release(
     {
         return Ok(Some(why));
     }
+
     Ok(has_more_than(node, task, 0)
         .await?
         .then(|| "Sentinels monitor it".to_owned()))
@@ -117,6 +120,7 @@ pub(super) async fn resume(node: &mut Node, task: Task<'_>) -> Option<String> {
             "the Sentinels of {region} were not started for {name}, because {why}"
         ));
     }
+
     let failed = group.start(&sentinels, &node.spec.target.address).await;
     pointsman_log::info!(
         region,
@@ -147,6 +151,7 @@ pub(super) async fn settle(task: Task<'_>, mut outcome: Outcome) -> Outcome {
     if task.op.sentinels.is_none() {
         return outcome;
     }
+
     match (task.op.role, &mut outcome) {
         (DatabaseRole::Reader, Outcome::Applied { detail, .. }) => {
             if let Some(why) = stop_fenced(task, true).await {
@@ -171,6 +176,7 @@ pub(super) async fn settle(task: Task<'_>, mut outcome: Outcome) -> Outcome {
         (_, Outcome::Ask { .. }) => drop(keep_monitored(task).await),
         _ => {}
     }
+
     outcome
 }
 
@@ -185,9 +191,11 @@ async fn stop_fenced(task: Task<'_>, is_fenced: bool) -> Option<String> {
     ) {
         return None;
     }
+
     if task.call.act == Act::Apply {
         return group.stop().await.failure;
     }
+
     let sentinel = group
         .read()
         .await
@@ -205,12 +213,14 @@ async fn keep_monitored(task: Task<'_>) -> Option<String> {
     if task.call.act != Act::Apply || task.op.owed.is_some() {
         return None;
     }
+
     let mut survey = Survey::<Node>::open(task, |_| false).await;
     let id = master(survey.snapshot(), task.op)?;
     let sentinels = Group::of(task, &task.op.nodes[id].region)?.read().await;
     sentinels
         .iter()
         .find(|sentinel| sentinel.watch == Ok(None))?;
+
     // Taking the lock reads the server again, and fails while a later attempt runs.
     survey.locked(id).await.ok()?;
     survey

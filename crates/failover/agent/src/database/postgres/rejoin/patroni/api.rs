@@ -151,6 +151,7 @@ impl Cluster {
         let Value::Object(wanted) = wanted else {
             return wanted;
         };
+
         let is_set = |key: &str| self.configuration["standby_cluster"].get(key).is_some();
         wanted
             .into_iter()
@@ -170,6 +171,7 @@ impl Api<'_> {
         let name = self.name(self.local);
         let refuse =
             |why: String| not_applied(format!("Patroni at {name}: {why}"), RetryAdvice::Backoff);
+
         // `GET /config` may answer from a cache.
         let configuration = self.change(&json!({"pointsman": null})).await?;
         let phase = Option::<Phase>::deserialize(&configuration[REJOIN_KEY]).map_err(|why| {
@@ -212,6 +214,7 @@ impl Api<'_> {
                 }
             }
         }
+
         Ok(Cluster {
             configuration,
             phase,

@@ -36,6 +36,7 @@ impl LogOf<'_> {
         let Some(kinship) = own.within(&theirs) else {
             return Ok(Lineage::Differs);
         };
+
         let shared = match kinship {
             Kinship::Same => self.end,
             Kinship::ForkedAt(fork) => self.end.min(fork),
@@ -90,6 +91,7 @@ impl LogOf<'_> {
         let directory = Directory::of(self.server.host);
         let backup = directory.scratch();
         self.server.copy(&backup).await?;
+
         // The backup of a standby ends at its minimum recovery point, which can be before its last
         // commit.
         if !self.ends_in(&backup).await? {
@@ -98,6 +100,7 @@ impl LogOf<'_> {
                 self.server.address
             )));
         }
+
         let timeline = self.timeline.to_string();
         let settings = [
             ("primary_conninfo", ""),

@@ -57,6 +57,7 @@ pub(super) async fn perform(
             plain.nodes[*id].region == plain.nodes[local].region
         }
     };
+
     let attempt = Attempt {
         task,
         terms,
@@ -83,6 +84,7 @@ pub(super) async fn perform(
             RetryAdvice::Backoff,
         ));
     }
+
     Box::pin(drive(attempt, task.deadline)).await
 }
 
@@ -208,6 +210,7 @@ impl<'a> Attempt<'a> {
             }
             members.push((id, standing));
         }
+
         Situation {
             patroni: cluster.report(self.source(writer).address),
             members,
@@ -226,6 +229,7 @@ impl<'a> Attempt<'a> {
         let Some((own, state)) = snapshot.state(id).zip(snapshot.state(writer)) else {
             return Standing::Silent;
         };
+
         if own.is_primary() {
             return Standing::Primary;
         } else if !seems_to_follow(own, state) {
@@ -233,10 +237,12 @@ impl<'a> Attempt<'a> {
         } else if self.caught_up.contains(&id) {
             return Standing::CaughtUp;
         }
+
         let has_reached_goal = replayed(own) >= *self.goal.get_or_insert(replayed(state));
         if !has_reached_goal && !is_stalled {
             return Standing::Behind;
         }
+
         let lineage = async {
             self.log(id)
                 .await?
@@ -244,6 +250,7 @@ impl<'a> Attempt<'a> {
                 .await
                 .map_err(failed)
         };
+
         match lineage.await {
             Ok(Lineage::Shared(Kinship::Same)) if has_reached_goal => Standing::CaughtUp,
             Ok(Lineage::Shared(_)) => Standing::Behind,
@@ -292,6 +299,7 @@ impl<'a> Attempt<'a> {
                     .absent()
                     .find(|(absent, _)| *absent == id);
                 let why = absence.map_or("", |(_, absence)| &absence.why);
+
                 // A server that is down may be rewinding or copying.
                 let why = format!("{} does not answer: {why}", self.name(id));
                 return Turn::Wait {

@@ -28,8 +28,10 @@ impl Attempt<'_> {
                 self.waiting(format!("another stage is acting on {}", self.name(id))),
             ));
         }
+
         self.survey.read_state(id).await?;
         let facts = &self.survey.session(id)?.facts;
+
         // Neither the count nor a backup covers what is not replayed.
         let is_replayed = facts.replayed >= facts.received || facts.starved;
         Ok((!is_replayed)
@@ -82,6 +84,7 @@ impl Attempt<'_> {
             ..self.log(id).await?
         };
         let lineage = own.lineage(self.log(writer).await?).await.map_err(failed)?;
+
         // The callers make sure that the log does not change.
         let comparison = Comparison {
             lineage,
@@ -108,6 +111,7 @@ impl Attempt<'_> {
         if let Some(turn) = self.lock(leader).await? {
             return Ok(Some(turn));
         }
+
         let writer = situation.writer;
         let has_no_source = self.has_no_source(leader).await?;
         let method = self
@@ -124,6 +128,7 @@ impl Attempt<'_> {
         {
             return Ok(Some(turn));
         }
+
         match step {
             LeaderStep::Wait(awaited) => return Ok(Some(self.awaiting(awaited))),
             LeaderStep::Gather => {
@@ -148,6 +153,7 @@ impl Attempt<'_> {
                     let not_kept = inventory::beyond_backup(node, self.task).await;
                     data::note_not_kept(self.directory(), &not_kept).map_err(failed)?;
                 }
+
                 self.recheck(situation, &[]).await?;
                 pointsman_log::info!(
                     server = self.name(leader),
@@ -171,6 +177,7 @@ impl Attempt<'_> {
                         self.name(writer)
                     ))));
                 }
+
                 self.save((leader, writer), plan).await?;
                 self.recheck(situation, &[leader]).await?;
                 self.attach(writer, cluster).await?;
@@ -184,6 +191,7 @@ impl Attempt<'_> {
                 self.note("copy");
             }
         }
+
         self.has_asked_to_lead = false;
         Ok(None)
     }
@@ -199,6 +207,7 @@ impl Attempt<'_> {
         let rejoin::Next::Replace(plan) = self.method(id, situation.writer, false).await? else {
             return Ok(Some(self.awaiting(Awaited::Stream(id))));
         };
+
         self.save((id, situation.writer), Some(plan)).await?;
         self.recheck(situation, &[id]).await?;
         self.api.reinitialize(id, false).await?;
@@ -246,6 +255,7 @@ impl Attempt<'_> {
                 ))));
             }
         }
+
         Ok(None)
     }
 
@@ -279,6 +289,7 @@ impl Attempt<'_> {
                 ));
             }
         }
+
         match plan {
             Some(Replacement {
                 method: Method::Copy,
@@ -291,6 +302,7 @@ impl Attempt<'_> {
                         "members would copy the old data of {member}: remove its tag `clonefrom`"
                     ));
                 }
+
                 let files = facts::writer_files(self.survey.session(writer)?, task)
                     .await
                     .map_err(failed)?;
@@ -308,6 +320,7 @@ impl Attempt<'_> {
         let files = facts::writer_files(self.survey.session(id)?, self.task)
             .await
             .map_err(failed)?;
+
         // A backup cannot hold tablespaces, and their servers must still be able to rejoin after a
         // planned move.
         if (files.has_tablespaces && plan.inventory().is_empty())
@@ -320,6 +333,7 @@ impl Attempt<'_> {
         {
             return Ok(false);
         }
+
         data::check_backup(self.directory(), files)
             .await
             .map(|()| true)
@@ -336,6 +350,7 @@ impl Attempt<'_> {
         if !self.needs_backup(id, plan).await? {
             return Ok(());
         }
+
         let note = self.note_for(plan, writer);
         let saved = self
             .log(id)
@@ -368,6 +383,7 @@ impl Attempt<'_> {
                 RetryAdvice::Backoff,
             ));
         }
+
         Ok(())
     }
 
@@ -412,6 +428,7 @@ impl Attempt<'_> {
             Ok(()) => self.has_asked_to_lead = true,
             Err(refusal) => return Some(self.waiting(format!("{why}: {refusal}"))),
         }
+
         None
     }
 
@@ -447,6 +464,7 @@ impl Attempt<'_> {
                 .install(&new, execution, &note)
                 .map_err(failed)
         };
+
         let exchanged = exchanged.await;
         if exchanged.is_ok() {
             self.api.start().await;
@@ -457,6 +475,7 @@ impl Attempt<'_> {
                 .change(&self.api.cluster().await?.entering(Phase::Gathered))
                 .await?;
         }
+
         exchanged
     }
 
@@ -472,6 +491,7 @@ impl Attempt<'_> {
                     .map_err(|_| not_applied(why(), RetryAdvice::Backoff))?;
             }
         }
+
         pointsman_log::info!(server = %self.host.server, "stopping the database server");
         let program = self.host.product.programs.join("pg_ctl");
         let data = self.host.data.to_string_lossy();
