@@ -96,7 +96,7 @@ impl Site {
         let started = Instant::now();
         black_box(self.daemon.conclude(self.now));
         let published = started.elapsed();
-        black_box(self.daemon.aftermath(self.now));
+        black_box(self.daemon.deferred_effects(self.now));
         published
     }
 }

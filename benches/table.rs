@@ -246,7 +246,7 @@ fn a_region_fails(rounds: usize, policy: &str, signed: bool) {
             .publish
             .expect("the first conclusion compiles a table");
         let live = ArcSwap::new(table);
-        drop(daemon.aftermath(now));
+        drop(daemon.deferred_effects(now));
         let now = now.after(Duration::from_secs(60));
         let eu = config.checks.ids().next().expect("there is a check");
         let started = Instant::now();
@@ -357,12 +357,12 @@ fn an_address_fails(rounds: usize, at_most: usize) {
             .for_each(|check| daemon.sample(&finds(check, false), now));
         conclude(&mut daemon);
         conclude(&mut daemon);
-        drop(daemon.aftermath(now));
+        drop(daemon.deferred_effects(now));
         let started = Instant::now();
         daemon.sample(&finds(CheckId(1), true), now);
         conclude(&mut daemon);
         while daemon.publisher().is_signing() {
-            drop(daemon.aftermath(now));
+            drop(daemon.deferred_effects(now));
             slices.push(conclude(&mut daemon));
         }
 

@@ -9,7 +9,9 @@ use pointsman_control as control;
 use pointsman_decide::view::Status;
 use pointsman_io::Clock;
 use pointsman_sys as sys;
-use pointsman_workflow::{ExecutionView, Plan, PlannedStage, StageState, Wish, Workflow};
+use pointsman_workflow::{
+    ExecutionView, Plan, PlannedStage, RequestedDirection, StageState, Workflow,
+};
 use serde_json::json;
 
 use super::args::{Common, Output};
@@ -50,7 +52,7 @@ pub(super) fn run(
         .collect();
     let total = total(&plan, &earlier);
     super::ready::refresh(common, Some(&plan.workflow));
-    let obstacles = obstacles(common, &plan, parameters);
+    let blockers = blockers(common, &plan, parameters);
     let notes = notes(common, &plan);
     if common.output == Output::Json {
         let json =
@@ -73,18 +75,18 @@ pub(super) fn run(
             "finally": json(&plan.finally, last),
             "median_seconds": total.map(|total| total.as_secs_f64()),
             "timeout_seconds": plan.timeout.as_secs_f64(),
-            "obstacles": obstacles.ok(),
+            "obstacles": blockers.ok(),
             "notes": notes,
         }));
     } else {
         print(&text(&plan, &earlier, total));
-        print(&match obstacles {
-            Ok(obstacles) if obstacles.is_empty() => {
+        print(&match blockers {
+            Ok(blockers) if blockers.is_empty() => {
                 "It could start now, and its agents are ready.\n".to_owned()
             }
-            Ok(obstacles) => format!(
+            Ok(blockers) => format!(
                 "\nIt could not be carried out now:\n  {}\n",
-                obstacles.join("\n  ")
+                blockers.join("\n  ")
             ),
             Err(_) => {
                 "Whether it could start now can only be tested by a running daemon that has this \
@@ -136,18 +138,20 @@ fn plan(
         })
     };
 
-    let wish = Wish {
+    let requested = RequestedDirection {
         activate: to.map(region).transpose()?,
         deactivate: Some(region(from)?),
     };
-    let ends = workflow
-        .ends(config, wish, &|_| true)
+    let direction = workflow
+        .direction(config, requested, &|_| true)
         .map_err(|why| why.to_string())?;
-    workflow.plan(config, ends).map_err(|why| why.to_string())
+    workflow
+        .plan(config, direction)
+        .map_err(|why| why.to_string())
 }
 
 /// The current obstacles to the move, according to the daemon.
-fn obstacles(
+fn blockers(
     common: &Common,
     plan: &Plan,
     parameters: &BTreeMap<String, String>,
@@ -225,7 +229,7 @@ fn lasts(stages: &[PlannedStage], earlier: &[Option<Earlier>]) -> Option<Duratio
             None => Some(known.as_ref()?.median),
         });
     let took: Vec<Duration> = took.collect::<Option<_>>()?;
-    let mut ends = took.clone();
+    let mut direction = took.clone();
 
     // A stage may need a later stage in the file. No chain of needs is longer than the number of
     // stages.
@@ -234,14 +238,14 @@ fn lasts(stages: &[PlannedStage], earlier: &[Option<Earlier>]) -> Option<Duratio
             let begins = stage
                 .needs
                 .iter()
-                .map(|need| ends[*need])
+                .map(|need| direction[*need])
                 .max()
                 .unwrap_or_default();
-            ends[at] = begins + took[at];
+            direction[at] = begins + took[at];
         }
     }
 
-    Some(ends.into_iter().max().unwrap_or_default())
+    Some(direction.into_iter().max().unwrap_or_default())
 }
 
 fn text(plan: &Plan, earlier: &[Option<Earlier>], total: Option<Duration>) -> String {

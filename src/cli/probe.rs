@@ -361,7 +361,7 @@ async fn group(net: &Net, config: &Arc<Config>, id: GroupId) -> (End, String, Va
     let mut memory = Memory::default();
     let now = Clock.mono();
     let mut judgement = judge(cluster, of, &round, &mut memory, now);
-    judgement.evidence.told = memory.member_reports(cluster, of, &round, now);
+    judgement.evidence.member_reports = memory.member_reports(cluster, of, &round, now);
     let end = match judgement.verdict {
         Standing::Quorum | Standing::Degraded => End::Passed,
         Standing::Unknown => End::Unmeasured,

@@ -360,7 +360,10 @@ fn groups(status: &Status, in_full: bool) -> Table {
 
         // Each voter's report matters when something is wrong. While all is well it is only in the
         // JSON output.
-        let reports = group.evidence.iter().flat_map(|evidence| &evidence.told);
+        let reports = group
+            .evidence
+            .iter()
+            .flat_map(|evidence| &evidence.member_reports);
         if group.standing != Some(Standing::Quorum) {
             rows.extend(reports.map(|report| {
                 part_of_group(

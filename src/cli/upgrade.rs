@@ -8,7 +8,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use pointsman_base::{Mono, rounded_span};
-use pointsman_control::{RunningStage, UpgradeObstacle};
+use pointsman_control::{RunningStage, UpgradeBlocker};
 use pointsman_io::Clock;
 use pointsman_workflow::ExecutionView;
 use serde::Deserialize;
@@ -26,7 +26,7 @@ const SUCCESSOR_WAIT: Duration = Duration::from_secs(90);
 
 pub(super) fn run(common: &Common, wait: Duration) -> Done {
     let mut progress = Progress::new(wait);
-    let message = match obstacle(common) {
+    let message = match blocker(common) {
         Ok(_) => request_with_progress(common, wait, &mut progress)?,
         // Earlier releases refuse this request.
         Err(Exit::No(_)) => {
@@ -51,7 +51,7 @@ pub(super) fn wait_as_successor(common: &Common) -> Done {
     }
 }
 
-fn obstacle(common: &Common) -> Result<Option<UpgradeObstacle>, Exit> {
+fn blocker(common: &Common) -> Result<Option<UpgradeBlocker>, Exit> {
     client::get(common, "/v1/upgrade", &[])
 }
 
@@ -72,8 +72,8 @@ fn request_with_progress(
                 // Errors are left to the request itself: the socket changes hands during an
                 // upgrade.
                 Err(RecvTimeoutError::Timeout) => {
-                    if let Ok(Some(obstacle)) = obstacle(common) {
-                        progress.show(&obstacle);
+                    if let Ok(Some(blocker)) = blocker(common) {
+                        progress.show(&blocker);
                     }
                 }
             }
@@ -90,17 +90,17 @@ fn wait_for_earlier_release(common: &Common, progress: &mut Progress) -> Done {
     let Status { site } = client::get(common, "/v1/status", &[])?;
     loop {
         let executions: Vec<ExecutionView> = client::get(common, "/v1/executions", &[])?;
-        let Some(obstacle) =
-            UpgradeObstacle::of_stages(RunningStage::of_executions(&executions, &site))
+        let Some(blocker) =
+            UpgradeBlocker::of_stages(RunningStage::of_executions(&executions, &site))
         else {
             return Ok(());
         };
 
         if Clock.mono().since(progress.began) >= progress.limit {
-            return Err(Exit::No(obstacle.refusal(progress.limit)));
+            return Err(Exit::No(blocker.refusal(progress.limit)));
         }
 
-        progress.show(&obstacle);
+        progress.show(&blocker);
         std::thread::sleep(POLL_EVERY);
     }
 }
@@ -110,7 +110,7 @@ fn wait_for_earlier_release(common: &Common, progress: &mut Progress) -> Done {
 struct Progress {
     began: Mono,
     limit: Duration,
-    shown: Option<(UpgradeObstacle, Mono)>,
+    shown: Option<(UpgradeBlocker, Mono)>,
 }
 
 impl Progress {
@@ -122,21 +122,21 @@ impl Progress {
         }
     }
 
-    fn show(&mut self, obstacle: &UpgradeObstacle) {
+    fn show(&mut self, blocker: &UpgradeBlocker) {
         let now = Clock.mono();
         if self
             .shown
             .as_ref()
-            .is_some_and(|(shown, at)| shown == obstacle && now.since(*at) < REPEAT_EVERY)
+            .is_some_and(|(shown, at)| shown == blocker && now.since(*at) < REPEAT_EVERY)
         {
             return;
         }
 
         let left = Duration::from_secs(self.limit.saturating_sub(now.since(self.began)).as_secs());
         text::complain(&format!(
-            "waiting for {obstacle} ({} left)",
+            "waiting for {blocker} ({} left)",
             rounded_span(left)
         ));
-        self.shown = Some((obstacle.clone(), now));
+        self.shown = Some((blocker.clone(), now));
     }
 }

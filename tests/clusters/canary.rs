@@ -244,7 +244,7 @@ async fn a_local_dynamodb() {
     // The table is missing: a setup error, which says nothing about DynamoDB's health.
     let view = ask(&config).await;
     assert!(
-        matches!(&view, NodeView::Rubbish(why) if why.contains("ResourceNotFound")),
+        matches!(&view, NodeView::Malformed(why) if why.contains("ResourceNotFound")),
         "{view:?}"
     );
     let table = r#"{"TableName":"canaries","AttributeDefinitions":[{"AttributeName":"id","AttributeType":"S"}],"KeySchema":[{"AttributeName":"id","KeyType":"HASH"}],"BillingMode":"PAY_PER_REQUEST"}"#;
@@ -381,7 +381,7 @@ async fn a_postgresql_in_every_state() {
     // A missing table or privilege is a setup error, not a failure.
     let view = ask(&config).await;
     assert!(
-        matches!(&view, NodeView::Rubbish(why) if why.contains("pointsman_canary")),
+        matches!(&view, NodeView::Malformed(why) if why.contains("pointsman_canary")),
         "{view:?}"
     );
     server.sql(
@@ -973,7 +973,7 @@ async fn a_spanner_and_its_sessions() {
     let other = of("no_such_table");
     let view = self::ask(&other).await;
     assert!(
-        matches!(view, NodeView::Rubbish(_) | NodeView::Answered(_)),
+        matches!(view, NodeView::Malformed(_) | NodeView::Answered(_)),
         "{view:?}"
     );
     assert_ne!(view, passed());

@@ -319,14 +319,14 @@ async fn over_tls_with_client_certificates() {
     )
     .await;
     assert!(
-        matches!(&view, NodeView::Rubbish(why) if why.contains("certificate")),
+        matches!(&view, NodeView::Malformed(why) if why.contains("certificate")),
         "{view:?}"
     );
 
     // Clear text to a TLS port: etcd 3.4 hangs up, later versions answer with an error.
     let view = ask(with.access.clone(), etcd.url(0).replace("https", "http")).await;
     assert!(
-        matches!(&view, NodeView::Refused(_) | NodeView::Rubbish(_)),
+        matches!(&view, NodeView::Refused(_) | NodeView::Malformed(_)),
         "{view:?}"
     );
 

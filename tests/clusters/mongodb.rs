@@ -558,7 +558,7 @@ async fn logins() {
     set.tell_more(&members, json!({"impostor": true}));
     let views = asked(LOGIN).await;
     assert!(
-        matches!(&views[0], NodeView::Rubbish(why) if why.contains("does not prove")),
+        matches!(&views[0], NodeView::Malformed(why) if why.contains("does not prove")),
         "{views:?}"
     );
 
@@ -566,7 +566,7 @@ async fn logins() {
     set.tell_more(&members, json!({"set": "rs9"}));
     let views = asked("      set: rs0").await;
     assert!(
-        matches!(&views[0], NodeView::Rubbish(why) if why.contains("`rs9`")),
+        matches!(&views[0], NodeView::Malformed(why) if why.contains("`rs9`")),
         "{views:?}"
     );
 }
@@ -616,12 +616,12 @@ async fn over_tls_with_a_client_certificate() {
         NodeView::Denied(_)
     ));
     let view = asked("      tls: {}".to_owned()).await;
-    assert!(matches!(view, NodeView::Rubbish(_)), "{view:?}");
+    assert!(matches!(view, NodeView::Malformed(_)), "{view:?}");
     let view = asked(String::new()).await;
     assert!(
         matches!(
             view,
-            NodeView::Refused(_) | NodeView::Rubbish(_) | NodeView::Silent(_)
+            NodeView::Refused(_) | NodeView::Malformed(_) | NodeView::Silent(_)
         ),
         "{view:?}"
     );

@@ -297,7 +297,7 @@ async fn a_server_that_refuses_the_login_is_not_down() {
     };
     let view = ask_one(&right, secure).await;
     assert!(
-        matches!(&view, NodeView::Rubbish(why) if why.contains("TLS")),
+        matches!(&view, NodeView::Malformed(why) if why.contains("TLS")),
         "{view:?}"
     );
 
@@ -405,18 +405,18 @@ async fn a_region_that_is_behind_fails_its_replication_layer() {
         Err(diagnostics) => panic!("{}", diagnostics.render(false)),
     };
     let (id, group) = config.groups.iter().next().unwrap();
-    let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
+    let mut health_tracker = HealthTracker::new(&config, |_| None, |_| None, |_| None);
     let mut ask = async || {
         let views =
             cluster::views(&Net::new(), &config.clusters[group.cluster], group, TIMEOUT).await;
-        senses.round(
+        health_tracker.round(
             &config,
             &Round::of(id, views),
             Default::default(),
             Clock.now(),
         );
         let verdict = |name: &str| {
-            let check = &senses.checks[config.checks.id(name).unwrap()];
+            let check = &health_tracker.checks[config.checks.id(name).unwrap()];
             (check.verdict(), check.reason().to_owned())
         };
         [
@@ -675,7 +675,7 @@ async fn over_tls_with_the_name_verified() {
     // The server name is verified: the certificate is for localhost and 127.0.0.1.
     let view = ask_one(&options, secure("127.0.0.2")).await;
     assert!(
-        matches!(&view, NodeView::Rubbish(why) if why.contains("certificate")),
+        matches!(&view, NodeView::Malformed(why) if why.contains("certificate")),
         "{view:?}"
     );
 
@@ -772,7 +772,7 @@ async fn over_tls_with_the_name_verified() {
     options.ca = Some(certificates.client.0);
     let view = ask_one(&options, secure("localhost")).await;
     assert!(
-        matches!(&view, NodeView::Rubbish(why) if why.contains("certificate")),
+        matches!(&view, NodeView::Malformed(why) if why.contains("certificate")),
         "{view:?}"
     );
 }

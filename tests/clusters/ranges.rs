@@ -138,7 +138,7 @@ impl Watcher {
         let views = cluster::views(&Net::new(), of, group, TIMEOUT).await;
         let odd = views
             .iter()
-            .find(|view| matches!(view, NodeView::Rubbish(_)));
+            .find(|view| matches!(view, NodeView::Malformed(_)));
         assert!(odd.is_none(), "{odd:?}");
         let round = Round {
             took: TIMEOUT,

@@ -175,7 +175,7 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
     let heals = Duration::from_secs(HEALS);
     let period = Duration::from_millis(rng.u64(8_000..25_000));
 
-    let mut senses = HealthTracker::new(config, |_| None, |_| None, |_| None);
+    let mut health_tracker = HealthTracker::new(config, |_| None, |_| None, |_| None);
     let mut queue = BinaryHeap::new();
     for check in config.checks.ids() {
         let at = Duration::from_millis(rng.u64(0..5000));
@@ -244,7 +244,7 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
             mono: Mono(at),
             wall,
         };
-        senses.sample(
+        health_tracker.sample(
             &Sample {
                 check: id,
                 finding,
@@ -255,9 +255,9 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
             },
             now,
         );
-        senses.settle(now.mono);
-        outcome.blind |= senses.self_check.blind().is_some();
-        for flip in senses.turns(config, now).regions {
+        health_tracker.settle(now.mono);
+        outcome.blind |= health_tracker.self_check.blind().is_some();
+        for flip in health_tracker.turns(config, now).regions {
             if !flip.to.is_bad() {
                 withdrawn.remove(&flip.region);
                 continue;
@@ -274,14 +274,17 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
         }
 
         let late = Duration::from_secs(HEALS - 1);
-        if at < late && at + Duration::from_secs(1) >= late && senses.self_check.blind().is_none() {
+        if at < late
+            && at + Duration::from_secs(1) >= late
+            && health_tracker.self_check.blind().is_none()
+        {
             outcome.missed = outcome
                 .missed
                 .max(down.difference(&withdrawn).count() as u32);
         }
     }
 
-    outcome.stuck = senses.self_check.blind().is_some();
+    outcome.stuck = health_tracker.self_check.blind().is_some();
     if matches!(failure, OneRegionFlaps) {
         outcome.missed = 0;
     }

@@ -478,11 +478,11 @@ fn a_reload_reports_only_the_services_that_it_may_have_changed() {
         Rng::with_seed(1),
     );
     daemon.conclude(now);
-    daemon.aftermath(now);
+    daemon.deferred_effects(now);
     let mut reload = |rest: String| {
         daemon.reconfigure(load(&rest), String::new());
         let table = daemon.conclude(now).publish.unwrap();
-        let events = daemon.aftermath(now).events.into_iter();
+        let events = daemon.deferred_effects(now).events.into_iter();
         let answers = events.flat_map(|event| match event {
             Event::Answers { services, .. } => services,
             _ => Vec::new(),

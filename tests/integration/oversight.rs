@@ -133,18 +133,18 @@ impl Sites {
             daemon.outcome(&call, outcome);
         }
 
-        let aftermath = daemon.aftermath(now);
-        for notice in aftermath.notices {
+        let deferred_effects = daemon.deferred_effects(now);
+        for notice in deferred_effects.notices {
             let Op::Notify(op) = &notice.op else { continue };
             self.messages.push(op.message.clone());
             daemon.notice_ended(&notice, &self.world.channel(&op.channel).unwrap().1, now);
         }
 
-        if aftermath.write.is_some() {
+        if deferred_effects.write.is_some() {
             daemon.stored(1, now);
         }
 
-        if let Some(LeaderWrite { changes, .. }) = aftermath.shared.unwrap().write {
+        if let Some(LeaderWrite { changes, .. }) = deferred_effects.shared.unwrap().write {
             self.daemons
                 .iter_mut()
                 .for_each(|it| it.shared(SharedEvent::Changed(changes.clone()), now));

@@ -209,7 +209,11 @@ fn each_family_needs_its_minimum() {
         "{10.0.0.2, fd::2}"
     );
     assert_eq!(find(&mut daemon, "fd::2", Finding::Fail), "{10.9.9.9}");
-    assert!(daemon.senses().regions[RegionId(0)].health().serves());
+    assert!(
+        daemon.health_tracker().regions[RegionId(0)]
+            .health()
+            .serves()
+    );
 }
 
 #[test]
@@ -238,7 +242,7 @@ fn a_blind_site_keeps_its_addresses() {
         find(&mut daemon, name, Finding::Fail);
     }
 
-    assert!(daemon.senses().self_check.blind().is_some());
+    assert!(daemon.health_tracker().self_check.blind().is_some());
     assert_eq!(
         find(&mut daemon, "10.0.0.1", Finding::Fail),
         "{10.0.0.1, 10.0.0.2}"
@@ -330,7 +334,7 @@ fn old_addresses_stay_until_the_new_ones_are_signed_and_a_flip_does_not_wait() {
     find(&mut daemon, "10.0.0.1", Finding::Fail);
     daemon.conclude(NOW);
     assert!((1..SERVICES).contains(&having(&daemon, 2)));
-    assert_eq!(daemon.aftermath(NOW).wake, Some(NOW.mono));
+    assert_eq!(daemon.deferred_effects(NOW).wake, Some(NOW.mono));
     find(&mut daemon, "eu/", Finding::Fail);
     assert!(having(&daemon, 1) == SERVICES && daemon.publisher().is_signing());
     (0..8).for_each(|_| drop(find(&mut daemon, "eu/", Finding::Pass)));

@@ -96,7 +96,7 @@ pub struct History {
     pub archive: Option<Archive>,
     pub quirks: Quirks,
     /// `workflow ready` has failed because of them, and they are still in place.
-    pub has_obstacles: bool,
+    pub has_blockers: bool,
     /// The test has started a stopped PostgreSQL server as a standby, which empties its unlogged
     /// tables.
     pub started_as_standby: [bool; 3],

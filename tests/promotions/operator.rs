@@ -401,8 +401,8 @@ pub fn repair_standbys(
             if !is_writer(cluster) {
                 return Ok(false);
             }
-            if std::mem::take(&mut history.has_obstacles) {
-                history.quirks.remove_obstacles(cluster, writer);
+            if std::mem::take(&mut history.has_blockers) {
+                history.quirks.remove_blockers(cluster, writer);
                 return repair_standbys(cluster, history, kills, writer);
             }
 

@@ -52,7 +52,7 @@ impl Quirk {
     pub fn choose(random: &mut Rng, layout: Layout) -> Vec<Self> {
         use Quirk::*;
         let distance = random.usize(1..layout.regions);
-        let (contents, obstacles) = match layout.product {
+        let (contents, blockers) = match layout.product {
             Product::Postgres => (
                 vec![
                     LogicalSlot,
@@ -91,10 +91,10 @@ impl Quirk {
             .into_iter()
             .filter(|_| random.u8(..3) == 0)
             .collect();
-        let has_obstacle = random.usize(..10) < obstacles.len().min(5);
-        let obstacle = random.choice(obstacles);
-        if has_obstacle {
-            quirks.extend(obstacle);
+        let has_blocker = random.usize(..10) < blockers.len().min(5);
+        let blocker = random.choice(blockers);
+        if has_blocker {
+            quirks.extend(blocker);
         }
 
         quirks
@@ -292,7 +292,7 @@ impl Quirks {
     }
 
     /// Undoes what keeps a server from rejoining, as `workflow ready` advises.
-    pub fn remove_obstacles(&self, cluster: &Cluster, writer: usize) {
+    pub fn remove_blockers(&self, cluster: &Cluster, writer: usize) {
         for server in &cluster.servers {
             let _ = fs::remove_file(server.data().join(FILE_OF_ROOT));
             let link = server.data().join("pg_wal");
@@ -333,7 +333,7 @@ impl Quirks {
     /// Makes the servers alike again.
     pub fn undo(&mut self, cluster: &Cluster, writer: usize) {
         self.relax(cluster);
-        self.remove_obstacles(cluster, writer);
+        self.remove_blockers(cluster, writer);
         for server in cluster
             .servers
             .iter()

@@ -124,7 +124,7 @@ pub fn run_by(
         // fork.
         let has_crashed =
             history.events.contains("rejoin: kill of Host") || history.failed[region].is_some();
-        let is_excused = history.has_obstacles
+        let is_excused = history.has_blockers
             || (has_crashed
                 && execution
                     .to_string()

@@ -55,7 +55,7 @@ pub fn play(cluster: &mut Cluster, plan: &Plan, is_first: bool) -> Result<Vec<St
 
     // `workflow ready` advises that such a server cannot be rewound, which only a fault makes
     // necessary.
-    round.history.has_obstacles =
+    round.history.has_blockers =
         !is_ready || plan.quirks.contains(&Quirk::LinkedLog) && !plan.is_faultless();
     round
         .events

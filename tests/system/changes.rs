@@ -152,14 +152,14 @@ fn a_rollback_that_cannot_be_saved_is_served_once_and_saved_later() {
     run(&daemon, &["reload", "--confirm-within", "1h"]);
 
     // Even root cannot write a file where a directory is.
-    let obstacle = daemon
+    let blocker = daemon
         .directory()
         .join("state/configuration/served.json.new");
-    std::fs::create_dir(&obstacle).unwrap();
+    std::fs::create_dir(&blocker).unwrap();
     run(&daemon, &["reload", "--roll-back"]);
     assert_eq!(daemon.addresses(SHOP), ["192.0.2.1"]);
     assert_eq!(daemon.cli(&["reload", "--confirm"]).code, Some(1));
-    std::fs::remove_dir(&obstacle).unwrap();
+    std::fs::remove_dir(&blocker).unwrap();
     let previous = daemon.directory().join("state/configuration/previous.json");
     until("the rollback to be saved", PATIENCE, || !previous.exists());
     assert_eq!(daemon.log().matches("config.rolled_back").count(), 1);

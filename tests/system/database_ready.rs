@@ -35,7 +35,7 @@ async fn found(op: &DatabaseOp) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fence_that_would_shut_nobody_out_is_an_obstacle() {
+async fn a_fence_that_would_shut_nobody_out_is_an_blocker() {
     let pair = Pair::start();
     let mut op = pair.writer("west");
     op.application = Default::default();
@@ -98,7 +98,7 @@ async fn all_missing_privileges_are_listed_in_one_script_that_grants_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn obstacles_that_would_stop_or_slow_a_promotion_are_found() {
+async fn blockers_that_would_stop_or_slow_a_promotion_are_found() {
     let mut pair = Pair::start();
     let set = |server: &Postgres, setting: &str| {
         server.sql(&format!("ALTER SYSTEM SET {setting}"));
@@ -192,7 +192,7 @@ async fn a_pooler_is_detected_and_nothing_is_changed_through_it() {
 
 /// The findings reach the command line, the status, the metric and the log.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_daemon_reports_obstacles_before_a_workflow_runs() {
+async fn the_daemon_reports_blockers_before_a_workflow_runs() {
     let pair = Pair::start();
     gives_up_after(&pair.west, "10s");
     let heard = Arc::new(AtomicUsize::new(0));

@@ -121,7 +121,7 @@ async fn interrupted_until_done(attempt: impl Fn() -> pointsman_workflow::Call) 
 }
 
 /// The findings of a readiness test that would stop a move, each with its fix.
-async fn obstacles(op: DatabaseOp) -> String {
+async fn blockers(op: DatabaseOp) -> String {
     let found = Agents::new(Net::new()).ready(&Op::Database(op)).await;
     found
         .iter()
@@ -137,7 +137,7 @@ async fn is_refused(servers: &[Server], words: &[&str]) {
         RetryAdvice::Backoff,
         words[0],
     );
-    let found = obstacles(writer(servers, "west")).await;
+    let found = blockers(writer(servers, "west")).await;
     assert!(
         words
             .iter()
@@ -151,7 +151,7 @@ async fn is_refused(servers: &[Server], words: &[&str]) {
 async fn moves_there_and_back(program: &Path) {
     let servers: [Server; 3] = Server::cluster(program, "");
     let [east, west, south] = &servers;
-    assert_eq!(obstacles(writer(&servers, "west")).await, "");
+    assert_eq!(blockers(writer(&servers, "west")).await, "");
     let mut all = Vec::new();
     let mut idle = Client::open(east.port).unwrap();
     for (number, from, to, region) in [
@@ -326,7 +326,7 @@ async fn unsafe_servers_are_refused(program: &Path) {
         servers[at].run(&format!("ACL SETUSER pointsman +{command}"));
     }
 
-    assert_eq!(obstacles(writer(&servers, "west")).await, "");
+    assert_eq!(blockers(writer(&servers, "west")).await, "");
 
     servers[0].kill();
     servers[0].start_without_a_file();
@@ -598,7 +598,7 @@ async fn a_primary_that_returns_from_an_older_snapshot_follows_and_reports_an_un
         server.run("SAVE");
     }
 
-    assert_eq!(obstacles(writer(&servers, "west")).await, "");
+    assert_eq!(blockers(writer(&servers, "west")).await, "");
     servers[0].run("SADD orders second");
     servers[0].wait_for(&servers[1]);
     let op = unattended(&servers);

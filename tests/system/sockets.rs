@@ -523,7 +523,7 @@ fn a_connection_that_sends_garbage_is_closed() {
     let running = start(&["127.0.0.1:0"], 1, &limits());
     let mut response = query("host", RecordType::A);
     response[2] |= 0x80;
-    for rubbish in [
+    for malformed in [
         vec![0, 0],
         vec![0, 11],
         vec![0xff, 0xff, 0, 7, 1],
@@ -531,8 +531,8 @@ fn a_connection_that_sends_garbage_is_closed() {
         b"GET / HTTP/1.1\r\n\r\n".to_vec(),
     ] {
         let mut stream = connect(running.addresses[0]);
-        stream.write_all(&rubbish).unwrap();
-        assert!(is_closed(&mut stream), "{rubbish:x?}");
+        stream.write_all(&malformed).unwrap();
+        assert!(is_closed(&mut stream), "{malformed:x?}");
     }
 
     eventually("they are counted", || {

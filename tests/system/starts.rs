@@ -231,12 +231,12 @@ fn a_schedule_starts_a_drill() {
 }
 
 #[test]
-fn a_plan_lists_obstacles_and_changes_nothing() {
+fn a_plan_lists_blockers_and_changes_nothing() {
     let site = start("start-plan", "", binary());
     let plan = ["workflow", "plan", "move", "--from", "west"];
-    let obstacles = || site.daemon.cli_json::<Value>(&plan)["obstacles"].clone();
+    let blockers = || site.daemon.cli_json::<Value>(&plan)["obstacles"].clone();
     until("the agents to be tested", PATIENCE, || {
-        obstacles() == json!([])
+        blockers() == json!([])
     });
     for order in [&["automation", "off"][..], &["region", "drain", "east"]] {
         assert!(
@@ -246,7 +246,7 @@ fn a_plan_lists_obstacles_and_changes_nothing() {
         );
     }
 
-    for text in [obstacles().to_string(), site.daemon.run(&plan).out] {
+    for text in [blockers().to_string(), site.daemon.run(&plan).out] {
         assert!(
             ["automation", "east", "drained"]
                 .iter()

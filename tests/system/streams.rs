@@ -35,7 +35,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Server name in the certificates.
 const HOST: &str = "ns1.example.com";
 /// Bytes that cannot begin a DNS query.
-const RUBBISH: &[u8] = b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n";
+const MALFORMED: &[u8] = b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n";
 
 // ── a server with every transport ──
 
@@ -667,7 +667,7 @@ fn other_protocols_are_refused_on_tls_listeners() {
         let mut stream = served.pki.secure(connect(address), protocol);
         assert!(
             stream
-                .write_all(RUBBISH)
+                .write_all(MALFORMED)
                 .and_then(|()| stream.read(&mut [0; 1]))
                 .is_err(),
             "{protocol}"
@@ -684,7 +684,7 @@ fn other_protocols_are_refused_on_tls_listeners() {
         let _ = stream.read_to_end(&mut rest);
         assert!(rest.len() < 20, "an alert at most: {rest:x?}");
         let mut stream = served.pki.secure(connect(address), "");
-        stream.write_all(RUBBISH).unwrap();
+        stream.write_all(MALFORMED).unwrap();
         let mut rest = Vec::new();
         let _ = stream.read_to_end(&mut rest);
         assert!(

@@ -135,7 +135,7 @@ impl Detector<'_> {
             {
                 Ok(System::Postgres)
             }
-            _ => Err(Failure::rubbish(
+            _ => Err(Failure::malformed(
                 "it is not PostgreSQL, MySQL, MariaDB or Redis; Redis over TLS needs --system and \
                  --database-ca",
             )),
@@ -254,7 +254,7 @@ impl Detector<'_> {
             )
             .await?;
         let [Reply::Text(info), Reply::Array(subscribers)] = &replies[..] else {
-            return Err(Failure::rubbish("it does not answer like Redis"));
+            return Err(Failure::malformed("it does not answer like Redis"));
         };
 
         let info = redis::Info::new(info);

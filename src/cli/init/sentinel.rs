@@ -64,7 +64,7 @@ async fn masters(given: &InitArguments, address: &HostPort) -> Result<Vec<Reply>
     };
     match replies.pop() {
         Some(Reply::Array(masters)) => Ok(masters),
-        _ => Err(Failure::rubbish("it does not answer like a Sentinel")),
+        _ => Err(Failure::malformed("it does not answer like a Sentinel")),
     }
 }
 

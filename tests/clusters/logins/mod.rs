@@ -276,7 +276,7 @@ impl Asked {
         for view in &self.views {
             let told = match view {
                 NodeView::Denied(description)
-                | NodeView::Rubbish(description)
+                | NodeView::Malformed(description)
                 | NodeView::Unmeasured(description) => description,
                 _ => "",
             };

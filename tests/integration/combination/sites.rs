@@ -150,7 +150,7 @@ impl Site {
             let round = world.round(&config, id, now.mono);
 
             // Events take no time here, but silence must last.
-            let last = self.daemon.senses().groups[id].round.as_ref();
+            let last = self.daemon.health_tracker().groups[id].round.as_ref();
             if last.is_none_or(|last| last.views != round.views) {
                 self.daemon.round(
                     Round {
@@ -259,15 +259,16 @@ impl Sites {
         site.serving
             .get_or_insert_with(|| ServingState::of(&site.daemon));
         site.daemon.record_answers(self.now);
-        let aftermath = site.daemon.aftermath(self.now);
-        let mut has_written = aftermath.write.is_some() || site.daemon.publisher().is_signing();
-        if let Some(mut write) = aftermath.write {
+        let deferred_effects = site.daemon.deferred_effects(self.now);
+        let mut has_written =
+            deferred_effects.write.is_some() || site.daemon.publisher().is_signing();
+        if let Some(mut write) = deferred_effects.write {
             site.frames.append(&mut write.frames);
             site.daemon.stored(site.store.write(write), self.now);
         }
 
         if site.is_connected
-            && let Some(work) = aftermath.shared
+            && let Some(work) = deferred_effects.shared
         {
             let writes = [work.own]
                 .into_iter()

@@ -401,23 +401,23 @@ impl Sites {
             self.activity += 1;
         }
 
-        let aftermath = daemon.aftermath(now);
-        self.activity += aftermath.notices.len()
-            + aftermath.events.len()
-            + usize::from(aftermath.write.is_some());
-        for notice in aftermath.notices {
+        let deferred_effects = daemon.deferred_effects(now);
+        self.activity += deferred_effects.notices.len()
+            + deferred_effects.events.len()
+            + usize::from(deferred_effects.write.is_some());
+        for notice in deferred_effects.notices {
             let Op::Notify(op) = &notice.op else { continue };
             self.messages.push(op.message.clone());
             daemon.notice_ended(&notice, &self.world.channel(&op.channel).unwrap().1, now);
         }
 
         self.replies.extend(
-            aftermath
+            deferred_effects
                 .replies
                 .into_iter()
                 .map(|(order, reply)| ((site, order), reply)),
         );
-        if let Some(write) = aftermath.write {
+        if let Some(write) = deferred_effects.write {
             if write
                 .entries
                 .iter()
@@ -438,7 +438,7 @@ impl Sites {
             }
         }
 
-        let Some(mut work) = aftermath.shared else {
+        let Some(mut work) = deferred_effects.shared else {
             return;
         };
         if self.away == Some(site) {

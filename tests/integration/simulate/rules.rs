@@ -122,7 +122,7 @@ impl Rules {
     pub fn look(&mut self, site: &str, daemon: &Daemon, now: Mono) {
         let regions = &daemon.setup().config.regions;
         for region in regions.ids() {
-            if daemon.senses().regions[region].health().is_bad() {
+            if daemon.health_tracker().regions[region].health().is_bad() {
                 self.lost
                     .insert((site.to_owned(), regions.name(region).to_string()), now);
             }

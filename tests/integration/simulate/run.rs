@@ -372,7 +372,7 @@ impl Run<'_> {
                 Trouble::Region(region) => drop(self.targets.dead.insert(region)),
                 Trouble::Check(check, finds) => drop(self.targets.checks.insert(check, finds)),
                 Trouble::Member(region, letter) => {
-                    drop(self.targets.members.insert(region, letter))
+                    self.targets.members.insert(region, letter);
                 }
                 Trouble::Cut(site, region) => drop(self.sites[site].cut.insert(region)),
                 Trouble::Store {

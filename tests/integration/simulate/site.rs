@@ -438,14 +438,14 @@ impl Site {
             .first()
             .map(|(_, server)| *server)
             .or(self.out.heartbeat);
-        let aftermath = daemon.aftermath(now);
-        self.out.events.extend(aftermath.events);
-        if let Some(write) = aftermath.write {
+        let deferred_effects = daemon.deferred_effects(now);
+        self.out.events.extend(deferred_effects.events);
+        if let Some(write) = deferred_effects.write {
             self.writing = Some(write);
             self.out.plans.push((now.mono + SYNC_TAKES, News::Stored));
         }
 
-        for notice in aftermath.notices {
+        for notice in deferred_effects.notices {
             if let Op::Notify(op) = &notice.op {
                 self.out.notices.push(op.message.clone());
                 let accepted = self
@@ -457,17 +457,17 @@ impl Site {
             }
         }
 
-        if let Some((work, session)) = aftermath.shared.zip(self.session.as_mut()) {
+        if let Some((work, session)) = deferred_effects.shared.zip(self.session.as_mut()) {
             session.work(work, now.mono);
         }
 
-        for (order, reply) in aftermath.replies {
+        for (order, reply) in deferred_effects.replies {
             self.out
                 .replies
                 .extend(self.replies.remove(&order).map(|number| (number, reply)));
         }
 
-        let wake = aftermath
+        let wake = deferred_effects
             .wake
             .map(|wake| wake.max(now.mono + Duration::from_millis(1)));
         if wake != self.wake {

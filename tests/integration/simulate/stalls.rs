@@ -62,10 +62,10 @@ impl Stalls {
                 .when
                 .iter()
                 .find(|trigger| trigger.region == region);
-            let is_lost = daemon.senses().regions[region]
+            let is_lost = daemon.health_tracker().regions[region]
                 .known_health()
                 .is_some_and(|health| health.is_bad());
-            if daemon.senses().regions[region].health().serves() {
+            if daemon.health_tracker().regions[region].health().serves() {
                 self.serving.insert(key.clone(), mono);
             }
 

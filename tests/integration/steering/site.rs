@@ -241,9 +241,11 @@ impl Site {
                     .into_iter()
                     .map(|call| call.op),
             );
-            let aftermath = self.daemon.aftermath(self.now);
-            self.events.extend(aftermath.events);
-            let Some(write) = aftermath.write else { break };
+            let deferred_effects = self.daemon.deferred_effects(self.now);
+            self.events.extend(deferred_effects.events);
+            let Some(write) = deferred_effects.write else {
+                break;
+            };
             let first = self.store.write(write);
             self.daemon.stored(first, self.now);
         }

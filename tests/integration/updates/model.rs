@@ -169,9 +169,13 @@ impl Site {
         loop {
             self.now = self.now.after(Duration::from_secs(1));
             self.table = self.daemon.conclude(self.now).publish.or(self.table.take());
-            let mut aftermath = self.daemon.aftermath(self.now);
-            replied = aftermath.replies.pop().map(|(_, reply)| reply).or(replied);
-            let Some(write) = aftermath.write else {
+            let mut deferred_effects = self.daemon.deferred_effects(self.now);
+            replied = deferred_effects
+                .replies
+                .pop()
+                .map(|(_, reply)| reply)
+                .or(replied);
+            let Some(write) = deferred_effects.write else {
                 return replied;
             };
             if !stores {

@@ -88,9 +88,11 @@ impl Site {
         for _ in 0..20 {
             let calls = self.daemon.conclude(self.now).calls;
             self.begun.extend(calls.into_iter().map(|call| call.stage));
-            let aftermath = self.daemon.aftermath(self.now);
-            replies.extend(aftermath.replies.into_iter().map(|(_, reply)| reply));
-            let Some(write) = aftermath.write else { break };
+            let deferred_effects = self.daemon.deferred_effects(self.now);
+            replies.extend(deferred_effects.replies.into_iter().map(|(_, reply)| reply));
+            let Some(write) = deferred_effects.write else {
+                break;
+            };
             let first = self.head + 1;
             self.head += write.entries.len() as u64;
             for (key, value) in write.state {

@@ -2,7 +2,7 @@
 
 use pointsman_base::{Health, SourceText};
 use pointsman_config::{self as config, Config, Environment};
-use pointsman_workflow::{By, Cause, Plan, Wish, parse};
+use pointsman_workflow::{By, Cause, Plan, RequestedDirection, parse};
 
 pub const CONFIG: &str = r#"
 version: 1
@@ -129,14 +129,14 @@ pub fn plan_to(text: &str, activate: &str) -> Plan {
         &config,
     ) {
         Ok((workflow, _)) => {
-            let ends = {
-                let wish = Wish {
+            let direction = {
+                let requested = RequestedDirection {
                     activate: config.regions.id(activate),
                     deactivate: None,
                 };
-                workflow.ends(&config, wish, &|_| true).unwrap()
+                workflow.direction(&config, requested, &|_| true).unwrap()
             };
-            workflow.plan(&config, ends).unwrap()
+            workflow.plan(&config, direction).unwrap()
         }
         Err(diagnostics) => panic!("{}", diagnostics.render(false)),
     }

@@ -235,8 +235,9 @@ async fn invalid_replies_do_not_count_as_answers() {
 
     // Garbage, a wrong message id, another question, and the query itself: none of them is an
     // answer.
-    let (rubbish, _task) = lying(|_| vec![b"SSH-2.0".to_vec(), Vec::new(), vec![0xff; 500]]).await;
-    fails(see(rubbish).await, "no answer from 127.0.0.1");
+    let (malformed, _task) =
+        lying(|_| vec![b"SSH-2.0".to_vec(), Vec::new(), vec![0xff; 500]]).await;
+    fails(see(malformed).await, "no answer from 127.0.0.1");
     let (echo, _task) = lying(|query| vec![query.to_vec()]).await;
     fails(see(echo).await, "no answer from 127.0.0.1");
     let (guess, _task) = lying(|query| {

@@ -488,9 +488,12 @@ async fn bodies_are_bounded_in_time_and_memory() {
     fails(see(expect(&short)).await, "broke off in the middle");
 
     // The header says gzip, but the body is not compressed.
-    let rubbish =
+    let malformed =
         says(b"HTTP/1.1 200 OK\r\ncontent-encoding: gzip\r\ncontent-length: 6\r\n\r\nwanted").await;
-    fails(see(expect(&rubbish)).await, "its body is compressed (gzip)");
+    fails(
+        see(expect(&malformed)).await,
+        "its body is compressed (gzip)",
+    );
 
     // Extremely deeply nested JSON.
     let deep = format!(
@@ -535,13 +538,13 @@ async fn http2_with_hostile_servers() {
     assert!(matches!(see(check(&closed)).await, Finding::Fail(_)));
 
     // A server that answers HTTP/2 with HTTP/1.1 errors, over and over.
-    let rubbish = says_forever(
+    let malformed = says_forever(
         b"",
         b"HTTP/1.1 400 Bad Request\r\n\r\n",
         Duration::from_millis(10),
     )
     .await;
-    fails(see(check(&rubbish)).await, "does not speak HTTP/2");
+    fails(see(check(&malformed)).await, "does not speak HTTP/2");
     unknown(
         see(HttpCheck {
             version: HttpVersion::V2,

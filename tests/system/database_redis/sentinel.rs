@@ -174,7 +174,7 @@ impl Regions {
             RetryAdvice::Backoff,
             description,
         );
-        let found = obstacles(self.writer(1)).await;
+        let found = blockers(self.writer(1)).await;
         assert!(found.contains(description), "{found}");
         assert!(self.servers[0].accepts_writes());
         assert_eq!(self.sentinels[0][0].monitors(), Some(self.servers[0].port));
@@ -188,7 +188,7 @@ async fn monitoring_moves_with_the_writer(program: &Path) {
         let from = turn % 2;
         let to = 1 - turn % 2;
         let stage = format!("move-{turn}");
-        assert_eq!(obstacles(regions.writer(to)).await, "");
+        assert_eq!(blockers(regions.writer(to)).await, "");
         let old = regions.servers[from * 2].writer();
         let new = regions.servers[to * 2].writer();
         old.until_acknowledged(WRITES);
@@ -472,11 +472,7 @@ async fn a_move_that_fails_leaves_the_writer_monitored() {
     let regions = Regions::start(&program, NEVER);
     let [east, _, west, _] = &regions.servers;
     regions.sentinels[0][1].run("SENTINEL REMOVE carts");
-    assert!(
-        obstacles(regions.writer(1))
-            .await
-            .contains("`role: writer`")
-    );
+    assert!(blockers(regions.writer(1)).await.contains("`role: writer`"));
     applied(
         apply("start", regions.writer(0)).await,
         "the Sentinels of east monitor",

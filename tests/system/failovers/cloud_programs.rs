@@ -92,7 +92,7 @@ impl Example {
     }
 
     /// With these descriptions, no request is sent.
-    fn assert_obstacles(&self, descriptions: &[(&str, i32)]) {
+    fn assert_blockers(&self, descriptions: &[(&str, i32)]) {
         for (described, status) in [("", REFUSED_FOR_NOW)].iter().chain(descriptions) {
             assert_eq!(
                 self.run("promote", described, ""),
@@ -131,7 +131,7 @@ fn rds_reports_only_certain_refusals() {
             ),
         ],
     );
-    example.assert_obstacles(&[
+    example.assert_blockers(&[
         (
             "backing-up source shop.c1.us-east-1.rds.example",
             REFUSED_FOR_NOW,
@@ -164,7 +164,7 @@ fn azure_reports_only_certain_refusals() {
             ),
         ],
     );
-    example.assert_obstacles(&[
+    example.assert_blockers(&[
         ("\n", REFUSED_FOR_NOW),
         ("/servers/shop Stopped GeoAsyncReplica", REFUSED_FOR_NOW),
         ("/servers/shop Updating GeoAsyncReplica", UNKNOWN),
@@ -236,7 +236,7 @@ async fn cloud_sql_sends_one_request_and_reports_only_certain_refusals() {
             ("lost", UNKNOWN),
         ],
     );
-    example.assert_obstacles(&[
+    example.assert_blockers(&[
         (
             "READ_REPLICA_INSTANCE other acme RUNNABLE 10.0.0.55",
             REFUSED_FOR_NOW,

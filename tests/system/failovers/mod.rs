@@ -8,6 +8,7 @@
 
 mod administrator;
 mod afterwards;
+mod blockers;
 mod cloud;
 mod cloud_programs;
 mod cloudnative_pg;
@@ -18,7 +19,6 @@ mod losses;
 mod many;
 mod needless;
 mod notes;
-mod obstacles;
 mod operators;
 mod ordinary;
 mod refusals;

@@ -276,7 +276,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
             320 => Failure::refused(description),
             // ACCESS_REFUSED, or NOT_ALLOWED, which concerns the virtual host.
             403 | 530 => Failure::denied(description),
-            _ => Failure::rubbish(description),
+            _ => Failure::malformed(description),
         })
     }
 
@@ -313,7 +313,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
         }
 
         if failure::is_tls(&head) {
-            return Err(Failure::rubbish(format!(
+            return Err(Failure::malformed(format!(
                 "{} speaks TLS: add `tls: true`",
                 self.peer
             )));
@@ -362,7 +362,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
     }
 
     fn invalid_response(&self, what: &str) -> Failure {
-        Failure::rubbish(format!("{} does not speak AMQP 0-9-1: {what}", self.peer))
+        Failure::malformed(format!("{} does not speak AMQP 0-9-1: {what}", self.peer))
     }
 }
 

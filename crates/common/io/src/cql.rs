@@ -153,7 +153,7 @@ pub async fn log_in<'a>(
         opcode::AUTHENTICATE => {}
         opcode::ERROR => {
             let description = session.complaint(&body)?.line();
-            return Err(Failure::rubbish(format!(
+            return Err(Failure::malformed(format!(
                 "{to} refuses the connection: {description}"
             )));
         }
@@ -312,7 +312,7 @@ impl Session<'_> {
     }
 
     fn invalid_response(&self, what: &str) -> Failure {
-        Failure::rubbish(format!(
+        Failure::malformed(format!(
             "{} does not speak CQL version 4: cannot read {what}",
             self.to
         ))

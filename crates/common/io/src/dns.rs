@@ -229,9 +229,9 @@ async fn query_over_tcp(
 ) -> Result<Answered, Failure> {
     let connection = contact.connect(net, server, Close::Abruptly).await?;
     let answer = contact.bound(stream(connection, query)).await?;
-    let message = answer.map_err(|why| Failure::rubbish(format!("{server} over TCP: {why}")))?;
+    let message = answer.map_err(|why| Failure::malformed(format!("{server} over TCP: {why}")))?;
     if !is_answer(&message, id, name, rtype) {
-        return Err(Failure::rubbish(format!(
+        return Err(Failure::malformed(format!(
             "{server} sends a response that does not match the query over TCP"
         )));
     }

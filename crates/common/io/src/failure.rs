@@ -24,7 +24,7 @@ pub enum FailureClass {
     /// The target rejected our credentials, or is too busy to serve us.
     Denied,
     /// The target's response violates the protocol.
-    Rubbish,
+    Malformed,
     /// No answer in time.
     Silent,
     /// The target refused the connection, or closed it without sending anything.
@@ -37,7 +37,7 @@ impl FailureClass {
         match self {
             Self::Unmeasured => "unmeasured",
             Self::Denied => "denied",
-            Self::Rubbish => "rubbish",
+            Self::Malformed => "rubbish",
             Self::Silent => "silent",
             Self::Refused => "refused",
         }
@@ -81,8 +81,8 @@ impl Failure {
     }
 
     /// The target's response violates the protocol.
-    pub fn rubbish(description: impl Into<String>) -> Self {
-        Self::new(FailureClass::Rubbish, description)
+    pub fn malformed(description: impl Into<String>) -> Self {
+        Self::new(FailureClass::Malformed, description)
     }
 
     /// No answer in time.
@@ -133,7 +133,7 @@ impl Failure {
         }
 
         let Some(io) = find::<io::Error>(error) else {
-            return Self::rubbish(format!(
+            return Self::malformed(format!(
                 "{peer} sends an invalid response: {}",
                 innermost(error)
             ));
@@ -142,9 +142,9 @@ impl Failure {
         match io.kind() {
             // This error's own text says only that more bytes were expected.
             io::ErrorKind::UnexpectedEof if heard => {
-                Self::rubbish(format!("{peer} broke off in the middle of its answer"))
+                Self::malformed(format!("{peer} broke off in the middle of its answer"))
             }
-            _ if heard => Self::rubbish(format!(
+            _ if heard => Self::malformed(format!(
                 "{peer} broke off in the middle of its answer: {io}"
             )),
             io::ErrorKind::TimedOut => Self::silent(format!("{peer} stopped answering")),
@@ -160,7 +160,7 @@ impl Failure {
             }
             // An error without an OS error number comes from the code that parsed the answer.
             _ if io.raw_os_error().is_none() => {
-                Self::rubbish(format!("{peer} sends an invalid response: {io}"))
+                Self::malformed(format!("{peer} sends an invalid response: {io}"))
             }
             _ => Self::unmeasured(format!("cannot talk to {peer}: {io}")),
         }
@@ -191,22 +191,22 @@ impl Failure {
             rustls::Error::FailedToGetCurrentTime | rustls::Error::FailedToGetRandomBytes => {
                 Self::unmeasured(format!("cannot talk TLS to {peer}: {error}"))
             }
-            rustls::Error::InvalidCertificate(_) => Self::rubbish(format!(
+            rustls::Error::InvalidCertificate(_) => Self::malformed(format!(
                 "the certificate of {peer} is not accepted: {}",
                 tls_errors::describe(error)
             )),
             _ if tls_errors::is_version_error(error) => {
-                Self::rubbish(format!("{peer} speaks no TLS 1.2 or later"))
+                Self::malformed(format!("{peer} speaks no TLS 1.2 or later"))
             }
-            rustls::Error::AlertReceived(Alert::NoApplicationProtocol) => Self::rubbish(format!(
+            rustls::Error::AlertReceived(Alert::NoApplicationProtocol) => Self::malformed(format!(
                 "{peer} supports none of the protocols that we offer (ALPN)"
             )),
             rustls::Error::InvalidMessage(_) | rustls::Error::PeerSentOversizedRecord => {
-                Self::rubbish(format!(
+                Self::malformed(format!(
                     "{peer} does not speak TLS: is this a clear-text port?"
                 ))
             }
-            _ => Self::rubbish(format!(
+            _ => Self::malformed(format!(
                 "TLS with {peer} fails: {}",
                 tls_errors::describe(error)
             )),
@@ -275,7 +275,7 @@ mod tests {
         assert_eq!(alert(AlertDescription::DecryptError), FailureClass::Denied);
         assert_eq!(
             alert(AlertDescription::HandshakeFailure),
-            FailureClass::Rubbish
+            FailureClass::Malformed
         );
     }
 
@@ -294,7 +294,7 @@ mod tests {
             (CertificateError::Expired, "is not accepted"),
         ] {
             let failure = refused(why);
-            assert_eq!(failure.class, FailureClass::Rubbish, "{failure}");
+            assert_eq!(failure.class, FailureClass::Malformed, "{failure}");
             assert!(failure.description.contains(description), "{failure}");
         }
 
@@ -318,7 +318,7 @@ mod tests {
         );
         assert_eq!(
             Failure::of_talk(&eof, "x", true).class,
-            FailureClass::Rubbish
+            FailureClass::Malformed
         );
     }
 }

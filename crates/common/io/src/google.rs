@@ -147,7 +147,7 @@ fn given(answer: &Answer, who: &str) -> Result<Given, Failure> {
     if answer.status == StatusCode::OK {
         // The body is never quoted in a failure, because it holds a secret.
         let token: Option<Token> = serde_json::from_slice(&answer.body).ok();
-        let token = token.ok_or_else(|| Failure::rubbish(format!("{who} returns no token")))?;
+        let token = token.ok_or_else(|| Failure::malformed(format!("{who} returns no token")))?;
         let span = Duration::from_secs(token.expires_in);
 
         // A token that lives shorter than twice the reserve is used for half of its lifetime.
@@ -254,7 +254,10 @@ mod tests {
             given(&answer(503, ""), "x").unwrap_err().class,
             FailureClass::Unmeasured
         );
-        let rubbish = given(&answer(200, r#"{"access_token":"hunter2"}"#), "x").unwrap_err();
-        assert!(rubbish.class == FailureClass::Rubbish && !rubbish.description.contains("hunter2"));
+        let malformed = given(&answer(200, r#"{"access_token":"hunter2"}"#), "x").unwrap_err();
+        assert!(
+            malformed.class == FailureClass::Malformed
+                && !malformed.description.contains("hunter2")
+        );
     }
 }

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_read_and_rubbish_is_not() {
+    fn fields_are_read_and_malformed_is_not() {
         let read =
             fields(b"\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x52\x02no\x50\x01").unwrap();
         let expected = [
@@ -173,13 +173,13 @@ mod tests {
                 .unwrap()
                 .is_empty()
         );
-        for rubbish in [
+        for malformed in [
             &b"\x08"[..],
             b"\x0a\x05shop",
             b"\x0b",
             b"\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01",
         ] {
-            assert_eq!(fields(rubbish), None, "{rubbish:?}");
+            assert_eq!(fields(malformed), None, "{malformed:?}");
         }
     }
 }

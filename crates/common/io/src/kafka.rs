@@ -236,7 +236,7 @@ impl<S: Wire> Broker<S> {
             .await?
             .map_err(|why| Failure::unmeasured(why.to_string()))?;
         let proof = proof.map_err(|why| {
-            Failure::rubbish(format!("{} cannot complete the login: {why}", self.peer))
+            Failure::malformed(format!("{} cannot complete the login: {why}", self.peer))
         })?;
         let message = contact
             .bound(self.token(user, proof.last.as_bytes()))
@@ -280,7 +280,7 @@ impl<S: Wire> Broker<S> {
         // An array of length -1 means all topics; the last byte forbids creating any.
         let answer = self.ask(METADATA, &[0xff, 0xff, 0xff, 0xff, 0]).await;
         let answer = answer.map_err(|failure| {
-            if self.anonymous && failure.class == FailureClass::Rubbish {
+            if self.anonymous && failure.class == FailureClass::Malformed {
                 Failure::denied(format!(
                     "{} closed the connection without a login: set `user` and `password` if it \
                      requires SASL",
@@ -347,7 +347,7 @@ impl<S: Wire> Broker<S> {
                 leader: -1,
                 ..Quorum::default()
             }),
-            Err(code) => Err(Failure::rubbish(format!(
+            Err(code) => Err(Failure::malformed(format!(
                 "{} answers DescribeQuorum with error {code}",
                 self.peer
             ))),
@@ -378,7 +378,7 @@ impl<S: Wire> Broker<S> {
         let mut size = [0; 4];
         self.read_exact(&mut size).await?;
         if failure::is_tls(&size) {
-            return Err(Failure::rubbish(format!(
+            return Err(Failure::malformed(format!(
                 "{} speaks TLS: add `tls`",
                 self.peer
             )));
@@ -407,7 +407,7 @@ impl<S: Wire> Broker<S> {
     }
 
     fn invalid_response(&self, what: &str) -> Failure {
-        Failure::rubbish(format!("{} does not answer like Kafka ({what})", self.peer))
+        Failure::malformed(format!("{} does not answer like Kafka ({what})", self.peer))
     }
 }
 

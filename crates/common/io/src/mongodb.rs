@@ -211,7 +211,7 @@ impl<'a> Session<'a> {
             .await?
             .map_err(|why| Failure::unmeasured(why.to_string()))?;
         let proof = proof.map_err(|why| {
-            Failure::rubbish(format!("{} cannot complete the login: {why}", self.peer))
+            Failure::malformed(format!("{} cannot complete the login: {why}", self.peer))
         })?;
         let mut ours = proof.last.clone().into_bytes();
         let mut proven = false;
@@ -228,7 +228,7 @@ impl<'a> Session<'a> {
                     "{} does not prove that it knows the password of {user}",
                     self.peer
                 );
-                return Err(Failure::rubbish(description).into());
+                return Err(Failure::malformed(description).into());
             }
 
             if answer.is("done") {
@@ -325,7 +325,7 @@ fn answer(body: &[u8]) -> Option<Document> {
 }
 
 fn invalid_response(peer: &HostPort) -> Failure {
-    Failure::rubbish(format!("{peer} does not answer like MongoDB"))
+    Failure::malformed(format!("{peer} does not answer like MongoDB"))
 }
 
 /// Classifies the server's error (`error_codes.yml` of MongoDB).
@@ -345,7 +345,7 @@ fn server_error(peer: &HostPort, answer: &Document) -> MongoFailure {
         Some(91 | 11600) => Failure::refused(description),
         // MaxTimeMSExpired, ExceededTimeLimit.
         Some(50 | 262) => Failure::silent(description),
-        _ => Failure::rubbish(description),
+        _ => Failure::malformed(description),
     };
 
     MongoFailure { failure, code }
@@ -415,7 +415,7 @@ mod tests {
         assert_eq!([13, 18].map(class), [FailureClass::Denied; 2]);
         assert_eq!(class(11600), FailureClass::Refused);
         assert_eq!(class(50), FailureClass::Silent);
-        assert_eq!([10107, 59, 76, 94].map(class), [FailureClass::Rubbish; 4]);
+        assert_eq!([10107, 59, 76, 94].map(class), [FailureClass::Malformed; 4]);
     }
 
     #[test]

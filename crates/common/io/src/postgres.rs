@@ -162,7 +162,7 @@ impl SqlFailure {
                     "{peer} offers no TLS: turn it on there (`ssl = on`), or set sslmode=disable \
                      or prefer here"
                 );
-                return Failure::rubbish(description).into();
+                return Failure::malformed(description).into();
             }
             _ => {}
         }
@@ -208,7 +208,7 @@ fn classify_login(code: &SqlState, peer: &HostPort, description: &str) -> Failur
         // Starting up, shutting down, or in recovery without hot standby: nobody can log in.
         "57P01" | "57P02" | "57P03" => Failure::refused(description),
         // The server does not support this protocol version.
-        "0A000" => Failure::rubbish(description),
+        "0A000" => Failure::malformed(description),
         // The server rejects the user or the database (class 28, 3D000) or has no resources left
         // (class 53), or a connection pooler in front of it reports either as 08P01.
         _ => Failure::denied(description),
@@ -223,12 +223,12 @@ fn classify_query(code: &SqlState, peer: &HostPort, description: &str) -> Failur
         "57014" | "55P03" => Failure::silent(description),
         "42501" => Failure::denied(description),
         // A prepared statement is missing, or one of another client is in its place.
-        "26000" | "42P05" => Failure::rubbish(format!(
+        "26000" | "42P05" => Failure::malformed(format!(
             "{description}; is {peer} a connection pooler with pool_mode = transaction? Name the \
              server itself"
         )),
         code if code.starts_with("53") => Failure::denied(description),
-        _ => Failure::rubbish(description),
+        _ => Failure::malformed(description),
     }
 }
 
@@ -459,7 +459,7 @@ impl Session {
             .await?
             .try_into()
             .map_err(|rows: Vec<Row>| {
-                Failure::rubbish(format!(
+                Failure::malformed(format!(
                     "{} answers with {} rows instead of one",
                     self.address,
                     rows.len()

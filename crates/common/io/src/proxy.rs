@@ -68,7 +68,7 @@ pub(crate) async fn tunnel(
         Some(200) => {}
         Some(407) => return Err(Failure::denied(LOGIN_REFUSED)),
         Some(status) => return Err(Failure::denied(format!("it answers {status} for {to}"))),
-        None => return Err(Failure::rubbish("it does not answer like an HTTP proxy")),
+        None => return Err(Failure::malformed("it does not answer like an HTTP proxy")),
     }
 
     while !wire.line(contact).await?.is_empty() {}

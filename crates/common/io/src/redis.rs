@@ -187,7 +187,7 @@ fn write(request: &mut Vec<u8>, command: &[&str]) {
 }
 
 fn invalid_response(peer: &HostPort) -> Failure {
-    Failure::rubbish(format!("{peer} does not answer like Redis"))
+    Failure::malformed(format!("{peer} does not answer like Redis"))
 }
 
 type Reading<'a> = Pin<Box<dyn Future<Output = Result<Reply, Failure>> + Send + 'a>>;
@@ -299,7 +299,7 @@ mod tests {
                 Reply::Array(Vec::new())
             ])
         );
-        let rubbish: [&'static [u8]; 6] = [
+        let malformed: [&'static [u8]; 6] = [
             b"HTTP/1.1 400 Bad Request\r\n",
             b"+no end",
             b"$999999999\r\n",
@@ -307,7 +307,7 @@ mod tests {
             b"*1\r\n*1\r\n*1\r\n*1\r\n*1\r\n*0\r\n",
             b"$3\r\nab",
         ];
-        for bytes in rubbish {
+        for bytes in malformed {
             let failure = parse(bytes).await.unwrap_err();
             assert_ne!(
                 failure.class,

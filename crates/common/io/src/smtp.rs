@@ -43,7 +43,7 @@ pub async fn connect(
         }
 
         if !reply.starts_with('2') {
-            return Err(Failure::rubbish(format!(
+            return Err(Failure::malformed(format!(
                 "{server} does not allow STARTTLS: {:.200}",
                 reply.escape_debug().to_string()
             )));

@@ -65,7 +65,7 @@ impl<'a> Wire<'a> {
         // An attacker can append bytes to the last clear-text answer. They must not be taken for
         // bytes that came over TLS (CVE-2011-0411 and similar).
         if self.taken < self.heard.len() {
-            return Err(Failure::rubbish(format!(
+            return Err(Failure::malformed(format!(
                 "{} sends more clear text where TLS should begin",
                 self.to
             )));
@@ -175,7 +175,7 @@ impl<'a> Wire<'a> {
     }
 
     fn too_much(&self) -> Failure {
-        Failure::rubbish(format!(
+        Failure::malformed(format!(
             "{} answers with more than {} bytes",
             self.to, self.bytes_max
         ))

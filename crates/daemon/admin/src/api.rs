@@ -86,7 +86,7 @@ pub(super) async fn readyz(State(shared): State<Shared>) -> Response {
         return (StatusCode::SERVICE_UNAVAILABLE, "stopping\n").into_response();
     }
 
-    let obstacle = shared
+    let blocker = shared
         .handle
         .query(|daemon, running| match daemon.storage().knowledge() {
             _ if !running.serving => Some("not serving yet\n"),
@@ -100,7 +100,7 @@ pub(super) async fn readyz(State(shared): State<Shared>) -> Response {
             Some(Knowledge::None(_)) => Some("no shared state\n"),
             _ => None,
         });
-    match within(obstacle).await {
+    match within(blocker).await {
         Ok(None) => "serving\n".into_response(),
         Ok(Some(why)) => (StatusCode::SERVICE_UNAVAILABLE, why).into_response(),
         Err(problem) => problem.into_response(),
@@ -251,16 +251,16 @@ pub(super) async fn alone(State(shared): State<Shared>) -> Result<Response, Prob
 }
 
 #[derive(Deserialize)]
-pub(super) struct Ends {
+pub(super) struct DirectionQuery {
     from: Option<String>,
     to: Option<String>,
 }
 
 /// The query also has `set.NAME` for each parameter.
-pub(super) async fn obstacles(
+pub(super) async fn blockers(
     State(shared): State<Shared>,
     Path(workflow): Path<String>,
-    Query(Ends { from, to }): Query<Ends>,
+    Query(DirectionQuery { from, to }): Query<DirectionQuery>,
     Query(query): Query<BTreeMap<String, String>>,
 ) -> Result<impl IntoResponse, Problem> {
     let found = shared.handle.query(move |daemon, running| {
@@ -270,7 +270,7 @@ pub(super) async fn obstacles(
         let set = query
             .iter()
             .filter_map(|(key, value)| Some((key.strip_prefix("set.")?.to_owned(), value.clone())));
-        daemon.planner().obstacles(
+        daemon.planner().blockers(
             daemon.reported(),
             &workflow,
             (from, to.as_deref()),

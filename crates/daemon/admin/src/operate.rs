@@ -133,10 +133,10 @@ pub(super) struct Upgrade {
     wait: Option<u64>,
 }
 
-pub(super) async fn upgrade_obstacle(
+pub(super) async fn upgrade_blocker(
     State(handle): State<Handle>,
 ) -> Result<impl IntoResponse, Problem> {
-    within(handle.upgrade_obstacle()).await.map(Json)
+    within(handle.upgrade_blocker()).await.map(Json)
 }
 
 pub(super) async fn upgrade(

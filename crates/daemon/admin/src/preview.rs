@@ -33,8 +33,8 @@ pub(super) async fn preview(
 /// Earlier releases ignore fields of an order that they do not know, and do not have this route.
 pub(super) async fn features(State(handle): State<Handle>) -> Result<Json<Value>, Problem> {
     let mut features = vec!["idempotency_key", "question", "preview", "site_drain"];
-    let obstacle =
-        within(handle.query(|daemon, _| daemon.situation().obstacle_to_evacuations())).await?;
-    features.extend(obstacle.is_none().then_some("evacuation"));
+    let blocker =
+        within(handle.query(|daemon, _| daemon.situation().blocker_to_evacuations())).await?;
+    features.extend(blocker.is_none().then_some("evacuation"));
     Ok(Json(json!({"features": features})))
 }

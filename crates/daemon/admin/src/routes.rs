@@ -55,7 +55,7 @@ fn table() -> Vec<Route> {
         get("/v1/evacuations", READ, api::evacuations, "The last evacuation of each region"),
         get("/v1/leave/{region}", READ, api::leave, "What a drain leaves in a region"),
         get("/v1/load/{region}", READ, load::show, "The load of a region, and how it leaves during a drain"),
-        get("/v1/workflows/{name}/obstacles", READ, api::obstacles, "What would block a run").query::<api::Ends>(),
+        get("/v1/workflows/{name}/obstacles", READ, api::blockers, "What would block a run").query::<api::DirectionQuery>(),
 
         post("/v1/push/{name}", OwnToken, inbound::push, "Reports the result of a `push` check").takes(Content::Json).returns(ANSWER),
         post("/v1/load/{region}", OwnToken, load::push, "Reports the load of a region").takes(Content::Json).returns(ANSWER),
@@ -78,7 +78,7 @@ fn table() -> Vec<Route> {
         post("/v1/reload/trial", RELOAD, reload::trial, "Reloads, and rolls back after `seconds`").query::<reload::Parameters>().returns(ANSWER),
         post("/v1/reload/confirm", RELOAD, reload::confirm, "Confirms a trial").query::<reload::Parameters>().returns(ANSWER),
         post("/v1/reload/rollback", RELOAD, reload::roll_back, "Rolls a trial back").query::<reload::Parameters>().returns(ANSWER),
-        get("/v1/upgrade", UPGRADE, operate::upgrade_obstacle, "What an upgrade waits for"),
+        get("/v1/upgrade", UPGRADE, operate::upgrade_blocker, "What an upgrade waits for"),
         post("/v1/upgrade", UPGRADE, operate::upgrade, "Hands over to a new process").query::<operate::Upgrade>().returns(ANSWER),
     ];
     own.into_iter().chain(page::routes()).collect()

@@ -83,7 +83,7 @@ impl Beacon {
                 let failure = addresses.iter().find_map(|address| {
                     let before = received();
                     let why = query_own_socket(*address).err()?;
-                    if (received() - before >= BUSY_FROM) {
+                    if received() - before >= BUSY_FROM {
                         return None;
                     }
                     Some(format!("UDP {address}: {why}"))

@@ -26,7 +26,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::beacon::Beacon;
 use super::feed::{Feed, FeedState};
-use super::pending_upgrade::UpgradeObstacle;
+use super::pending_upgrade::UpgradeBlocker;
 
 /// Control messages that may be queued; further senders wait.
 pub(super) const MESSAGES_MAX: usize = 256;
@@ -93,7 +93,7 @@ pub(super) enum ControlMessage {
     /// for running stages.
     Upgrade(Duration, oneshot::Sender<Result<String, String>>),
     /// Asks what the requested upgrade waits for.
-    UpgradeObstacle(oneshot::Sender<Option<UpgradeObstacle>>),
+    UpgradeBlocker(oneshot::Sender<Option<UpgradeBlocker>>),
     /// The predecessor of this process has ended and will not take the store back.
     Established,
     /// Stops the daemon.
@@ -492,13 +492,13 @@ impl Handle {
     }
 
     /// What the requested upgrade waits for; `None` if no upgrade waits.
-    pub async fn upgrade_obstacle(&self) -> Result<Option<UpgradeObstacle>, DaemonStopped> {
-        let (reply, obstacle) = oneshot::channel();
+    pub async fn upgrade_blocker(&self) -> Result<Option<UpgradeBlocker>, DaemonStopped> {
+        let (reply, blocker) = oneshot::channel();
         self.messages
-            .send(ControlMessage::UpgradeObstacle(reply))
+            .send(ControlMessage::UpgradeBlocker(reply))
             .await
             .map_err(|_| DaemonStopped)?;
-        obstacle.await.map_err(|_| DaemonStopped)
+        blocker.await.map_err(|_| DaemonStopped)
     }
 
     /// Waits until DNS is served.

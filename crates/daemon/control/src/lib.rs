@@ -70,7 +70,7 @@ pub use feed::FeedState;
 pub use handle::{DaemonStopped, Handle, ReloadRefused, Running, TraceEvent};
 pub use history::HistorySource;
 pub use listeners::Listeners;
-pub use pending_upgrade::{RunningStage, UPGRADE_WAIT_DEFAULT, UPGRADE_WAIT_MAX, UpgradeObstacle};
+pub use pending_upgrade::{RunningStage, UPGRADE_WAIT_DEFAULT, UPGRADE_WAIT_MAX, UpgradeBlocker};
 pub use pointsman_query::{AnswerCount, ServiceAnswers};
 pub use pointsman_serve::AnswerMeter;
 pub use reload::{ReloadRequest, Reloaded, Reloader, Served, TRIAL_MAX};

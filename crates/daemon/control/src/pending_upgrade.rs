@@ -65,7 +65,7 @@ impl RunningStage {
 /// What an upgrade waits for.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum UpgradeObstacle {
+pub enum UpgradeBlocker {
     /// These stages are running.
     Stages(Vec<RunningStage>),
     /// The store is writing, perhaps the start or the result of a stage. The next process would
@@ -73,7 +73,7 @@ pub enum UpgradeObstacle {
     UnfinishedWrite,
 }
 
-impl UpgradeObstacle {
+impl UpgradeBlocker {
     /// `None` if no stage is running.
     pub fn of_stages(mut stages: Vec<RunningStage>) -> Option<Self> {
         stages.sort();
@@ -93,7 +93,7 @@ impl UpgradeObstacle {
     }
 }
 
-impl fmt::Display for UpgradeObstacle {
+impl fmt::Display for UpgradeBlocker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self::Stages(stages) = self else {
             return f.write_str("the store to record the progress of open executions");
@@ -136,12 +136,12 @@ pub(super) enum Action {
 }
 
 impl Waiting {
-    pub(super) fn action(&self, obstacle: Option<&UpgradeObstacle>, now: Mono) -> Action {
+    pub(super) fn action(&self, blocker: Option<&UpgradeBlocker>, now: Mono) -> Action {
         let age = now.since(self.prepared_at);
         let is_over = now >= self.deadline;
-        match obstacle {
-            Some(UpgradeObstacle::Stages(_)) if is_over => Action::Refuse,
-            Some(UpgradeObstacle::UnfinishedWrite) if is_over && age >= WRITE_WAIT_MIN => {
+        match blocker {
+            Some(UpgradeBlocker::Stages(_)) if is_over => Action::Refuse,
+            Some(UpgradeBlocker::UnfinishedWrite) if is_over && age >= WRITE_WAIT_MIN => {
                 Action::Refuse
             }
             _ if self.outdated || age >= SUCCESSOR_AGE_MAX => Action::Replace,
@@ -155,20 +155,20 @@ impl Waiting {
 mod tests {
     use super::*;
 
-    fn stages(count: usize) -> Option<UpgradeObstacle> {
+    fn stages(count: usize) -> Option<UpgradeBlocker> {
         let stage = |nth| RunningStage {
             execution: ExecutionId::new("move", 7, "abcd"),
             stage: format!("s{nth}"),
         };
-        UpgradeObstacle::of_stages((0..count).rev().map(stage).collect())
+        UpgradeBlocker::of_stages((0..count).rev().map(stage).collect())
     }
 
     #[test]
     fn a_successor_takes_over_only_when_nothing_is_in_the_way() {
         let at = |seconds| Mono(Duration::from_secs(seconds));
-        let write = || Some(UpgradeObstacle::UnfinishedWrite);
+        let write = || Some(UpgradeBlocker::UnfinishedWrite);
 
-        // The successor was prepared at second 10. Obstacle, deadline, outdated, now → action.
+        // The successor was prepared at second 10. Blocker, deadline, outdated, now → action.
         let table = [
             (stages(0), 100, false, 10, Action::HandOver),
             (stages(0), 0, false, 10, Action::HandOver),
@@ -181,16 +181,16 @@ mod tests {
             (write(), 0, false, 14, Action::Wait),
             (write(), 0, false, 15, Action::Refuse),
         ];
-        for (obstacle, deadline, outdated, now, action) in table {
+        for (blocker, deadline, outdated, now, action) in table {
             let waiting = Waiting {
                 deadline: at(deadline),
                 prepared_at: at(10),
                 outdated,
             };
             assert_eq!(
-                waiting.action(obstacle.as_ref(), at(now)),
+                waiting.action(blocker.as_ref(), at(now)),
                 action,
-                "{obstacle:?} {waiting:?} at {now}"
+                "{blocker:?} {waiting:?} at {now}"
             );
         }
     }

@@ -13,7 +13,7 @@ use pointsman_config::Config;
 use pointsman_decide::{ChannelTest, Daemon, Prospect, ReadinessBasis, Setup};
 use pointsman_io::{Clock, Net, etcd};
 use pointsman_log::{info, warn};
-use pointsman_workflow::{Op, Readiness, ReadinessFinding, StageObstacle, StageTests};
+use pointsman_workflow::{Op, Readiness, ReadinessFinding, StageBlocker, StageTests};
 use tokio::sync::{Mutex, mpsc};
 
 use super::channels;
@@ -22,7 +22,7 @@ use super::rehearsals::{self, Tested};
 
 /// Time between two tests while all workflows are ready.
 const EVERY: Duration = Duration::from_secs(60);
-/// Time between two tests while there is an obstacle, so that an operator who removes it soon sees
+/// Time between two tests while there is a blocker, so that an operator who removes it soon sees
 /// the effect.
 const SOON: Duration = Duration::from_secs(15);
 /// Least time between a test and one that a change causes. If a test takes longer than this, its
@@ -77,7 +77,7 @@ struct Tester {
     last: Option<LastTest>,
     /// Requests that wait for the next test.
     requests: Vec<TestRequest>,
-    /// The obstacles logged last, by workflow, so that each is logged once.
+    /// The blockers logged last, by workflow, so that each is logged once.
     logged: BTreeMap<String, String>,
     stages: StageTests,
     /// The files whose channels and etcd members were tested last, and when that is due again.
@@ -114,7 +114,7 @@ impl Tester {
             (
                 Arc::clone(daemon.setup()),
                 daemon.planner().readiness_basis(),
-                daemon.senses().first_round_over(),
+                daemon.health_tracker().first_round_over(),
             )
         };
 
@@ -219,7 +219,7 @@ impl Tester {
         rehearser.send(tested).await.ok()
     }
 
-    /// Logs each workflow whose obstacles have changed.
+    /// Logs each workflow whose blockers have changed.
     fn log_changes(&mut self, readiness: &[Readiness]) {
         for of in readiness {
             let workflow = &of.workflow;
@@ -235,7 +235,7 @@ impl Tester {
                 continue;
             }
 
-            let description = of.describe_obstacles();
+            let description = of.describe_blockers();
             if before.as_ref() != Some(&description) {
                 warn!(
                     event = "workflow.not_ready",
@@ -259,7 +259,7 @@ async fn doubt_about_store(config: &Config) -> Option<String> {
         .filter(|it| it.endpoints.len() > 1 && !config.workflows.is_empty())?;
     let failures = etcd::Client::failed_members(store).await;
     let first = failures.first()?;
-    if (2 * (failures.len() + 1) < store.endpoints.len()) {
+    if 2 * (failures.len() + 1) < store.endpoints.len() {
         return None;
     }
 
@@ -299,7 +299,7 @@ async fn test_workflow(
     tests: &mut StageTests,
 ) -> Readiness {
     let mut findings = Vec::from_iter(prospect.plans.as_ref().err().map(ReadinessFinding::stops));
-    let mut obstacles = Vec::new();
+    let mut blockers = Vec::new();
     let plans = prospect.plans.unwrap_or_default();
     for (position, plan) in plans.iter().chain(&prospect.alternatives).enumerate() {
         for stage in plan.all_stages() {
@@ -310,10 +310,10 @@ async fn test_workflow(
             let takeovers = found.iter().find_map(|it| it.takeovers.as_deref());
             let is_ruled = takeovers.is_some();
             takeovers.inspect(|it| tests.add_takeovers(&stage.op, (*it).clone()));
-            let obstacle = found.iter().find(|it| {
+            let blocker = found.iter().find(|it| {
                 it.stops && it.to.as_deref().is_none_or(|to| to == plan.writer_target())
             });
-            obstacles.extend(obstacle.map(|it| StageObstacle {
+            blockers.extend(blocker.map(|it| StageBlocker {
                 from: plan.deactivate.clone(),
                 to: plan.activate.clone(),
                 stage: stage.name.clone(),
@@ -338,7 +338,7 @@ async fn test_workflow(
         }
     }
 
-    tests.obstacles.insert(prospect.workflow.clone(), obstacles);
+    tests.blockers.insert(prospect.workflow.clone(), blockers);
     Readiness::new(
         prospect.workflow,
         Clock.now().wall,

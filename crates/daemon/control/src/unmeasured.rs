@@ -37,15 +37,18 @@ impl Unmeasured {
         // time.
         let pools = config.pools.iter().filter_map(|(id, pool)| {
             let checks = pool.members.iter().map(|member| member.check);
-            let worst = checks
-                .max_by_key(|check| daemon.senses().checks[*check].window().unknown_for(now))?;
+            let worst = checks.max_by_key(|check| {
+                daemon.health_tracker().checks[*check]
+                    .window()
+                    .unknown_for(now)
+            })?;
             Some((worst, Cow::from(format!("pools/{}", config.pools.name(id)))))
         });
         for (id, name) in checks.chain(pools) {
-            let state = &daemon.senses().checks[id];
+            let state = &daemon.health_tracker().checks[id];
             let name = &*name;
             let spec = &config.checks[id];
-            let unknown = daemon.senses().unmeasured(config, id, now);
+            let unknown = daemon.health_tracker().unmeasured(config, id, now);
             match (unknown, warned_before.remove(name)) {
                 (Some(_), Some(since)) => drop(self.0.insert(name.to_owned(), since)),
                 (Some((span, reason)), None) if span > spec.schedule.interval * INTERVALS_MAX => {

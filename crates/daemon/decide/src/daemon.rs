@@ -33,16 +33,16 @@
 //!    because clients wait for the table. It must not drop a call: each is handed out only once,
 //!    and its stage waits until the answer is overdue. A caller that serves DNS then calls
 //!    [`Daemon::record_answers`].
-//! 3. [`Daemon::aftermath`] returns what happened, the next write to the store, replies, and when
-//!    to conclude again.
+//! 3. [`Daemon::deferred_effects`] returns what happened, the next write to the store, replies, and
+//!    when to conclude again.
 //!
 //! What may be skipped:
 //! - Steps 2 and 3, if only samples and rounds came in and [`Daemon::has_news`] is false. They
-//!   still run once a second and at [`Aftermath::wake`], because holds, expiries and timeouts need
-//!   no input.
+//!   still run once a second and at [`DeferredEffects::wake`], because holds, expiries and timeouts
+//!   need no input.
 //! - Step 3, by a caller that only wants the table, such as `pointsman query`. What happened then
-//!   waits for the next aftermath; until then nothing is written, and no stage of a workflow
-//!   begins.
+//!   waits for the next call of `deferred_effects`; until then nothing is written, and no stage of
+//!   a workflow begins.
 
 #[macro_use]
 mod borrow;
@@ -79,7 +79,7 @@ use crate::databases::Oversight;
 use crate::events::notice::Output;
 use crate::events::text::owner_and_reason;
 use crate::notifications::Notices;
-use crate::notifications::impediments::Impediments;
+use crate::notifications::site_blockers::SiteBlockers;
 use crate::orders::idempotency::Answers;
 use crate::orders::preview::Forecast;
 use crate::orders::reply::{OrderId, Replies};
@@ -101,7 +101,7 @@ use crate::storage::retention::Retention;
 use crate::storage::update_log::UpdateLog;
 use crate::traffic::anycast::Anycast;
 use crate::traffic::missed_promotions::MissedPromotions;
-use crate::traffic::policy_change::Homes;
+use crate::traffic::policy_change::Assignments;
 use crate::traffic::quarantine::AssumedQuarantines;
 use crate::triggers::Triggers;
 use crate::view::reported::ReportedFacts;
@@ -154,9 +154,9 @@ pub struct Effects {
     pub heartbeats: Vec<(GroupId, usize)>,
 }
 
-/// What happened since the last aftermath, and what must be written.
+/// What happened since the last call of `deferred_effects`, and what must be written.
 #[derive(Debug)]
-pub struct Aftermath {
+pub struct DeferredEffects {
     /// What happened, for logs, metrics and the journal.
     pub events: Vec<Event>,
     /// The next write to the store; it ends with [`Daemon::stored`] or [`Daemon::store_failed`].
@@ -177,7 +177,7 @@ pub struct Aftermath {
 #[derive(Debug)]
 pub struct Daemon {
     setup: Arc<Setup>,
-    senses: HealthTracker,
+    health_tracker: HealthTracker,
     readings: Readings,
     drains: Drains,
     positions: Positions,
@@ -187,7 +187,7 @@ pub struct Daemon {
     nodes: Nodes,
     oversight: Oversight,
     notices: Notices,
-    impediments: Impediments,
+    site_blockers: SiteBlockers,
     rehearsal_alarm: RehearsalAlarm,
     assumed_quarantine: AssumedQuarantines,
     evacuations: Evacuations,
@@ -195,7 +195,7 @@ pub struct Daemon {
     missed_promotions: MissedPromotions,
     anycast: Anycast,
     traffic: Traffic,
-    homes: Homes,
+    assignments: Assignments,
     balancer: Balancer,
     aliases: Aliases,
     triggers: Triggers,
@@ -223,14 +223,14 @@ pub struct Daemon {
     kept_places: BTreeMap<(ServiceId, RegionId), Option<Known>>,
     outside: Outside,
     countdowns: Countdowns,
-    /// Services whose answers have changed since the last aftermath.
+    /// Services whose answers have changed since the last call of `deferred_effects`.
     moved: MovedServices,
     events: Vec<Event>,
     replies: Replies,
     answers: Answers,
     was_failing: bool,
     stopping: bool,
-    /// Executions that have ended and were not returned by an aftermath yet.
+    /// Executions that have ended and were not returned by a call of `deferred_effects` yet.
     settled: Vec<ExecutionView>,
     rng: fastrand::Rng,
 }
@@ -297,7 +297,7 @@ impl Daemon {
                 .or_else(|| unreadable(&state))
                 .map(with_hint)
         });
-        let mut senses = HealthTracker::new(
+        let mut health_tracker = HealthTracker::new(
             config,
             |region| value(&state, StateKey::Region(region)),
             |group| value(&state, StateKey::Group(group)),
@@ -306,7 +306,7 @@ impl Daemon {
         let probation = state
             .get(Probation::KEY)
             .and_then(|it| Probation::deserialize(it).ok());
-        senses.begin_probation(
+        health_tracker.begin_probation(
             config,
             &probation.unwrap_or_default(),
             &setup.changed_checks,
@@ -319,7 +319,7 @@ impl Daemon {
         let mut traffic = Traffic::new(config, overrides.collect(), |service| {
             value::<ServiceMemory>(&state, StateKey::Service(service))
         });
-        senses.restore_pools(config, |pool| value(&state, StateKey::Pool(pool)));
+        health_tracker.restore_pools(config, |pool| value(&state, StateKey::Pool(pool)));
         for key in state.keys().map(|key| StateKey::parse(key)) {
             if let StateKey::Drain(target) = key
                 && let Some(target) = DrainTarget::parse(target)
@@ -339,12 +339,12 @@ impl Daemon {
         let positions = Positions::restored(&setup, &state);
         let drains = Drains::restored(&state);
         let writers = Writers::new(&setup, &state);
-        let homes = Homes::restored(&state);
+        let assignments = Assignments::restored(&state);
         let missed_promotions = MissedPromotions::restored(&state);
 
         let retention = Retention::restored(&state);
         let dials = local_dials(&state);
-        let impediments = Impediments::restored(&state);
+        let site_blockers = SiteBlockers::restored(&state);
         let image = setup.image.with_updates(updates.stored());
         let mut publisher = Publisher::new(&state, epoch, &setup, image, storeless.is_some());
         for (key, version) in sites.iter().flat_map(Sites::versions) {
@@ -362,7 +362,7 @@ impl Daemon {
         let mut daemon = Self {
             triggers: Triggers::new(&setup),
             positions,
-            impediments,
+            site_blockers,
             rehearsal_alarm: RehearsalAlarm::new(&shared),
             assumed_quarantine: AssumedQuarantines::default(),
             evacuations: Evacuations::read(&shared),
@@ -371,9 +371,9 @@ impl Daemon {
             duties: config.regions.map(|_, _| Duty::Active),
             kept: config
                 .regions
-                .map(|id, _| senses.regions[id].known().cloned()),
-            kept_places: kept_places(&senses),
-            senses,
+                .map(|id, _| health_tracker.regions[id].known().cloned()),
+            kept_places: kept_places(&health_tracker),
+            health_tracker,
             readings: Readings::default(),
             drains,
             writers,
@@ -384,7 +384,7 @@ impl Daemon {
             missed_promotions,
             anycast,
             traffic,
-            homes,
+            assignments,
             balancer,
             countdowns: Countdowns::default(),
             outside: Outside {
@@ -442,7 +442,11 @@ impl Daemon {
             self.traffic
                 .against_voiding_drains(&self.setup.config, &new.config)
         })
-        .or_else(|| self.situation().home_conditions(&self.homes).homeless(new))
+        .or_else(|| {
+            self.situation()
+                .home_conditions(&self.assignments)
+                .homeless(new)
+        })
     }
 
     /// Applies a new configuration. Regions, services, checks and triggers of the same name keep
@@ -464,12 +468,18 @@ impl Daemon {
         let image = image.with_updates(self.updates.stored());
         let old = Arc::clone(&self.setup.config);
         let new = Arc::clone(&setup.config);
-        park(&self.senses, &self.traffic, &mut self.parked, &old, &new);
+        park(
+            &self.health_tracker,
+            &self.traffic,
+            &mut self.parked,
+            &old,
+            &new,
+        );
         self.heartbeats.clear();
         self.notices.channels.reconfigure(&old, &new);
         let dials = dials_in_force(&self.setup, &self.traffic, &self.parked);
         let parked = &self.parked;
-        self.senses = self.senses.reconfigured(
+        self.health_tracker = self.health_tracker.reconfigured(
             &old,
             &new,
             |region| value(parked, StateKey::Region(region)),
@@ -482,11 +492,11 @@ impl Daemon {
             |service| value(parked, StateKey::Service(service)),
         );
         for pool in old.pools.names().chain(new.pools.names()) {
-            self.storage.keep_pool(&new, &self.senses, pool);
+            self.storage.keep_pool(&new, &self.health_tracker, pool);
         }
 
         self.balancer.reconfigured();
-        self.homes.reconfigured();
+        self.assignments.reconfigured();
         self.outside.staying.clear();
         self.outside.promoted.clear();
         self.outside.quarantined_for.clear();
@@ -503,8 +513,8 @@ impl Daemon {
         });
         self.kept = new
             .regions
-            .map(|id, _| self.senses.regions[id].known().cloned());
-        self.kept_places = kept_places(&self.senses);
+            .map(|id, _| self.health_tracker.regions[id].known().cloned());
+        self.kept_places = kept_places(&self.health_tracker);
         self.aliases.reconfigured(&setup, &image);
         self.events.extend(self.publisher.reconfigured(
             &setup,
@@ -540,7 +550,13 @@ impl Daemon {
         let image = image.with_updates(self.updates.stored());
         let old = Arc::clone(&self.setup.config);
         let new = Arc::clone(&setup.config);
-        park(&self.senses, &self.traffic, &mut self.parked, &old, &new);
+        park(
+            &self.health_tracker,
+            &self.traffic,
+            &mut self.parked,
+            &old,
+            &new,
+        );
         forget_deleted(
             &self.traffic,
             &mut self.parked,
@@ -579,7 +595,7 @@ impl Daemon {
         debug_assert!(Arc::ptr_eq(&self.setup.config, &setup.config));
         self.setup = setup;
         self.traffic.relocated(&self.setup.config);
-        self.homes.reconfigured();
+        self.assignments.reconfigured();
         self.reported.geo_in_trouble(None);
         self.publisher.forget_answers();
         self.events.push(Event::Relocated { description });
@@ -615,7 +631,7 @@ impl Daemon {
 
     /// The present conditions, for `pointsman diff` and the reload guard.
     pub fn conditions(&self) -> TrafficConditions {
-        let mut conditions = self.situation().conditions(&self.homes);
+        let mut conditions = self.situation().conditions(&self.assignments);
         add_parked_dials(&mut conditions, &self.traffic, &self.parked);
         conditions
     }
@@ -626,8 +642,8 @@ impl Daemon {
     }
 
     /// The health of checks, groups and regions.
-    pub fn senses(&self) -> &HealthTracker {
-        &self.senses
+    pub fn health_tracker(&self) -> &HealthTracker {
+        &self.health_tracker
     }
 
     /// The load that regions have reported.
@@ -793,8 +809,8 @@ impl Daemon {
     }
 
     /// Where switched services are before their first dial.
-    pub fn homes(&self) -> &Homes {
-        &self.homes
+    pub fn assignments(&self) -> &Assignments {
+        &self.assignments
     }
 
     /// The recording of answers.
@@ -832,7 +848,7 @@ impl Daemon {
         }
     }
 
-    /// Queues what a part has returned, for the next aftermath.
+    /// Queues what a part has returned, for the next call of `deferred_effects`.
     fn emit(&mut self, outputs: impl IntoIterator<Item = impl Into<Output>>) {
         for output in outputs {
             match output.into() {
@@ -862,8 +878,8 @@ impl Daemon {
     }
 }
 
-fn kept_places(senses: &HealthTracker) -> BTreeMap<(ServiceId, RegionId), Option<Known>> {
-    senses
+fn kept_places(health_tracker: &HealthTracker) -> BTreeMap<(ServiceId, RegionId), Option<Known>> {
+    health_tracker
         .places
         .iter()
         .map(|(place, state)| (*place, state.known().cloned()))

@@ -31,14 +31,14 @@ pub mod view;
 mod workflows;
 mod zones;
 
-pub use daemon::{Aftermath, Daemon, Effects, Restored};
+pub use daemon::{Daemon, DeferredEffects, Effects, Restored};
 pub use events::alias_state::AliasState;
 pub use events::remark::Remark;
 pub use events::text::{describe_shares, moment};
 pub use events::{Event, ServiceAnswer, SitesEvent};
 pub use notifications::ChannelTest;
 pub use orders::permissions::RequestReach;
-pub use orders::preview::{Forecast, GuardObjection};
+pub use orders::preview::{Forecast, GuardBlocker};
 pub use orders::reply::OrderId;
 pub use pointsman_check::{LoadSample, Reading};
 pub use pointsman_evacuation::{EvacuationState, EvacuationView, StepState};
@@ -51,9 +51,9 @@ pub use pointsman_order::{
     Revocations, command, suggested,
 };
 pub use pointsman_routing::{
-    Declared, HomeCondition, MovedServices, Outlook, Outside, PlaceCondition, RegionCondition,
-    ServiceCondition, ServiceMemory, Setup, Sources, StoredAbsence, Traffic, TrafficConditions,
-    Unguarded, in_place_of_refused,
+    AssignmentCondition, Declared, MovedServices, Outlook, Outside, PlaceCondition,
+    RegionCondition, ServiceCondition, ServiceMemory, Setup, Sources, StoredAbsence, Traffic,
+    TrafficConditions, Unguarded, in_place_of_refused,
 };
 pub use pointsman_sites::{
     Conversion, ConversionKind, Gap, Knowledge, ServedKeys, SharedJournal, StoreMode, convert,
@@ -68,7 +68,7 @@ pub use status::live_state::{LiveState, MemberState};
 pub use status::recording;
 pub use storage::Storage;
 pub use traffic::anycast;
-pub use triggers::Hindrance;
+pub use triggers::TriggerBlocker;
 pub use workflows::left_in_region::WayOut;
 pub use workflows::planner::Planner;
 pub use workflows::readiness::{Prospect, ReadinessBasis};

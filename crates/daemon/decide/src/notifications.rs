@@ -11,8 +11,8 @@
 mod audience;
 mod channels;
 mod deliver;
-pub(crate) mod impediments;
 mod queue;
+pub(crate) mod site_blockers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -109,7 +109,7 @@ struct Pending {
 impl Notices {
     /// Starts from the messages that an earlier process has sent.
     pub(super) fn new(state: &BTreeMap<String, Value>) -> Self {
-        let told = state.iter().filter_map(|(key, value)| {
+        let notified = state.iter().filter_map(|(key, value)| {
             Some((
                 key.strip_prefix(KEY)?.to_owned(),
                 SentNotice::deserialize(value).ok()?,
@@ -130,7 +130,7 @@ impl Notices {
             .map(|(incident, _)| incident.clone())
             .collect();
         Self {
-            delivered: told.collect(),
+            delivered: notified.collect(),
             pending: BTreeMap::new(),
             messages: reported,
             announced,
@@ -152,7 +152,7 @@ impl Notices {
         let is_own = |about: &String| {
             self.messages.keys().any(|(of, _)| of == about) && !self.announced.contains(about)
         };
-        let told: Vec<_> = before
+        let notified: Vec<_> = before
             .delivered
             .into_iter()
             .filter(|(about, _)| is_own(about))
@@ -162,7 +162,7 @@ impl Notices {
             .into_iter()
             .filter(|((about, ..), _)| is_own(about))
             .collect();
-        self.delivered.extend(told);
+        self.delivered.extend(notified);
         self.channels = before.channels;
         self.audiences = before.audiences;
         self.paces = before.paces;
@@ -230,11 +230,11 @@ impl Notices {
         (text, settled): (&str, bool),
         now: Mono,
     ) {
-        let told = self
+        let notified = self
             .delivered
             .get(execution)
-            .and_then(|told| told.get(about));
-        if told.is_some_and(|channels| channels.contains(channel)) {
+            .and_then(|notified| notified.get(about));
+        if notified.is_some_and(|channels| channels.contains(channel)) {
             return;
         }
 

@@ -1,7 +1,7 @@
 //! The part of the daemon's state that guards, admission and advice to operators may read.
 //!
 //! Code that takes a [`Situation`] can change nothing and cannot see triggers or notifications. An
-//! inquiry about an order therefore finds the same objections as the order itself.
+//! inquiry about an order therefore finds the same blockers as the order itself.
 
 pub(crate) mod agreement;
 pub(crate) mod arming;
@@ -34,7 +34,7 @@ use crate::storage::Storage;
 #[derive(Clone, Copy, Debug)]
 pub struct Situation<'a> {
     pub(crate) setup: &'a Arc<Setup>,
-    pub(crate) senses: &'a HealthTracker,
+    pub(crate) health_tracker: &'a HealthTracker,
     pub(crate) traffic: &'a Traffic,
     pub(crate) readings: &'a Readings,
     pub(crate) engine: &'a Engine,
@@ -75,7 +75,7 @@ impl Situation<'_> {
 
         match (
             self.setup.config.mode,
-            self.senses.self_check.blind(),
+            self.health_tracker.self_check.blind(),
             self.off,
         ) {
             (Mode::Act, Some(blind), _) => Gate::Blind(blind.description.clone()),
@@ -117,7 +117,7 @@ impl Situation<'_> {
 
     /// Whether every region's health is known, even if only from an earlier process.
     pub fn knows_every_region(&self) -> bool {
-        self.senses
+        self.health_tracker
             .regions
             .values()
             .all(|region| region.known().is_some())

@@ -169,13 +169,18 @@ impl Storage {
     }
 
     /// Stores the verdicts on a pool's addresses, for the next start.
-    pub(crate) fn keep_pool(&mut self, config: &Config, senses: &HealthTracker, pool: &str) {
+    pub(crate) fn keep_pool(
+        &mut self,
+        config: &Config,
+        health_tracker: &HealthTracker,
+        pool: &str,
+    ) {
         self.outbox.set(
             StateKey::Pool(pool),
             config
                 .pools
                 .get(pool)
-                .map(|it| senses.pool_verdicts(it))
+                .map(|it| health_tracker.pool_verdicts(it))
                 .as_ref(),
         );
     }

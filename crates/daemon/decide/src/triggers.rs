@@ -26,7 +26,7 @@ use crate::{Situation, Storage};
 
 pub(crate) use self::returned_writer::{ReturnState, ReturnStep, skip_return};
 pub(crate) use self::shared_database::sharers_ahead;
-pub use describe::Hindrance;
+pub use describe::TriggerBlocker;
 
 /// The triggers of all workflows, and the starts that they have asked for.
 #[derive(Debug, Default)]

@@ -31,7 +31,7 @@ pub fn rehearsal_state(daemon: &Daemon, now: Now) -> LiveState {
     let config = &daemon.setup().config;
     let sites = daemon.site_views();
     let checks = daemon
-        .senses()
+        .health_tracker()
         .checks
         .iter()
         .filter(|(_, state)| state.verdict() != Verdict::Pass);
@@ -42,12 +42,12 @@ pub fn rehearsal_state(daemon: &Daemon, now: Now) -> LiveState {
         )
     });
     let replying = daemon
-        .senses()
+        .health_tracker()
         .checks
         .iter()
         .filter(|(_, state)| state.fault() == Fault::Reply);
     let members = config.groups.ids().filter_map(|id| {
-        let views = &daemon.senses().groups[id].round.as_ref()?.views;
+        let views = &daemon.health_tracker().groups[id].round.as_ref()?.views;
         Some((
             config.groups.name(id).to_string(),
             views.iter().map(MemberState::of).collect(),
@@ -69,7 +69,7 @@ pub fn rehearsal_state(daemon: &Daemon, now: Now) -> LiveState {
         store_fails: daemon.storage().store_trouble().is_some() || daemon.storage().is_alone(),
         state: daemon
             .situation()
-            .present_state(daemon.homes(), daemon.balancer()),
+            .present_state(daemon.assignments(), daemon.balancer()),
         checks: checks.collect(),
         replying: replying
             .map(|(id, _)| config.checks.name(id).to_string())
@@ -88,13 +88,13 @@ pub fn rehearsal_state(daemon: &Daemon, now: Now) -> LiveState {
             .collect(),
         members: members.collect(),
         health: daemon
-            .senses()
+            .health_tracker()
             .regions
             .iter()
             .map(|(id, state)| (region(id), state.health()))
             .collect(),
         failed_scopes: daemon
-            .senses()
+            .health_tracker()
             .scopes
             .known(config)
             .filter(|(_, it)| it.armed && it.health.is_bad())
@@ -134,7 +134,7 @@ fn omitted(daemon: &Daemon, now: Now) -> Vec<String> {
     );
     omitted.extend(
         daemon
-            .senses()
+            .health_tracker()
             .self_check
             .blind()
             .map(|_| "This site is blind".to_owned()),

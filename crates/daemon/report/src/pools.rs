@@ -151,7 +151,7 @@ impl<'a> Builder<'a> {
         } in &pool.members
         {
             let state = self.state(pool, member);
-            let is_tested = !self.daemon.senses().pools[pool.id]
+            let is_tested = !self.daemon.health_tracker().pools[pool.id]
                 .untested
                 .contains(&address);
             usable += usize::from(
@@ -185,7 +185,7 @@ impl<'a> Builder<'a> {
     }
 
     fn state(&self, pool: &Pool, member: &PoolMember) -> AddressState {
-        let health = &self.daemon.senses().pools[pool.id];
+        let health = &self.daemon.health_tracker().pools[pool.id];
         if self.drains.contains_key(&member.address) {
             AddressState::Drained
         } else if health.failed.contains(&member.address) {
@@ -198,17 +198,17 @@ impl<'a> Builder<'a> {
     }
 
     fn is_unmeasurable(&self, member: &PoolMember) -> bool {
-        self.daemon.senses().checks[member.check]
+        self.daemon.health_tracker().checks[member.check]
             .window()
             .unknown_for(self.now.mono)
             .is_some()
     }
 
     fn why(&self, pool: &Pool, member: &PoolMember) -> String {
-        let senses = self.daemon.senses();
-        let health = &senses.pools[pool.id];
-        let check = &senses.checks[member.check];
-        let found = if senses.self_check.blind().is_some() {
+        let health_tracker = self.daemon.health_tracker();
+        let health = &health_tracker.pools[pool.id];
+        let check = &health_tracker.checks[member.check];
+        let found = if health_tracker.self_check.blind().is_some() {
             "this site is blind, so the last verdict stays".to_owned()
         } else if self.is_unmeasurable(member) {
             format!("not measurable: {}", check.window().newest())

@@ -41,7 +41,13 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
             .collect()
     };
 
-    let mut regions = views::regions(config, daemon.senses(), daemon.traffic(), obligations, now);
+    let mut regions = views::regions(
+        config,
+        daemon.health_tracker(),
+        daemon.traffic(),
+        obligations,
+        now,
+    );
     let mut steering = daemon
         .balancer()
         .steering_views(daemon.setup(), daemon.traffic())
@@ -86,18 +92,18 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
         generation: daemon.generation(),
         serving,
         blind: daemon
-            .senses()
+            .health_tracker()
             .self_check
             .blind()
             .map(|blind| blind.description.clone()),
         anycast: Some(daemon.anycast().announcement().clone()),
         site_drains: daemon.anycast().site_drains(),
-        anchors: views::anchors(config, daemon.senses(), now),
+        anchors: views::anchors(config, daemon.health_tracker(), now),
         automation: daemon.situation().automation(),
         disarmed: daemon.arming().disarmed(),
         state_new_since: daemon.arming().new_since(),
         refused_reloads: daemon.reported().refused_reloads().collect(),
-        staying_services: daemon.homes().views(daemon.situation(), now),
+        staying_services: daemon.assignments().views(daemon.situation(), now),
         stranded: stranded(daemon, now),
         awaiting_release: awaiting_release(daemon, &regions),
         unconfirmed_reload: daemon.reported().unconfirmed().cloned(),
@@ -112,7 +118,7 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
         regions,
         pools: pools::pools(daemon, now),
         part_drains: pools::part_drains(config, daemon.traffic()),
-        groups: views::groups(config, daemon.senses(), now),
+        groups: views::groups(config, daemon.health_tracker(), now),
         services: Vec::new(),
         aliases: daemon.aliases().alias_views(daemon.setup()),
         global_services: daemon.reported().declared_view(daemon.setup()).cloned(),
@@ -246,7 +252,7 @@ fn service_view(
 ) -> view::ServiceView {
     let mut view = views::service(
         daemon.setup(),
-        daemon.senses(),
+        daemon.health_tracker(),
         daemon.traffic(),
         id,
         client,
@@ -380,7 +386,7 @@ pub(crate) fn explain_service(
     now: Now,
 ) -> view::ServiceView {
     let blind = daemon
-        .senses()
+        .health_tracker()
         .self_check
         .blind()
         .map(|blind| blind.description.clone());

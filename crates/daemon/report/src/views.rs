@@ -15,14 +15,14 @@ use pointsman_policy::{Duty, UNKNOWN, branch, explain_fastest};
 /// The state of all regions.
 pub(crate) fn regions(
     config: &Config,
-    senses: &HealthTracker,
+    health_tracker: &HealthTracker,
     traffic: &Traffic,
     obligations: impl Fn(&str) -> Vec<String>,
     now: Now,
 ) -> Vec<RegionView> {
     let duties = traffic.duties(config);
     let view = |region| {
-        let state = &senses.regions[region];
+        let state = &health_tracker.regions[region];
         let known = state.known();
         let name = config.regions.name(region);
         let duty = duties[region];
@@ -63,7 +63,7 @@ pub(crate) fn regions(
             load: None,
             steering: None,
             forecast: None,
-            checks: check_views(config, senses, &config.regions[region].layers, now),
+            checks: check_views(config, health_tracker, &config.regions[region].layers, now),
         }
     };
 
@@ -71,9 +71,14 @@ pub(crate) fn regions(
 }
 
 /// The health of regions by a service's own layers.
-fn places(config: &Config, senses: &HealthTracker, id: ServiceId, now: Now) -> Vec<PlaceView> {
+fn places(
+    config: &Config,
+    health_tracker: &HealthTracker,
+    id: ServiceId,
+    now: Now,
+) -> Vec<PlaceView> {
     let view = |(region, layers): (&RegionId, &Layers)| {
-        let state = &senses.places.get(&(id, *region))?;
+        let state = &health_tracker.places.get(&(id, *region))?;
         let health = state.health();
         Some(PlaceView {
             region: config.regions.name(*region).to_string(),
@@ -82,7 +87,7 @@ fn places(config: &Config, senses: &HealthTracker, id: ServiceId, now: Now) -> V
                 .then(|| state.known_health())
                 .flatten(),
             why: state.why().to_string(),
-            checks: check_views(config, senses, layers, now),
+            checks: check_views(config, health_tracker, layers, now),
         })
     };
     config.services[id].layers.iter().filter_map(view).collect()
@@ -91,26 +96,31 @@ fn places(config: &Config, senses: &HealthTracker, id: ServiceId, now: Now) -> V
 /// The state of the checks of these layers, bottom-up.
 fn check_views(
     config: &Config,
-    senses: &HealthTracker,
+    health_tracker: &HealthTracker,
     layers: &Layers,
     now: Now,
 ) -> Vec<CheckView> {
     let checks = layers.values().flat_map(|layer| &layer.checks);
     checks
-        .map(|check| check_view(config, senses, *check, now))
+        .map(|check| check_view(config, health_tracker, *check, now))
         .collect()
 }
 
 /// The state of this site's anchors.
-pub(crate) fn anchors(config: &Config, senses: &HealthTracker, now: Now) -> Vec<CheckView> {
+pub(crate) fn anchors(config: &Config, health_tracker: &HealthTracker, now: Now) -> Vec<CheckView> {
     let anchors = config.self_check.iter().flat_map(|own| &own.anchors);
     anchors
-        .map(|check| check_view(config, senses, *check, now))
+        .map(|check| check_view(config, health_tracker, *check, now))
         .collect()
 }
 
-fn check_view(config: &Config, senses: &HealthTracker, check: CheckId, now: Now) -> CheckView {
-    let state = &senses.checks[check];
+fn check_view(
+    config: &Config,
+    health_tracker: &HealthTracker,
+    check: CheckId,
+    now: Now,
+) -> CheckView {
+    let state = &health_tracker.checks[check];
     let window = state.window();
     CheckView {
         name: config.checks.name(check).to_string(),
@@ -125,9 +135,9 @@ fn check_view(config: &Config, senses: &HealthTracker, check: CheckId, now: Now)
 }
 
 /// The state of all groups of voters.
-pub(crate) fn groups(config: &Config, senses: &HealthTracker, now: Now) -> Vec<GroupView> {
+pub(crate) fn groups(config: &Config, health_tracker: &HealthTracker, now: Now) -> Vec<GroupView> {
     let view = |(id, group): (_, &pointsman_config::Group)| {
-        let judgement = senses.groups[id]
+        let judgement = health_tracker.groups[id]
             .judgement
             .as_ref()
             .map(|(judgement, _)| judgement);
@@ -152,8 +162,8 @@ pub(crate) fn groups(config: &Config, senses: &HealthTracker, now: Now) -> Vec<G
             reason: judgement.map_or("not asked yet".to_owned(), |judgement| {
                 judgement.reason.clone()
             }),
-            evidence: senses.evidence(config, id),
-            proof: senses.groups[id]
+            evidence: health_tracker.evidence(config, id),
+            proof: health_tracker.groups[id]
                 .proof
                 .as_ref()
                 .map(|proof| proof_view(proof, now)),
@@ -166,7 +176,7 @@ pub(crate) fn groups(config: &Config, senses: &HealthTracker, now: Now) -> Vec<G
 /// The state of one service, for one client or for clients about whom nothing is known.
 pub(crate) fn service(
     setup: &Setup,
-    senses: &HealthTracker,
+    health_tracker: &HealthTracker,
     traffic: &Traffic,
     id: ServiceId,
     client: Option<&Prefix>,
@@ -177,7 +187,7 @@ pub(crate) fn service(
     let audience = &setup.audiences[id.position()];
     let class = client.map_or(UNKNOWN, |client| audience.class_of(client).number);
     let (rule, regions) = traffic
-        .explain(config, senses, id, audience, class, now.mono)
+        .explain(config, health_tracker, id, audience, class, now.mono)
         .unwrap_or_default();
     let choice = traffic.choice(id);
     let name = |region: RegionId| &**config.regions.name(region);
@@ -218,7 +228,7 @@ pub(crate) fn service(
         parts: crate::pools::parts(config, traffic, id),
         pools: Vec::new(),
         elsewhere: elsewhere(config, choice, class),
-        places: places(config, senses, id, now),
+        places: places(config, health_tracker, id, now),
     }
 }
 

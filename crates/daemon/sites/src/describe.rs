@@ -74,7 +74,7 @@ impl Sites {
     }
 
     /// Why the sites keep a trigger from starting, although this site sees its region lost.
-    pub fn obstacle(&self, setup: &Setup, workflow: &str, trigger: &Trigger) -> Option<String> {
+    pub fn blocker(&self, setup: &Setup, workflow: &str, trigger: &Trigger) -> Option<String> {
         if !self.leads() && self.other_leader().is_none() {
             return self.passive();
         }

@@ -280,10 +280,10 @@ fn embedded_value(
             })
         }
         StateKey::Zone(_) => serial_above(key, text, local)?.map(|value| (key.to_owned(), value)),
-        // The automation switch, drains and homes are in the embedded state, and DNSSEC keys are in
-        // files. The rest coordinates sites.
+        // The automation switch, drains and assignments are in the embedded state, and DNSSEC keys
+        // are in files. The rest coordinates sites.
         StateKey::Automation
-        | StateKey::Home(_)
+        | StateKey::Assignment(_)
         | StateKey::Drain(_)
         | StateKey::Keys(_)
         | StateKey::Release(_)

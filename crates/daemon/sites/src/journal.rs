@@ -46,7 +46,7 @@ impl Journal {
         for key in keys {
             match place(key) {
                 Some((Some(thread), index)) => {
-                    drop(journal.threads.entry(thread).or_default().insert(index))
+                    journal.threads.entry(thread).or_default().insert(index);
                 }
                 Some((None, index)) => drop(journal.ended.insert(index)),
                 None => {}

@@ -128,7 +128,7 @@ pub(super) fn assess(
         let Some(sighting) = agreed.typical() else {
             continue;
         };
-        if (agreed.0.len() < needed) {
+        if agreed.0.len() < needed {
             continue;
         }
 

@@ -40,7 +40,7 @@ impl ScopeSightings {
     /// `regions`: this site's sightings of the regions.
     pub fn of(
         config: &Config,
-        senses: &HealthTracker,
+        health_tracker: &HealthTracker,
         regions: &BTreeMap<String, Sighting>,
     ) -> Self {
         let mut all = BTreeMap::new();
@@ -48,15 +48,15 @@ impl ScopeSightings {
             for region in config.regions.ids() {
                 let name = &**config.regions.name(region);
                 let usual = vote_of(regions.get(name));
-                let is_cut_off = senses.may_be_cut_off(region);
+                let is_cut_off = health_tracker.may_be_cut_off(region);
                 let mut groups = BTreeMap::new();
                 for scope in config.scopes.all.ids() {
-                    let state = senses.scopes.get(scope, region);
+                    let state = health_tracker.scopes.get(scope, region);
                     let is_sure = state.measured()
                         && state.unknown_since().is_none()
                         && !is_cut_off
                         && (state.health() == Health::Healthy
-                            || !senses.may_be_recovering(config, Some(scope), region));
+                            || !health_tracker.may_be_recovering(config, Some(scope), region));
                     let known = if is_sure { state.known() } else { None };
                     let own = known.and_then(|it| vote(it.health, &it.why));
                     if own != usual {
@@ -118,7 +118,7 @@ impl SiteReport {
 impl Sites {
     /// At the leader: processes what enough sites agree on about each scope, if any vote has
     /// changed.
-    pub fn judge_scopes(&mut self, config: &Config, senses: &HealthTracker, now: Now) {
+    pub fn judge_scopes(&mut self, config: &Config, health_tracker: &HealthTracker, now: Now) {
         let voters = self
             .peers
             .reports
@@ -139,7 +139,7 @@ impl Sites {
         for scope in config.scopes.all.ids() {
             for region in config.regions.ids() {
                 let mut agreed = assess(config, Some(scope), region, &self.peers.reports);
-                let own = senses
+                let own = health_tracker
                     .scopes
                     .get(scope, region)
                     .known()

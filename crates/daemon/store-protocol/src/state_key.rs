@@ -40,7 +40,7 @@ pub enum StateKey<'a> {
     /// A service's dial at all sites.
     Dial(&'a str),
     /// Where the service with this DNS name is before its first dial.
-    Home(&'a str),
+    Assignment(&'a str),
     /// Automation is switched off.
     Automation,
     /// The newest order that drained or released a site.
@@ -90,7 +90,7 @@ impl<'a> StateKey<'a> {
             Some(("release", name)) => Self::Release(name),
             Some(("service", name)) => Self::Service(name),
             Some(("dial", name)) => Self::Dial(name),
-            Some(("home", name)) => Self::Home(name),
+            Some(("home", name)) => Self::Assignment(name),
             Some(("site-drain", name)) => Self::SiteDrain(name),
             Some(("ordered", subject)) => Self::Ordered(subject),
             Some(("writer", name)) => Self::Writer(name),
@@ -134,7 +134,7 @@ impl fmt::Display for StateKey<'_> {
             Self::Release(name) => ("release/", name),
             Self::Service(name) => ("service/", name),
             Self::Dial(name) => ("dial/", name),
-            Self::Home(name) => ("home/", name),
+            Self::Assignment(name) => ("home/", name),
             Self::Automation => ("automation", ""),
             Self::SiteDrain(name) => ("site-drain/", name),
             Self::Ordered(subject) => ("ordered/", subject),

@@ -205,7 +205,7 @@ impl<'a> AddressQuery<'a> {
             + set.records.len()
             + opt.map_or(0, |opt| opt.len() + self.options.len());
         let out = out.get_mut(..length)?;
-        if (length > usize::from(PLAIN_UDP_PAYLOAD)) {
+        if length > usize::from(PLAIN_UDP_PAYLOAD) {
             return None;
         }
 

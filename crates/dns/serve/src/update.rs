@@ -66,7 +66,7 @@ impl UpdateRequest {
         match self.to {
             // A datagram may get lost: the client asks again.
             ReplyTo::Datagram(socket, to) => {
-                drop(Batch::new(true).later(&to, reply).send(&*socket))
+                Batch::new(true).later(&to, reply).send(&*socket);
             }
             // An error means that the client has gone.
             ReplyTo::Connection(answer) => drop(answer.send(reply.to_vec())),

@@ -141,8 +141,8 @@ impl Evacuation {
             })
     }
 
-    /// `obstacle`: why no step can start now.
-    pub fn view(&self, states: Vec<StepState>, obstacle: Option<String>) -> EvacuationView {
+    /// `blocker`: why no step can start now.
+    pub fn view(&self, states: Vec<StepState>, blocker: Option<String>) -> EvacuationView {
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         states
             .iter()
@@ -153,7 +153,7 @@ impl Evacuation {
                 .iter()
                 .map(|(state, count)| format!(", {count} {state}")),
         );
-        let (state, why) = match (&self.end, self.awaited(&states).or(obstacle)) {
+        let (state, why) = match (&self.end, self.awaited(&states).or(blocker)) {
             (Some(end), _) => (end.state, end.result.clone()),
             (None, Some(why)) => (EvacuationState::Waiting, why),
             (None, None) => (EvacuationState::Running, String::new()),

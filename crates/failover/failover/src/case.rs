@@ -44,7 +44,7 @@ pub struct Proposal<'a> {
     /// Another workflow that must come first.
     pub precedent: Option<Precedent>,
     /// The two regions, or why they cannot be chosen.
-    pub ends: Result<(SourceRegion<'a>, TargetRegion<'a>), String>,
+    pub direction: Result<(SourceRegion<'a>, TargetRegion<'a>), String>,
 }
 
 /// The region that the scope would leave.

@@ -6,7 +6,7 @@ use pointsman_base::{Health, Mono, Timestamp};
 use pointsman_policy::Override;
 use pointsman_region::Why;
 
-use crate::Unfit;
+use crate::UnfitRegion;
 
 /// What to do. A trigger starts nothing before its hold-down is over.
 #[derive(Clone, PartialEq, Debug)]
@@ -66,7 +66,7 @@ pub enum Blocker<'a> {
     /// A workflow that comes first is stuck.
     Dependency(String),
     /// The target cannot take over.
-    UnfitTarget(Unfit<'a>),
+    UnfitTarget(UnfitRegion<'a>),
 }
 
 /// What an operator must decide.

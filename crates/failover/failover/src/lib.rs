@@ -24,4 +24,4 @@ pub use case::{Case, FailoverProgress, Precedent, Proposal, SourceRegion, Target
 pub use decision::{Blocker, FailoverQuestion, LossDoubt, MoveDecision, Stay, Wait};
 pub use repair::{NeededPromotion, Repair, TargetFailure};
 pub use rules::decide;
-pub use target::{ServiceHealth, Unfit, service_against_move, unfit};
+pub use target::{ServiceHealth, UnfitRegion, service_against_move, unfit};

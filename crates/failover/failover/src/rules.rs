@@ -58,8 +58,8 @@ fn before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDecision<'a
         });
     }
 
-    let (source, target) = match &proposal.ends {
-        Ok(ends) => ends,
+    let (source, target) = match &proposal.direction {
+        Ok(direction) => direction,
         Err(why) => return blocked(Blocker::NoTarget(why.clone())),
     };
     if source.holds.as_ref().is_some_and(Vec::is_empty) {

@@ -7,23 +7,23 @@ use pointsman_region::Why;
 
 /// A region to which nothing may be moved.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Unfit<'a> {
+pub struct UnfitRegion<'a> {
     region: &'a str,
     eligibility: Eligibility,
 }
 
 /// Why nothing may be moved to a region; `None` if it is known to serve now, even if it is
 /// degraded.
-pub fn unfit<'a>(region: &'a str, eligibility: &Eligibility) -> Option<Unfit<'a>> {
+pub fn unfit<'a>(region: &'a str, eligibility: &Eligibility) -> Option<UnfitRegion<'a>> {
     let is_known = !eligibility.unmeasured && eligibility.known.is_some();
     let serves = eligibility.fully_fit() || (eligibility.fit() && is_known);
-    (eligibility.held || !serves).then_some(Unfit {
+    (eligibility.held || !serves).then_some(UnfitRegion {
         region,
         eligibility: *eligibility,
     })
 }
 
-impl Unfit<'_> {
+impl UnfitRegion<'_> {
     /// Whether the region would be fit if its checks passed.
     pub fn is_by_health(&self) -> bool {
         let Eligibility {
@@ -36,7 +36,7 @@ impl Unfit<'_> {
     }
 }
 
-impl fmt::Display for Unfit<'_> {
+impl fmt::Display for UnfitRegion<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} is not fit to take over: ", self.region)?;
         let health = self

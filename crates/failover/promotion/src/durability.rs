@@ -19,7 +19,7 @@ const FOLLOWS_WITHIN: Duration = Duration::from_secs(30);
 pub(super) struct Forecast {
     pub commits: Commits,
     /// The reason why they would wait for ever.
-    pub obstacle: Option<Defect>,
+    pub blocker: Option<Defect>,
     /// That durability is lowered, if this needs an approval.
     pub hazard: Option<Hazard>,
 }
@@ -118,17 +118,17 @@ impl<'a> Case<'a> {
             return with(awaited());
         }
 
-        let obstacle = hang(&name, waits, &followers);
+        let blocker = hang(&name, waits, &followers);
         if waits.can_change && self.op().may_commit_alone {
             with(lowered)
         } else if waits.can_change && !is_planned {
-            let obstacle = Some(Defect {
+            let blocker = Some(Defect {
                 concern: Concern::Note,
-                ..obstacle
+                ..blocker
             });
             Forecast {
                 commits: lowered,
-                obstacle,
+                blocker,
                 hazard: Some(Hazard::LowersDurability),
             }
         } else if !waits.can_change && own.role == WriteRole::Writer {
@@ -136,7 +136,7 @@ impl<'a> Case<'a> {
             Forecast::default()
         } else {
             Forecast {
-                obstacle: Some(obstacle),
+                blocker: Some(blocker),
                 ..Forecast::default()
             }
         }

@@ -52,7 +52,7 @@ impl Member {
     }
 
     /// Why Patroni would not promote it. `synchronous`: the cluster has synchronous standbys.
-    fn obstacle(&self, synchronous: bool) -> Option<String> {
+    fn blocker(&self, synchronous: bool) -> Option<String> {
         let name = &self.name;
         if !matches!(self.state.as_str(), "running" | "streaming") {
             return Some(format!("{name} is in state `{}`", self.state));
@@ -117,13 +117,13 @@ impl Members {
         let synchronous = self.members.iter().any(Member::is_synchronous);
         let fit = own
             .iter()
-            .filter(|member| member.obstacle(synchronous).is_none());
+            .filter(|member| member.blocker(synchronous).is_none());
         match fit.min_by_key(|member| member.lag.as_u64().unwrap_or(u64::MAX)) {
             Some(candidate) => Next::Switch { leader, candidate },
             None => {
                 let why: Vec<String> = own
                     .iter()
-                    .filter_map(|member| member.obstacle(synchronous))
+                    .filter_map(|member| member.blocker(synchronous))
                     .collect();
                 Next::Not(format!(
                     "Patroni can promote no server in {region}: {}",

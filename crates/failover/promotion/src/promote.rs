@@ -548,7 +548,7 @@ impl<'a> Lineup<'a> {
     fn fitness(&self) -> (Forecast, Vec<Defect>) {
         let forecast = self.case.forecast(self.candidate, self.planned().is_some());
         let mut defects = self.case.defects_as_writer(self.candidate);
-        defects.extend(forecast.obstacle.clone());
+        defects.extend(forecast.blocker.clone());
         defects.retain(|defect| defect.concern == Concern::Unfit);
         (forecast, defects)
     }

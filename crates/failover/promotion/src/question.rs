@@ -77,11 +77,11 @@ pub(super) fn promotion(
             why.trim_end_matches(';')
         )
     }));
-    if let (Some(obstacle), Some(_)) = (&forecast.obstacle, &forecast.hazard) {
+    if let (Some(blocker), Some(_)) = (&forecast.blocker, &forecast.hazard) {
         text.push(format!(
             "With an approval, {new} commits without a synchronous standby until one has caught \
              up. Otherwise, {}.",
-            obstacle.what
+            blocker.what
         ));
     }
 

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_limit_below_the_writers_is_an_obstacle() {
+    fn only_a_limit_below_the_writers_is_an_blocker() {
         let memory = |used, limit| RedisMemory { used, limit };
         for (own, writers, concern) in [
             (

@@ -7,7 +7,7 @@ use pointsman_base::{Health, RegionId};
 use pointsman_config::Config;
 use serde::{Deserialize, Serialize};
 
-use super::Ends;
+use super::Direction;
 
 /// The condition under which a stage runs. All parts must hold; an empty list always holds.
 ///
@@ -64,7 +64,7 @@ impl End {
 
 impl Condition {
     /// Why this move skips the stage; `None` if the move alone does not rule the stage out.
-    pub fn left_out(&self, config: &Config, ends: Ends) -> Option<String> {
+    pub fn left_out(&self, config: &Config, direction: Direction) -> Option<String> {
         let names = |regions: &[RegionId]| {
             let names: Vec<&str> = regions
                 .iter()
@@ -73,10 +73,10 @@ impl Condition {
             names.join(" or ")
         };
 
-        if !self.from.is_empty() && !self.from.contains(&ends.deactivate) {
+        if !self.from.is_empty() && !self.from.contains(&direction.deactivate) {
             return Some(format!("only for a move from {}", names(&self.from)));
         }
-        if !self.to.is_empty() && !self.to.contains(&ends.activate) {
+        if !self.to.is_empty() && !self.to.contains(&direction.activate) {
             return Some(format!("only for a move to {}", names(&self.to)));
         }
 
@@ -121,8 +121,8 @@ impl Only {
         }
 
         if !self.ended.is_empty() {
-            let ends: Vec<&str> = self.ended.iter().map(|end| end.as_str()).collect();
-            description.push(format!("the execution has {}", ends.join(" or ")));
+            let direction: Vec<&str> = self.ended.iter().map(|end| end.as_str()).collect();
+            description.push(format!("the execution has {}", direction.join(" or ")));
         }
 
         format!("only if {}", description.join(" and "))

@@ -1,56 +1,74 @@
-//! Finds stages that contradict the direction of a plan.
-//!
-//! A stage that names no region follows the move in either direction. A stage that names a region
-//! acts on that region in both directions, which is wrong in one of them.
+//! The source and the target region of a move.
 
-use pointsman_config::Config;
+use pointsman_base::RegionId;
+use pointsman_config::{Config, Trigger};
 
-use super::agents::definition::{Objection, PlanContext};
-use super::{Op, Plan};
-
-/// A stage that contradicts the direction of its plan.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Contradiction {
-    /// Position of the stage in the plan.
-    pub stage: usize,
-    /// What the stage does wrong, for operators.
-    pub description: String,
-    /// Whether the stage may lose data, or send clients to a region that cannot serve them.
-    pub harms: bool,
+/// The source and the target region of a move.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Direction {
+    /// The target region.
+    pub activate: RegionId,
+    /// The source region.
+    pub deactivate: RegionId,
 }
 
-impl Contradiction {
-    /// The hint that fixes any contradiction.
-    pub const HINT: &str =
-        "remove the region from the stage, so that the stage follows the direction of the move";
+/// The source and the target region, as far as a trigger or an operator has named them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct RequestedDirection {
+    /// The target region.
+    pub activate: Option<RegionId>,
+    /// The source region.
+    pub deactivate: Option<RegionId>,
 }
 
-impl Plan {
-    /// Stages that work against the move: they promote the source region, demote the target region,
-    /// or send clients or capacity to the source region.
-    pub fn contradictions(&self, config: &Config) -> Vec<Contradiction> {
-        let all: Vec<&Op> = self.stages.iter().map(|stage| &stage.op).collect();
-        let each = self
-            .stages
-            .iter()
-            .enumerate()
-            .filter_map(|(position, stage)| {
-                let later = &all[position + 1..];
-                let plan = PlanContext {
-                    config,
-                    from: &self.deactivate,
-                    to: &self.activate,
-                    all: &all,
-                    later,
-                };
-                let Objection { what, harms } =
-                    stage.op.operation().directed()?.objection(&plan)?;
-                Some(Contradiction {
-                    stage: position,
-                    description: format!("`{}` {what}", stage.name),
-                    harms,
-                })
-            });
-        each.collect()
+impl RequestedDirection {
+    /// The move that a trigger starts, as far as the configuration defines it: away from a lost
+    /// region, or to a recovered region.
+    pub fn of(trigger: &Trigger) -> Self {
+        let leaves = trigger.leaves();
+        Self {
+            activate: trigger.activate.or((!leaves).then_some(trigger.region)),
+            deactivate: trigger.deactivate.or(leaves.then_some(trigger.region)),
+        }
+    }
+}
+
+/// The other region, if there are exactly two.
+pub(super) fn other(config: &Config, region: RegionId) -> Option<RegionId> {
+    let mut others = config.regions.ids().filter(|id| *id != region);
+    match (others.next(), others.next()) {
+        (Some(only), None) => Some(only),
+        _ => None,
+    }
+}
+
+/// A side of the move, or a region by name.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Side {
+    /// The target region.
+    Activated,
+    /// The source region.
+    Deactivated,
+    /// This region, whatever the direction of the move.
+    Region(RegionId),
+}
+
+impl Side {
+    /// The region that this side refers to in a move.
+    pub fn of(self, direction: Direction) -> RegionId {
+        match self {
+            Self::Activated => direction.activate,
+            Self::Deactivated => direction.deactivate,
+            Self::Region(region) => region,
+        }
+    }
+
+    /// The form that a workflow's hash covers.
+    pub(crate) fn hashed(self, config: &Config) -> String {
+        match self {
+            Self::Activated => "activated".to_owned(),
+            Self::Deactivated => "deactivated".to_owned(),
+            Self::Region(region) => format!("region {}", config.regions.name(region)),
+        }
     }
 }

@@ -117,7 +117,7 @@ impl Identity {
     }
 
     /// Why this identity cannot add its approval to these, where several persons must approve.
-    pub fn objection_to_approving(&self, approvers: &[Self]) -> Option<NotAnotherPerson> {
+    pub fn blocker_to_approving(&self, approvers: &[Self]) -> Option<NotAnotherPerson> {
         let may_be_same = |one: &Self, other: &Self| {
             matches!(one, Self::Unlinked { .. }) && other.sso().is_none()
         };
@@ -231,7 +231,7 @@ mod tests {
     fn an_unlinked_sign_in_pairs_only_with_another_subject() {
         use NotAnotherPerson::{Same, Unproven};
         let unlinked = Identity::parse("alice (unlinked, sso:1)");
-        for (other, objection) in [
+        for (other, blocker) in [
             ("alice (unlinked, sso:2)", None),
             ("alice (credential sso:2)", None),
             ("renamed (unlinked, sso:1)", Some(Same)),
@@ -240,16 +240,8 @@ mod tests {
             ("bob (uid 1000)", Some(Unproven)),
         ] {
             let pair = [unlinked.clone(), Identity::parse(other)];
-            assert_eq!(
-                pair[0].objection_to_approving(&pair[1..]),
-                objection,
-                "{other}"
-            );
-            assert_eq!(
-                pair[1].objection_to_approving(&pair[..1]),
-                objection,
-                "{other}"
-            );
+            assert_eq!(pair[0].blocker_to_approving(&pair[1..]), blocker, "{other}");
+            assert_eq!(pair[1].blocker_to_approving(&pair[..1]), blocker, "{other}");
         }
     }
 

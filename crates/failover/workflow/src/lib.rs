@@ -19,9 +19,9 @@ mod cause;
 mod command_lines;
 mod condition;
 mod confirmation;
+mod contradiction;
 mod departures;
 mod direction;
-mod ends;
 mod engine;
 mod execution;
 mod fence_record;
@@ -91,9 +91,9 @@ pub use call::{
 pub use cause::{By, Cause, OrderVerb};
 pub use command_lines::{quoted, with_options};
 pub use condition::{Condition, End, Only};
+pub use contradiction::Contradiction;
 pub use departures::Departures;
-pub use direction::Contradiction;
-pub use ends::{Ends, Side, Wish};
+pub use direction::{Direction, RequestedDirection, Side};
 pub use engine::{
     Approach, Claimed, DialStep, Done, EXECUTIONS_MAX, Engine, EngineAction, Entry, Gate, Holder,
     Implausible, LateOutcome, OutcomeReceipt, Receipt, Refusal, SETTLED_MAX, WaitId,
@@ -122,7 +122,7 @@ pub use record::{
     Answer, ExecutionOrder, Expired, Intent, Owes, Record, Replayed, Stamp, Started, Then,
 };
 pub use rehearsal::{
-    AssumedLoss, Rehearsal, Rehearsals, StageObstacle, StageTests, Survival, Takeover, Takeovers,
+    AssumedLoss, Rehearsal, Rehearsals, StageBlocker, StageTests, Survival, Takeover, Takeovers,
 };
 pub use rejoins::triggered_rejoins;
 pub use returned_writer::Return;

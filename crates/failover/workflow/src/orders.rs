@@ -267,7 +267,7 @@ impl Stage {
         };
 
         Err(
-            match (what, by.identity().objection_to_approving(&approvers)) {
+            match (what, by.identity().blocker_to_approving(&approvers)) {
                 (OrderVerb::Approve, Some(NotAnotherPerson::Same)) => {
                     format!(
                         "{} has approved `{name}` already: somebody else has to",

@@ -7,7 +7,7 @@ use pointsman_config::Config;
 
 use super::agents::database;
 use super::agents::remote::named_agents;
-use super::ends::{Ends, Wish, other};
+use super::direction::{Direction, RequestedDirection, other};
 use super::plan::{Plan, PlannedStage, Undo};
 use super::{
     DatabaseOp, DatabaseRole, OnFailure, Op, PlannedAgent, RemoteOp, Spec, Stage, StagePolicy,
@@ -15,26 +15,26 @@ use super::{
 };
 
 impl Workflow {
-    /// Completes the source and the target of a move. Regions that `wish` names take precedence. A
-    /// default that equals the opposite end is ignored, so that the same file can also move back.
-    /// `fit` returns whether a region may be the target.
+    /// Completes the source and the target of a move. Regions that `requested` names take
+    /// precedence. A default that equals the opposite end is ignored, so that the same file can
+    /// also move back. `fit` returns whether a region may be the target.
     ///
     /// # Errors
     /// An end cannot be determined, or both ends are the same region.
-    pub fn ends(
+    pub fn direction(
         &self,
         config: &Config,
-        wish: Wish,
+        requested: RequestedDirection,
         fit: &dyn Fn(RegionId) -> bool,
-    ) -> Result<Ends, Unplannable> {
+    ) -> Result<Direction, Unplannable> {
         let named = match &self.activate {
             TargetChoice::Named(region) => {
-                Some(*region).filter(|region| Some(*region) != wish.deactivate)
+                Some(*region).filter(|region| Some(*region) != requested.deactivate)
             }
             _ => None,
         };
-        let activate = wish.activate.or(named);
-        let deactivate = wish
+        let activate = requested.activate.or(named);
+        let deactivate = requested
             .deactivate
             .or(self.deactivate.filter(|region| Some(*region) != activate))
             .or(activate.and_then(|to| other(config, to)));
@@ -62,7 +62,7 @@ impl Workflow {
             )));
         }
 
-        Ok(Ends {
+        Ok(Direction {
             activate,
             deactivate,
         })
@@ -72,10 +72,10 @@ impl Workflow {
     ///
     /// # Errors
     /// What the configuration lacks for it.
-    pub fn plan(&self, config: &Config, ends: Ends) -> Result<Plan, Unplannable> {
+    pub fn plan(&self, config: &Config, direction: Direction) -> Result<Plan, Unplannable> {
         let planned = |stage: &Stage| -> Result<PlannedStage, Unplannable> {
-            let op = self.op(config, stage, &stage.spec, ends)?;
-            let left_out = stage.when.left_out(config, ends);
+            let op = self.op(config, stage, &stage.spec, direction)?;
+            let left_out = stage.when.left_out(config, direction);
             let only = stage.when.only.clone();
             let name = stage.name.clone();
             let needs = stage.needs.clone();
@@ -96,12 +96,12 @@ impl Workflow {
             })
             .collect::<Result<_, _>>()?;
         let finally = self.finally.iter().map(planned).collect::<Result<_, _>>()?;
-        let rollback = self.rollback(config, ends, &stages)?;
+        let rollback = self.rollback(config, direction, &stages)?;
         Ok(Plan {
             workflow: self.name.clone(),
             hash: self.hash.clone(),
-            activate: config.regions.name(ends.activate).to_string(),
-            deactivate: config.regions.name(ends.deactivate).to_string(),
+            activate: config.regions.name(direction.activate).to_string(),
+            deactivate: config.regions.name(direction.deactivate).to_string(),
             timeout: self.timeout,
             stages,
             rollback,
@@ -116,7 +116,7 @@ impl Workflow {
     fn rollback(
         &self,
         config: &Config,
-        ends: Ends,
+        direction: Direction,
         planned: &[PlannedStage],
     ) -> Result<Vec<Undo>, Unplannable> {
         if self
@@ -132,7 +132,7 @@ impl Workflow {
             let stage = &self.stages[of];
             let op = match (&stage.rollback, &planned[of].op) {
                 (Some(spec), _) => {
-                    self.op(config, stage, spec, ends)
+                    self.op(config, stage, spec, direction)
                         .map_err(|why| Unplannable {
                             stage: Some(of),
                             ..why
@@ -141,7 +141,7 @@ impl Workflow {
                 (None, op) => {
                     match op
                         .operation()
-                        .undone(&stage.name, config.regions.name(ends.deactivate))
+                        .undone(&stage.name, config.regions.name(direction.deactivate))
                     {
                         Some(op) => op,
                         None => continue,
@@ -168,12 +168,12 @@ impl Workflow {
         config: &Config,
         stage: &Stage,
         spec: &Spec,
-        ends: Ends,
+        direction: Direction,
     ) -> Result<Op, Unplannable> {
-        let mut op = spec.plan(config, ends, stage.runs_on.as_deref())?;
+        let mut op = spec.plan(config, direction, stage.runs_on.as_deref())?;
         let value = |placeholder: &str| match placeholder {
-            "activate" => Some(config.regions.name(ends.activate).to_string()),
-            "deactivate" => Some(config.regions.name(ends.deactivate).to_string()),
+            "activate" => Some(config.regions.name(direction.activate).to_string()),
+            "deactivate" => Some(config.regions.name(direction.deactivate).to_string()),
             "stage" => Some(stage.name.clone()),
             "workflow" => Some(self.name.clone()),
             _ => None,

@@ -172,7 +172,7 @@ impl Readiness {
     }
 
     /// Everything that would stop the workflow, in one line.
-    pub fn describe_obstacles(&self) -> String {
+    pub fn describe_blockers(&self) -> String {
         let stops = self.findings.iter().filter(|finding| finding.stops);
         let description: Vec<String> = stops
             .map(|finding| match finding.stage.as_str() {
@@ -306,7 +306,7 @@ mod tests {
         );
         let at = Timestamp::UNIX_EPOCH;
         let all = Readiness::new("w".into(), at, findings.to_vec(), &BTreeSet::new());
-        assert!(!all.is_ready() && all.describe_obstacles() == "privileges");
+        assert!(!all.is_ready() && all.describe_blockers() == "privileges");
         assert!(
             Readiness {
                 findings: findings[1..].to_vec(),

@@ -193,7 +193,7 @@ pub struct Takeover {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StageTests {
     /// By workflow.
-    pub obstacles: BTreeMap<String, Vec<StageObstacle>>,
+    pub blockers: BTreeMap<String, Vec<StageBlocker>>,
     /// By database, and by the remote agent that has tested it. An agent of an earlier release
     /// reports none.
     takeovers: BTreeMap<String, BTreeMap<Option<String>, Takeovers>>,
@@ -234,7 +234,7 @@ fn remote_agent(op: &Op) -> Option<String> {
 
 /// Why a stage would fail in one direction of its workflow.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct StageObstacle {
+pub struct StageBlocker {
     /// The source region.
     pub from: String,
     /// The target region.
@@ -243,7 +243,7 @@ pub struct StageObstacle {
     pub stage: String,
     /// What its test has found.
     pub what: String,
-    /// The test has also reported [`Takeovers`], which decide instead: the obstacle may stop only a
+    /// The test has also reported [`Takeovers`], which decide instead: the blocker may stop only a
     /// planned move.
     pub is_ruled: bool,
 }

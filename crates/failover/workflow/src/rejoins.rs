@@ -2,7 +2,7 @@
 
 use pointsman_config::Config;
 
-use super::{DatabaseOp, Ends, Only, Op, Plan, PlannedRejoin, Workflow};
+use super::{DatabaseOp, Direction, Only, Op, Plan, PlannedRejoin, Workflow};
 
 impl Plan {
     /// The agents that this plan has rejoin a server of `cluster`, unless an operator or a
@@ -46,7 +46,7 @@ pub fn triggered_rejoins(
         workflow
             .plan(
                 config,
-                Ends {
+                Direction {
                     activate: trigger.region,
                     deactivate,
                 },

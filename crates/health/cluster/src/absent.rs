@@ -11,7 +11,7 @@ pub(super) struct Absent {
     pub(super) refused: usize,
     pub(super) silent: usize,
     pub(super) denied: usize,
-    pub(super) rubbish: usize,
+    pub(super) malformed: usize,
     pub(super) unmeasured: usize,
 }
 
@@ -24,7 +24,7 @@ impl Absent {
                 NodeView::Refused(_) => absent.refused += 1,
                 NodeView::Silent(_) => absent.silent += 1,
                 NodeView::Denied(_) => absent.denied += 1,
-                NodeView::Rubbish(_) => absent.rubbish += 1,
+                NodeView::Malformed(_) => absent.malformed += 1,
                 NodeView::Unmeasured(_) => absent.unmeasured += 1,
             }
         }
@@ -35,7 +35,7 @@ impl Absent {
     /// The number of members that are alive but do not report their state (denied, invalid
     /// response), or could not be probed at all, for instance because a name does not resolve.
     pub(super) fn hidden(&self) -> usize {
-        self.denied + self.rubbish + self.unmeasured
+        self.denied + self.malformed + self.unmeasured
     }
 
     /// Whether the voters that do not refuse connections are too few for a majority. Of four
@@ -50,7 +50,7 @@ impl Absent {
             (self.refused, "refused"),
             (self.silent, "silent"),
             (self.denied, "denied access"),
-            (self.rubbish, "sent an invalid response"),
+            (self.malformed, "sent an invalid response"),
             (self.unmeasured, "could not be probed"),
         ];
         let parts: Vec<_> = counts
@@ -210,7 +210,7 @@ pub(super) fn first_error<'a>(views: impl IntoIterator<Item = &'a NodeView>) -> 
         NodeView::Refused(why)
         | NodeView::Silent(why)
         | NodeView::Denied(why)
-        | NodeView::Rubbish(why)
+        | NodeView::Malformed(why)
         | NodeView::Unmeasured(why) => Some(why.as_str()),
     })
 }

@@ -56,7 +56,7 @@ impl NodeView {
             Self::Refused(_) => "refused",
             Self::Silent(_) => "silent",
             Self::Denied(_) => "denied",
-            Self::Rubbish(_) => "rubbish",
+            Self::Malformed(_) => "rubbish",
             Self::Unmeasured(_) => "not asked",
         }
     }
@@ -68,7 +68,7 @@ impl NodeView {
             Self::Refused(description)
             | Self::Silent(description)
             | Self::Denied(description)
-            | Self::Rubbish(description)
+            | Self::Malformed(description)
             | Self::Unmeasured(description) => legible(description).into_owned(),
         }
     }

@@ -127,8 +127,8 @@ pub struct Evidence {
     pub parts_critical: Option<u64>,
     /// What each voter reported; empty until requested
     /// ([`Memory::member_reports`](super::Memory::member_reports)).
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub told: Vec<MemberReport>,
+    #[serde(rename = "told", default, skip_serializing_if = "Vec::is_empty")]
+    pub member_reports: Vec<MemberReport>,
 }
 
 /// The newest report of one voter.

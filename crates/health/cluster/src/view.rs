@@ -54,7 +54,7 @@ pub enum NodeView {
     /// It rejects our login, or throttles us: says nothing about its health.
     Denied(String),
     /// The answer is invalid: this is not the expected system, or TLS fails.
-    Rubbish(String),
+    Malformed(String),
     /// We could not even ask: no route, no socket, no name resolution, no secret.
     Unmeasured(String),
 }

@@ -241,7 +241,7 @@ impl HealthTracker {
         mut well: impl FnMut(&str) -> Option<Vec<String>>,
         mut placed: impl FnMut(&str) -> Option<Known>,
     ) -> Self {
-        let mut senses = Self {
+        let mut health_tracker = Self {
             self_check: SelfCheckState::new(ProbeTargets::of(config), |region| {
                 config.regions.name(region)
             }),
@@ -272,8 +272,8 @@ impl HealthTracker {
                     .map_or_else(RegionState::default, RegionState::restored)
             }),
         };
-        senses.presume(config);
-        senses
+        health_tracker.presume(config);
+        health_tracker
     }
 
     /// Checks that have not been measured yet start with the verdict that fits the region's known
@@ -356,7 +356,7 @@ impl HealthTracker {
         };
 
         let region = |before: RegionId| new.regions.id(old.regions.name(before));
-        let mut senses = Self {
+        let mut health_tracker = Self {
             checks: new
                 .checks
                 .map(|id, check| match same_target(id, new.checks.name(id)) {
@@ -421,10 +421,10 @@ impl HealthTracker {
                 }
             }),
         };
-        senses.begin_probation(new, &self.probation, &changed_checks(old, new));
-        senses.presume(new);
-        senses.inherit_pools(new, self, old);
-        senses
+        health_tracker.begin_probation(new, &self.probation, &changed_checks(old, new));
+        health_tracker.presume(new);
+        health_tracker.inherit_pools(new, self, old);
+        health_tracker
     }
 
     /// Records the result of one probe. A failure that may be caused by this site's own network is
@@ -685,12 +685,12 @@ impl HealthTracker {
         let group = &config.groups[id];
         let (judgement, at) = state.judgement.as_ref()?;
         let cluster = &config.clusters[group.cluster];
-        let told = state
+        let member_reports = state
             .round
             .as_ref()
             .map(|round| state.memory.member_reports(cluster, group, round, at.mono));
         Some(Evidence {
-            told: told.unwrap_or_default(),
+            member_reports: member_reports.unwrap_or_default(),
             ..judgement.evidence.clone()
         })
     }

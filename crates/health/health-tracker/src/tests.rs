@@ -36,7 +36,7 @@ fn skipped_assessments_change_nothing() {
     let mut quiet = 0;
     let mut loud = 0;
     for _ in 0..200 {
-        let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
+        let mut health_tracker = HealthTracker::new(&config, |_| None, |_| None, |_| None);
         let mut now = Now {
             mono: Mono::default(),
             wall: pointsman_base::Timestamp::UNIX_EPOCH,
@@ -55,8 +55,8 @@ fn skipped_assessments_change_nothing() {
             let took = Duration::from_millis(1);
 
             // What time alone decides is decided at the next tick.
-            senses.settle(now.mono);
-            senses.sample(
+            health_tracker.settle(now.mono);
+            health_tracker.sample(
                 &Sample {
                     check,
                     finding,
@@ -67,9 +67,9 @@ fn skipped_assessments_change_nothing() {
                 },
                 now,
             );
-            if !senses.has_news() {
+            if !health_tracker.has_news() {
                 quiet += 1;
-                let mut eager = senses.clone();
+                let mut eager = health_tracker.clone();
                 eager.stale = config.regions.ids().collect();
                 assert!(
                     eager.settle(now.mono) == (false, Vec::new()),
@@ -79,22 +79,22 @@ fn skipped_assessments_change_nothing() {
                 assert!(turns.regions.is_empty(), "{:?}", turns.regions);
                 assert_eq!(
                     eager.spans.values().collect::<Vec<_>>(),
-                    senses.spans.values().collect::<Vec<_>>()
+                    health_tracker.spans.values().collect::<Vec<_>>()
                 );
                 continue;
             }
 
             loud += 1;
-            senses.settle(now.mono);
-            senses.turns(&config, now);
+            health_tracker.settle(now.mono);
+            health_tracker.turns(&config, now);
             for (region, spec) in config.regions.iter() {
-                if senses.blinded().is_none() {
-                    let health = assess(&spec.layers, &senses.checks).health;
-                    assert_eq!(senses.regions[region].health(), health);
+                if health_tracker.blinded().is_none() {
+                    let health = assess(&spec.layers, &health_tracker.checks).health;
+                    assert_eq!(health_tracker.regions[region].health(), health);
                 }
                 assert_eq!(
-                    senses.spans[region],
-                    senses.turns_in(&spec.layers, &senses.regions[region])
+                    health_tracker.spans[region],
+                    health_tracker.turns_in(&spec.layers, &health_tracker.regions[region])
                 );
             }
         }
@@ -107,7 +107,7 @@ fn skipped_assessments_change_nothing() {
 #[test]
 fn a_clock_step_withdraws_no_region() {
     let config = config();
-    let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
+    let mut health_tracker = HealthTracker::new(&config, |_| None, |_| None, |_| None);
     let wall = |days: i64, seconds: i64| {
         pointsman_base::Timestamp::from_second(1_700_000_000 + days * 86_400 + seconds)
             .expect("a date")
@@ -127,10 +127,10 @@ fn a_clock_step_withdraws_no_region() {
             replied: false,
             took: Duration::ZERO,
         };
-        senses.sample(&sample, now);
+        health_tracker.sample(&sample, now);
         (
-            senses.checks[CheckId(0)].verdict(),
-            senses.checks[CheckId(0)].reason().to_owned(),
+            health_tracker.checks[CheckId(0)].verdict(),
+            health_tracker.checks[CheckId(0)].reason().to_owned(),
         )
     };
 
@@ -191,7 +191,7 @@ fn a_quorum_probe_that_all_members_deny_counts_as_unknown() {
     )
     .expect("in order")
     .0;
-    let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
+    let mut health_tracker = HealthTracker::new(&config, |_| None, |_| None, |_| None);
     let check = config.checks.id("eu/quorum/kv").expect("it is there");
     let mut second = 0;
     let mut see = |result: LinearizableResult| {
@@ -218,9 +218,9 @@ fn a_quorum_probe_that_all_members_deny_counts_as_unknown() {
             linearizable,
             ..Round::of(GroupId(0), views.collect())
         };
-        senses.round(&config, &round, Default::default(), now);
-        assert_eq!(senses.checks[check].verdict(), Verdict::Pass);
-        senses.unmeasured(&config, check, now.mono)
+        health_tracker.round(&config, &round, Default::default(), now);
+        assert_eq!(health_tracker.checks[check].verdict(), Verdict::Pass);
+        health_tracker.unmeasured(&config, check, now.mono)
     };
 
     let denied = || LinearizableResult::Unmeasured("authentication failed".to_owned());
@@ -276,7 +276,7 @@ fn a_failed_canary_program_counts_only_while_another_region_responds() {
         .unwrap()
         .0;
     let run = |answers: &dyn Fn(u64) -> bool| {
-        let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
+        let mut health_tracker = HealthTracker::new(&config, |_| None, |_| None, |_| None);
         let mut found = Vec::new();
         for second in (100..200).step_by(5) {
             let now = Now {
@@ -289,7 +289,7 @@ fn a_failed_canary_program_counts_only_while_another_region_responds() {
             } else {
                 (false, Finding::Fail("no answer".to_owned()))
             };
-            senses.sample(
+            health_tracker.sample(
                 &Sample {
                     check: tcp,
                     finding,
@@ -307,10 +307,10 @@ fn a_failed_canary_program_counts_only_while_another_region_responds() {
             };
             let views = vec![NodeView::Answered(Facts::Canary(facts))];
             let round = Round::of(GroupId(0), views);
-            senses.round(&config, &round, Default::default(), now);
-            senses.settle(now.mono);
+            health_tracker.round(&config, &round, Default::default(), now);
+            health_tracker.settle(now.mono);
             found.push(
-                senses.groups[GroupId(0)]
+                health_tracker.groups[GroupId(0)]
                     .judgement
                     .as_ref()
                     .unwrap()
@@ -323,7 +323,7 @@ fn a_failed_canary_program_counts_only_while_another_region_responds() {
         (
             found.iter().any(is_lost),
             found.last().is_some_and(is_lost),
-            senses.blinded().is_some(),
+            health_tracker.blinded().is_some(),
         )
     };
 
@@ -363,7 +363,7 @@ fn a_reporter_without_data_does_not_end_blindness() {
     )
     .expect("in order");
     let run = |letters: &[&str]| {
-        let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
+        let mut health_tracker = HealthTracker::new(&config, |_| None, |_| None, |_| None);
         let mut now = Now {
             mono: Mono(Duration::from_secs(100)),
             wall: pointsman_base::Timestamp::UNIX_EPOCH,
@@ -378,7 +378,7 @@ fn a_reporter_without_data_does_not_end_blindness() {
                     _ => Finding::Unknown(String::new()),
                 };
                 let check = CheckId(check as u32);
-                senses.sample(
+                health_tracker.sample(
                     &Sample {
                         check,
                         finding,
@@ -391,8 +391,8 @@ fn a_reporter_without_data_does_not_end_blindness() {
                 );
             }
 
-            senses.settle(now.mono);
-            lost += senses
+            health_tracker.settle(now.mono);
+            lost += health_tracker
                 .turns(&config, now)
                 .regions
                 .iter()
@@ -400,7 +400,7 @@ fn a_reporter_without_data_does_not_end_blindness() {
                 .count();
         }
 
-        (senses.self_check.blind().is_some(), lost)
+        (health_tracker.self_check.blind().is_some(), lost)
     };
 
     let mut letters = vec!["pp", "pp", "ff", "ff", "ff"];
@@ -461,7 +461,7 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
 
     let run = |is_dead: &dyn Fn(usize, usize) -> bool| {
         let mut rng = fastrand::Rng::with_seed(7);
-        let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
+        let mut health_tracker = HealthTracker::new(&config, |_| None, |_| None, |_| None);
         let mut now = Now {
             mono: Mono(Duration::from_secs(100)),
             wall: pointsman_base::Timestamp::UNIX_EPOCH,
@@ -482,7 +482,7 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
                 } else {
                     (Finding::Fail("no answer".to_owned()), STEP * TIMEOUT as u32)
                 };
-                senses.sample(
+                health_tracker.sample(
                     &Sample {
                         check,
                         finding,
@@ -511,9 +511,9 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
             }
 
             let ticks = step % TICK == 0;
-            if ticks || senses.has_news() {
-                senses.settle(now.mono);
-                let turns = senses.turns(&config, now).regions;
+            if ticks || health_tracker.has_news() {
+                health_tracker.settle(now.mono);
+                let turns = health_tracker.turns(&config, now).regions;
                 seen.left.extend(
                     turns
                         .iter()
@@ -521,8 +521,9 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
                         .map(|turn| (turn.region, step)),
                 );
                 seen.news += usize::from(!ticks && step >= IS_DEAD);
-                seen.deaf += usize::from(ticks && step >= IS_DEAD && senses.may_be_cut_off(eu));
-                let failed = senses
+                seen.deaf +=
+                    usize::from(ticks && step >= IS_DEAD && health_tracker.may_be_cut_off(eu));
+                let failed = health_tracker
                     .checks
                     .values()
                     .take(CHECKS)
@@ -531,7 +532,7 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
             }
         }
 
-        seen.blind = senses.self_check.blind().is_some();
+        seen.blind = health_tracker.self_check.blind().is_some();
         seen
     };
 
@@ -587,7 +588,7 @@ fn rounds_with_frozen_majority(names_leader_for: Duration) -> Vec<Duration> {
     let config = parse(&pointsman_base::SourceText::new("c.yaml", text), &around)
         .expect("valid")
         .0;
-    let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
+    let mut health_tracker = HealthTracker::new(&config, |_| None, |_| None, |_| None);
     let second = Duration::from_secs(1);
     let mut starts = vec![Duration::ZERO];
     loop {
@@ -610,8 +611,8 @@ fn rounds_with_frozen_majority(names_leader_for: Duration) -> Vec<Duration> {
             mono: Mono(start + round.took),
             wall: pointsman_base::Timestamp::UNIX_EPOCH,
         };
-        senses.round(&config, &round, Default::default(), now);
-        let verdict = senses.groups[GroupId(0)]
+        health_tracker.round(&config, &round, Default::default(), now);
+        let verdict = health_tracker.groups[GroupId(0)]
             .judgement
             .as_ref()
             .unwrap()
@@ -621,7 +622,7 @@ fn rounds_with_frozen_majority(names_leader_for: Duration) -> Vec<Duration> {
             return starts;
         }
 
-        let asked = senses
+        let asked = health_tracker
             .take_early_probes(&config)
             .into_iter()
             .map(|probe| probe.at.0);
@@ -665,42 +666,43 @@ fn a_retry_waits_for_a_recovering_alternative_within_the_detection_bound() {
     let config = parse(&pointsman_base::SourceText::new("c.yaml", text), &around)
         .expect("valid")
         .0;
-    let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
+    let mut health_tracker = HealthTracker::new(&config, |_| None, |_| None, |_| None);
     let at = |millis| Mono(Duration::from_millis(millis));
-    let see = |senses: &mut HealthTracker, check, finding: fn(String) -> Finding, millis| {
-        let check = CheckId(check);
-        let finding = finding(String::new());
-        let sample = Sample {
-            check,
-            finding,
-            heard: true,
-            dated: false,
-            replied: false,
-            took: Duration::ZERO,
+    let see =
+        |health_tracker: &mut HealthTracker, check, finding: fn(String) -> Finding, millis| {
+            let check = CheckId(check);
+            let finding = finding(String::new());
+            let sample = Sample {
+                check,
+                finding,
+                heard: true,
+                dated: false,
+                replied: false,
+                took: Duration::ZERO,
+            };
+            health_tracker.sample(
+                &sample,
+                Now {
+                    mono: at(millis),
+                    wall: pointsman_base::Timestamp::UNIX_EPOCH,
+                },
+            );
         };
-        senses.sample(
-            &sample,
-            Now {
-                mono: at(millis),
-                wall: pointsman_base::Timestamp::UNIX_EPOCH,
-            },
-        );
-    };
 
-    let asked = |senses: &mut HealthTracker| -> Vec<Mono> {
-        senses
+    let asked = |health_tracker: &mut HealthTracker| -> Vec<Mono> {
+        health_tracker
             .take_early_probes(&config)
             .iter()
             .map(|probe| probe.at)
             .collect()
     };
 
-    see(&mut senses, 0, Finding::Fail, 0);
-    see(&mut senses, 1, Finding::Pass, 0);
-    senses.hint(&config, pointsman_check::Hint::Check(CheckId(1)), at(4_000));
-    assert_eq!(asked(&mut senses), [at(4_000), at(4_900)]);
+    see(&mut health_tracker, 0, Finding::Fail, 0);
+    see(&mut health_tracker, 1, Finding::Pass, 0);
+    health_tracker.hint(&config, pointsman_check::Hint::Check(CheckId(1)), at(4_000));
+    assert_eq!(asked(&mut health_tracker), [at(4_000), at(4_900)]);
 
     // The regular probe comes first. Its retry is late by a twentieth of the interval at most.
-    see(&mut senses, 1, Finding::Fail, 4_100);
-    assert_eq!(asked(&mut senses), [at(4_650)]);
+    see(&mut health_tracker, 1, Finding::Fail, 4_100);
+    assert_eq!(asked(&mut health_tracker), [at(4_650)]);
 }

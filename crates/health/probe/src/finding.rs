@@ -7,7 +7,7 @@ use pointsman_io::{Failure, FailureClass};
 /// clients of the service get it too. (Voters of a cluster are judged more cautiously.)
 pub(super) fn finding(failure: Failure) -> Finding {
     match failure.class {
-        FailureClass::Refused | FailureClass::Silent | FailureClass::Rubbish => {
+        FailureClass::Refused | FailureClass::Silent | FailureClass::Malformed => {
             Finding::Fail(failure.description)
         }
         FailureClass::Denied | FailureClass::Unmeasured => Finding::Unknown(failure.description),

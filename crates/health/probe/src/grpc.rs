@@ -171,11 +171,11 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_read_and_rubbish_is_not() {
+    fn answers_are_read_and_malformed_is_not() {
         assert_eq!(serving(&[0, 0, 0, 0, 2, 8, 1]), Some(1));
         assert_eq!(serving(&[0, 0, 0, 0, 0]), Some(0));
         assert_eq!(serving(&[0, 0, 0, 0, 3, 8, 0x80, 1]), Some(128));
-        for rubbish in [
+        for malformed in [
             &b""[..],
             &[0, 0, 0, 0],
             &[1, 0, 0, 0, 2, 8, 1],
@@ -188,7 +188,7 @@ mod tests {
             ],
             b"HTTP/1.1 200 OK",
         ] {
-            assert_eq!(serving(rubbish), None, "{rubbish:?}");
+            assert_eq!(serving(malformed), None, "{malformed:?}");
         }
     }
 }

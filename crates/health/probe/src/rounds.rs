@@ -87,7 +87,7 @@ impl Silence {
     /// The view of a member that has timed out repeatedly, most recently within the last `timeout`.
     fn known(&self, now: Mono, timeout: Duration) -> Option<NodeView> {
         let (ended, description) = self.last.as_ref()?;
-        if (self.timeouts < TIMEOUTS_MIN) {
+        if self.timeouts < TIMEOUTS_MIN {
             return None;
         }
         (self.is_probed || now.since(*ended) <= timeout)

@@ -53,7 +53,7 @@ async fn judge(net: &Net, check: &TlsCheck, contact: &mut Contact) -> Result<Fin
     let chain = session.peer_certificates().unwrap_or_default();
     let end = chain.first().and_then(|leaf| not_after(leaf));
     let Some(end) = end else {
-        return Err(Failure::rubbish(format!(
+        return Err(Failure::malformed(format!(
             "{} shows a certificate whose expiry date cannot be read",
             check.address
         )));

@@ -177,7 +177,7 @@ async fn play(
     let region = |name: &'static str, health: Health| {
         move |daemon: &Daemon| {
             let id = daemon.setup().config.regions.id(name);
-            id.is_some_and(|id| daemon.senses().regions[id].health() == health)
+            id.is_some_and(|id| daemon.health_tracker().regions[id].health() == health)
         }
     };
     until(

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use pointsman_base::Index as _;
-use pointsman_decide::{Forecast, GuardObjection};
+use pointsman_decide::{Forecast, GuardBlocker};
 use serde::{Deserialize, Serialize};
 
 use super::answers::{AnswerChange, Answers, differences};
@@ -21,7 +21,7 @@ pub struct Preview {
     /// Why the order would be refused; `None` if it would be accepted.
     pub refusal: Option<String>,
     /// The guards that object. Their flags override a refusal; without guards, nothing does.
-    pub guards: Vec<GuardObjection>,
+    pub guards: Vec<GuardBlocker>,
     /// Effects other than answers.
     pub notes: Vec<String>,
     /// The first changes. If guards refuse the order, these are the changes with their flags.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use pointsman_base::{Index as _, listed};
 use pointsman_decide::{Outlook, Setup, TrafficConditions};
-use pointsman_policy::Home;
+use pointsman_policy::Assignment;
 use serde::{Deserialize, Serialize};
 
 /// A service that stays, because `dial` would refuse the move that its new policy asks for.
@@ -22,19 +22,19 @@ pub(crate) fn changes(old: &Setup, new: &Setup, conditions: &TrafficConditions) 
     let outlook = Outlook::new(&new.config, conditions, None);
     let staying = new.config.services.iter().filter_map(|(id, service)| {
         let trees = new.audiences[id.position()].trees();
-        let home = outlook.stays_in(id, trees)?;
-        let preferred = Home::of(trees, &new.config.regions);
+        let assignment = outlook.stays_in(id, trees)?;
+        let preferred = Assignment::of(trees, &new.config.regions);
         let before = service
             .names
             .iter()
             .find_map(|(name, _)| old.service_of(name))?;
-        (Home::of(
+        (Assignment::of(
             old.audiences[before.position()].trees(),
             &old.config.regions,
         ) != preferred)
             .then(|| Staying {
                 service: new.config.services.name(id).to_string(),
-                regions: home.regions(),
+                regions: assignment.regions(),
                 preferred: preferred.regions(),
             })
     });

@@ -493,18 +493,18 @@ impl Simulation {
             }
         }
 
-        let aftermath = self.sites[site].daemon.aftermath(now);
-        let events = aftermath
+        let deferred_effects = self.sites[site].daemon.deferred_effects(now);
+        let events = deferred_effects
             .events
             .into_iter()
             .map(|event| Happening::Event(Box::new(event)));
-        let replies = aftermath
+        let replies = deferred_effects
             .replies
             .into_iter()
             .map(|(_, reply)| Happening::Reply(reply));
         self.happenings
             .extend(events.chain(replies).map(|happening| (site, happening)));
-        for notice in aftermath.notices {
+        for notice in deferred_effects.notices {
             let Op::Notify(op) = &notice.op else { continue };
             let channel = op.channel.clone();
             let message = op.message.clone();
@@ -520,18 +520,21 @@ impl Simulation {
                 .push((site, Happening::Notice { channel, message }));
         }
 
-        if let Some(write) = aftermath.write {
+        if let Some(write) = deferred_effects.write {
             self.plan(site, now.mono + SYNC_TAKES, Due::Stored(write));
         }
 
-        if let Some((work, session)) = aftermath.shared.zip(self.sites[site].session.as_mut()) {
+        if let Some((work, session)) = deferred_effects
+            .shared
+            .zip(self.sites[site].session.as_mut())
+        {
             session.work(work, now.mono);
             if self.serve_session(site) {
                 self.plan(site, now.mono + INSTANT, Due::Wake);
             }
         }
 
-        if let Some(wake) = aftermath.wake {
+        if let Some(wake) = deferred_effects.wake {
             let at = wake.max(now.mono + INSTANT);
             let mut then = self.queue.range((at, 0)..=(at, u64::MAX));
             if !then.any(|(_, (owner, due))| *owner == site && matches!(due, Due::Wake | Due::Tick))

@@ -1,6 +1,6 @@
 //! Decides what a service answers, from health, dials and its policy.
 
-pub(crate) mod home;
+pub(crate) mod assignment;
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -10,8 +10,8 @@ use pointsman_config::{AllDown, Failback, Region, Service, SwitchedBy};
 
 use super::choice::{PolicyOutcome, Rule, StickyPick};
 use super::{
-    Choice, Eligibility, Grade, Home, Isolation, Membership, Pick, SPILL_ROUND, Serving, Steer,
-    Tree,
+    Assignment, Choice, Eligibility, Grade, Isolation, Membership, Pick, SPILL_ROUND, Serving,
+    Steer, Tree,
 };
 use crate::ramp::step_span;
 
@@ -27,7 +27,7 @@ pub struct Scene<'a> {
     /// The shares that a workflow or an operator has set; `None` if none were.
     pub dial: Option<&'a Dial>,
     /// Where a service without a dial stays, although its policy prefers other regions.
-    pub stays_in: Option<&'a Home>,
+    pub stays_in: Option<&'a Assignment>,
     /// What the service answered last.
     pub serving: Serving<'a>,
     /// A workflow will dial this service, and not sooner than this.

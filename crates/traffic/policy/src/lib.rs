@@ -35,7 +35,7 @@ mod tree;
 mod unmatched_rules;
 
 pub use choice::{Choice, Pick, PolicyOutcome, Rule, StickyPick};
-pub use choose::home::Home;
+pub use choose::assignment::Assignment;
 pub use choose::{Dial, Scene, choose, has_records, initial, last_resort};
 pub use client_classes::{Audience, UNKNOWN};
 pub use drain_target::DrainTarget;

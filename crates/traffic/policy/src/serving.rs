@@ -29,7 +29,7 @@ impl Serving<'_> {
             Self::Choice(choice) => choice
                 .outcome(class as u16)
                 .is_some_and(|outcome| binds(outcome) && outcome.pick.has(region)),
-            Self::Before(Placement(homes)) => homes
+            Self::Before(Placement(assignments)) => assignments
                 .get(&home(tree))
                 .map_or_else(|| self.answers(region), |own| own.contains(&region)),
         }
@@ -39,9 +39,9 @@ impl Serving<'_> {
     pub fn answers(&self, region: RegionId) -> bool {
         match self {
             Self::Choice(choice) => choice.has(region),
-            Self::Before(Placement(homes)) => {
-                homes.values().any(|regions| regions.contains(&region))
-            }
+            Self::Before(Placement(assignments)) => assignments
+                .values()
+                .any(|regions| regions.contains(&region)),
         }
     }
 }
@@ -93,9 +93,11 @@ impl Placement {
 }
 
 impl FromIterator<(Option<RegionId>, Vec<RegionId>)> for Placement {
-    fn from_iter<I: IntoIterator<Item = (Option<RegionId>, Vec<RegionId>)>>(homes: I) -> Self {
+    fn from_iter<I: IntoIterator<Item = (Option<RegionId>, Vec<RegionId>)>>(
+        assignments: I,
+    ) -> Self {
         let mut placement = Self::default();
-        homes
+        assignments
             .into_iter()
             .for_each(|(home, regions)| placement.0.entry(home).or_default().extend(regions));
         placement

@@ -82,19 +82,19 @@ impl Countdowns {
     }
 
     /// Makes an operator's plan wait for longer TTLs before it fences, if clients gain from that.
-    pub fn prepare(config: &Config, senses: &HealthTracker, plan: &mut Plan) {
+    pub fn prepare(config: &Config, health_tracker: &HealthTracker, plan: &mut Plan) {
         if plan.dialled().any(|service| counts_down(config, service))
-            && !has_outage(config, senses, plan)
+            && !has_outage(config, health_tracker, plan)
         {
             plan.add_ttl_waits();
         }
     }
 
     /// Until when a plan should wait before it fences.
-    pub fn wait_ends(&self, config: &Config, senses: &HealthTracker, plan: &Plan) -> Mono {
+    pub fn wait_ends(&self, config: &Config, health_tracker: &HealthTracker, plan: &Plan) -> Mono {
         // The move would otherwise replace a writer that is only restarting, and lose commits that
         // a trigger would keep.
-        if databases(config, senses, plan).any(may_be_restarting) {
+        if databases(config, health_tracker, plan).any(may_be_restarting) {
             return Mono(Duration::MAX);
         }
 
@@ -102,7 +102,7 @@ impl Countdowns {
             .dialled()
             .filter_map(|service| Some(self.0.get(service)?.caches_expire));
         match ends.max() {
-            Some(end) if !has_outage(config, senses, plan) => end,
+            Some(end) if !has_outage(config, health_tracker, plan) => end,
             _ => Default::default(),
         }
     }
@@ -142,25 +142,26 @@ fn counts_down(config: &Config, service: &str) -> bool {
 
 /// Whether the source region has failed, or a database has no writer. A wait would prolong that
 /// outage.
-fn has_outage(config: &Config, senses: &HealthTracker, plan: &Plan) -> bool {
+fn has_outage(config: &Config, health_tracker: &HealthTracker, plan: &Plan) -> bool {
     let source = config
         .regions
         .id(&plan.deactivate)
-        .and_then(|id| senses.regions[id].known_health());
-    let mut rounds = databases(config, senses, plan).filter_map(|group| group.round.as_ref());
+        .and_then(|id| health_tracker.regions[id].known_health());
+    let mut rounds =
+        databases(config, health_tracker, plan).filter_map(|group| group.round.as_ref());
     source.is_some_and(Health::is_bad) || rounds.any(lacks_writer)
 }
 
 fn databases<'a>(
     config: &'a Config,
-    senses: &'a HealthTracker,
+    health_tracker: &'a HealthTracker,
     plan: &'a Plan,
 ) -> impl Iterator<Item = &'a GroupState> {
     let groups = plan
         .clusters()
         .filter_map(|name| config.clusters.get(name))
         .flat_map(|it| &it.groups);
-    groups.map(|group| &senses.groups[*group])
+    groups.map(|group| &health_tracker.groups[*group])
 }
 
 fn lacks_writer(round: &Round) -> bool {

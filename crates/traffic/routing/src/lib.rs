@@ -22,7 +22,7 @@ pub use refusals::Refusals;
 pub use setup::returns::return_triggers;
 pub use setup::{Declared, Setup, Sources, Unguarded, digest, in_place_of_refused};
 pub use traffic::{
-    HomeCondition, MovedServices, Outlook, Outside, PlaceCondition, RegionCondition,
+    AssignmentCondition, MovedServices, Outlook, Outside, PlaceCondition, RegionCondition,
     ServiceCondition, ServiceMemory, Shortcoming, Shortcomings, StoredAbsence, Traffic,
     TrafficConditions, places_of,
 };

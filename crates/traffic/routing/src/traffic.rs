@@ -18,7 +18,7 @@ use pointsman_base::{
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_policy::DrainTarget;
 use pointsman_policy::{
-    Allowance, Audience, Choice, Dial, Duty, Eligibility, EndpointReadiness, Home, Isolation,
+    Allowance, Assignment, Audience, Choice, Dial, Duty, Eligibility, EndpointReadiness, Isolation,
     Membership, Note, OutageState, Override, OverrideKind, Progress, Reason, Rule, Scene, Steer,
     describe_rule, last_resort, reasons,
 };
@@ -26,7 +26,7 @@ use pointsman_region::Fault;
 use pointsman_workflow::Departures;
 
 pub use self::conditions::{
-    HomeCondition, PlaceCondition, RegionCondition, ServiceCondition, StoredAbsence,
+    AssignmentCondition, PlaceCondition, RegionCondition, ServiceCondition, StoredAbsence,
     TrafficConditions,
 };
 pub use self::outlook::Outlook;
@@ -117,7 +117,7 @@ pub struct Outside {
     /// See [`Scene::isolation`].
     pub isolated: BTreeMap<ServiceId, Isolation>,
     /// Services that do not follow their changed policy, and where they stay.
-    pub staying: BTreeMap<ServiceId, Home>,
+    pub staying: BTreeMap<ServiceId, Assignment>,
     /// Regions that owe an obligation, and must not serve.
     pub quarantined: BTreeSet<RegionId>,
     /// Regions that owe the fence of a database, and must not serve its users.
@@ -206,11 +206,11 @@ impl Traffic {
         &mut self,
         config: &Config,
         audiences: &[Arc<Audience>],
-        senses: &HealthTracker,
+        health_tracker: &HealthTracker,
         outside: &Outside,
         now: Now,
     ) -> MovedServices {
-        let unchanged = !self.update_eligibility(config, senses, outside);
+        let unchanged = !self.update_eligibility(config, health_tracker, outside);
         let dialled = std::mem::take(&mut self.dialled);
 
         // If nothing but time has passed, only failbacks, ramps and spill can change anything.
@@ -314,11 +314,11 @@ impl Traffic {
     fn eligibility(
         &self,
         config: &Config,
-        senses: &HealthTracker,
+        health_tracker: &HealthTracker,
         outside: &Outside,
         region: RegionId,
     ) -> Eligibility {
-        let state = &senses.regions[region];
+        let state = &health_tracker.regions[region];
         let order = self.overrides.get(&region).map(|order| order.kind);
         Eligibility {
             known: state.known_health(),
@@ -328,13 +328,13 @@ impl Traffic {
             held: order == Some(OverrideKind::Hold),
             quarantined: outside.quarantined.contains(&region),
             fault: if state.known_health().is_some_and(Health::is_bad) {
-                senses.fault(&config.regions[region].layers)
+                health_tracker.fault(&config.regions[region].layers)
             } else {
                 Fault::None
             },
             pool_grade: None,
             readiness: EndpointReadiness::Ready,
-            could_change_in: senses.could_change_in(region),
+            could_change_in: health_tracker.could_change_in(region),
         }
     }
 
@@ -750,7 +750,7 @@ impl Traffic {
     pub fn explain(
         &self,
         config: &Config,
-        senses: &HealthTracker,
+        health_tracker: &HealthTracker,
         service: ServiceId,
         audience: &Audience,
         class: u16,
@@ -822,7 +822,7 @@ impl Traffic {
                 reason.grade = Some(scene.grade(*region).as_str().to_owned());
             }
 
-            let Some(place) = senses.places.get(&(service, *region)) else {
+            let Some(place) = health_tracker.places.get(&(service, *region)) else {
                 continue;
             };
 

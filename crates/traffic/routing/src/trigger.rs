@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn stays_blocked_while_there_is_an_objection() {
+    fn stays_blocked_while_there_is_an_blocker() {
         let mut bench = Bench::new();
         let against = |_: &Bench| Some("the store fails".to_owned());
         assert_eq!(bench.run_if("hnnnn", against), ".hhbb");
@@ -493,7 +493,7 @@ store: {embedded: {path: state}}
     #[test]
     fn a_region_may_be_recovering_while_new_results_contradict_its_loss() {
         let config = config();
-        let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
+        let mut health_tracker = HealthTracker::new(&config, |_| None, |_| None, |_| None);
         let mut now = Now {
             mono: Mono(100 * SECOND),
             wall: Timestamp::UNIX_EPOCH,
@@ -509,7 +509,7 @@ store: {embedded: {path: state}}
                         'f' => Finding::Fail(description),
                         _ => Finding::Unknown(description),
                     };
-                    senses.sample(
+                    health_tracker.sample(
                         &Sample {
                             check: CheckId(0),
                             finding,
@@ -521,10 +521,10 @@ store: {embedded: {path: state}}
                         now,
                     );
                     assert!(
-                        !senses.may_be_recovering(&config, None, RegionId(1)),
+                        !health_tracker.may_be_recovering(&config, None, RegionId(1)),
                         "nothing was heard of the other region"
                     );
-                    if senses.may_be_recovering(&config, None, REGION) {
+                    if health_tracker.may_be_recovering(&config, None, REGION) {
                         'm'
                     } else {
                         '.'

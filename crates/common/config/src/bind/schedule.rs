@@ -358,8 +358,8 @@ mod tests {
             parse_jitter("250ms"),
             Some(Jitter::Span(Duration::from_millis(250)))
         );
-        for rubbish in ["5", "%", ".5%", "1.25%", "-5%", "five", "99999%"] {
-            assert_eq!(parse_jitter(rubbish), None, "{rubbish}");
+        for malformed in ["5", "%", ".5%", "1.25%", "-5%", "five", "99999%"] {
+            assert_eq!(parse_jitter(malformed), None, "{malformed}");
         }
 
         assert_eq!(

@@ -113,7 +113,7 @@ where
             first_at.get_or_insert_with(|| Clock.mono());
             while is_worth_parsing(&heard, seen) {
                 match parse(&heard) {
-                    Err(error) => return Err(rubbish(to, &error)),
+                    Err(error) => return Err(malformed(to, &error)),
                     Ok(None) => break,
                     // An interim response, such as 103, precedes the answer (RFC 9110 §15.2).
                     Ok(Some((head, end))) if is_interim(head.answer.status) => {
@@ -204,10 +204,10 @@ fn is_interim(status: StatusCode) -> bool {
     status.is_informational() && status != StatusCode::SWITCHING_PROTOCOLS
 }
 
-fn rubbish(peer: &HostPort, error: &httparse::Error) -> Failure {
+fn malformed(peer: &HostPort, error: &httparse::Error) -> Failure {
     match error {
         httparse::Error::TooManyHeaders => too_long(peer),
-        _ => Failure::rubbish(format!("{peer} does not speak HTTP: {error}")),
+        _ => Failure::malformed(format!("{peer} does not speak HTTP: {error}")),
     }
 }
 
@@ -279,13 +279,13 @@ mod tests {
             ),
             (&HeaderValue::from_static("/here"), 2)
         );
-        for rubbish in [
+        for malformed in [
             "SSH-2.0-x\r\n",
             "HTTP/2 200 OK\r\n",
             "HTTP/1.1 20 OK\r\n",
             "HTTP/1.1 000 No\r\n\r\n",
         ] {
-            assert!(parse(rubbish.as_bytes()).is_err(), "{rubbish}");
+            assert!(parse(malformed.as_bytes()).is_err(), "{malformed}");
         }
     }
 

@@ -88,7 +88,7 @@ pub async fn whole_exchange(
     let stream = Box::pin(contact.secure_for(&trust, name, to, stream, offered)).await?;
     let agreed = stream.get_ref().1.alpn_protocol() == Some(H2);
     match request.version {
-        HttpVersion::V2 if !agreed => Err(Failure::rubbish(format!(
+        HttpVersion::V2 if !agreed => Err(Failure::malformed(format!(
             "{to} does not offer HTTP/2 (ALPN)"
         ))),
         _ if agreed => Box::pin(over_h2(contact, stream, to, &request, offer)).await,
@@ -275,7 +275,7 @@ fn failure_of(error: &hyper::Error, peer: &HostPort, heard: bool, what: &str) ->
     }
 
     if error.is_parse() {
-        return Failure::rubbish(format!(
+        return Failure::malformed(format!(
             "{peer} does not speak {what}: {}",
             causes::innermost(error)
         ));
@@ -285,7 +285,7 @@ fn failure_of(error: &hyper::Error, peer: &HostPort, heard: bool, what: &str) ->
     if let Some(h2) = causes::find::<h2::Error>(error) {
         return match h2.get_io() {
             Some(io) => Failure::of_talk(io, peer, heard),
-            None => Failure::rubbish(format!(
+            None => Failure::malformed(format!(
                 "{peer} aborts the connection, or does not speak {what}: {h2}"
             )),
         };
@@ -301,7 +301,7 @@ fn failure_of(error: &hyper::Error, peer: &HostPort, heard: bool, what: &str) ->
     if !closed {
         Failure::of_talk(error, peer, heard)
     } else if heard {
-        Failure::rubbish(format!("{peer} broke off in the middle of its answer"))
+        Failure::malformed(format!("{peer} broke off in the middle of its answer"))
     } else {
         Failure::refused(format!("{peer} closed the connection without an answer"))
     }

@@ -99,7 +99,7 @@ pub struct Exchange {
 }
 
 pub(super) fn too_long(peer: &HostPort) -> Failure {
-    Failure::rubbish(format!(
+    Failure::malformed(format!(
         "{peer} answers with a header of more than {HEADER_BYTES_MAX} bytes or {LINES_MAX} lines"
     ))
 }

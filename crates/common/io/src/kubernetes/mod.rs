@@ -149,7 +149,7 @@ impl Api {
     fn parse(&self, body: &[u8]) -> Result<Value, ApiError> {
         let host = self.server.host_str().unwrap_or_default();
         let invalid =
-            |_| Failure::rubbish(format!("{host} does not answer like Kubernetes")).into();
+            |_| Failure::malformed(format!("{host} does not answer like Kubernetes")).into();
         serde_json::from_slice(body).map_err(invalid)
     }
 

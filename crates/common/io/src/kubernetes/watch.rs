@@ -72,7 +72,7 @@ fn with_query(path: &str, pairs: &[(&str, &str)]) -> String {
 }
 
 fn invalid(path: &str) -> ApiError {
-    Failure::rubbish(format!(
+    Failure::malformed(format!(
         "the response for {path} is not that of a Kubernetes API"
     ))
     .into()

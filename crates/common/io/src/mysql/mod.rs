@@ -184,7 +184,7 @@ impl Session {
         if let Some(trust) = &trusted {
             if greeting.flags & SSL == 0 {
                 let description = format!("{} does not offer TLS", login.address);
-                return Err(Failure::rubbish(description).into());
+                return Err(Failure::malformed(description).into());
             }
 
             flags |= SSL;
@@ -378,7 +378,7 @@ impl Session {
                 _ if rows.len() == ROWS_MAX => {
                     let description =
                         format!("{} answers with more than {ROWS_MAX} rows", self.address);
-                    return Err(Failure::rubbish(description).into());
+                    return Err(Failure::malformed(description).into());
                 }
                 _ => rows.push(row(&packet, columns).ok_or_else(|| self.invalid_response())?),
             }
@@ -430,7 +430,7 @@ impl Session {
 
     /// The failure for an answer that is not MySQL's protocol.
     fn invalid_response(&self) -> MysqlFailure {
-        Failure::rubbish(format!(
+        Failure::malformed(format!(
             "{} does not answer like a MySQL server",
             self.address
         ))
@@ -478,7 +478,7 @@ fn classify_query(code: u16, description: String) -> Failure {
         1044 | 1045 | 1142 | 1143 | 1203 | 1226 | 1227 => Failure::denied(description),
         // Interrupted, killed, or stopped by a timeout of the server.
         1205 | 1317 | 1927 | 3024 => Failure::silent(description),
-        _ => Failure::rubbish(description),
+        _ => Failure::malformed(description),
     }
 }
 

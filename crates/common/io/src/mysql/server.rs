@@ -173,7 +173,7 @@ impl Session {
         let replication = self.named(contact, replication).await?;
         let variables = self.named(contact, variables).await?;
         let invalid_response = || {
-            Failure::rubbish(format!(
+            Failure::malformed(format!(
                 "{} does not report GTIDs as MySQL or MariaDB do",
                 self.address
             ))

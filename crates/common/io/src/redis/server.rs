@@ -271,7 +271,7 @@ impl Session {
 
         let info = Info::new(info);
         if let Some(why) = info.unsupported() {
-            return Err(Failure::rubbish(format!("{peer} {why}")));
+            return Err(Failure::malformed(format!("{peer} {why}")));
         }
 
         self.accepted(RECORD, libraries)?;

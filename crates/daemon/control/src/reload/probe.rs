@@ -136,7 +136,7 @@ async fn group(net: Net, config: Arc<Config>, id: GroupId) -> Option<String> {
             NodeView::Refused(why)
             | NodeView::Silent(why)
             | NodeView::Denied(why)
-            | NodeView::Rubbish(why)
+            | NodeView::Malformed(why)
             | NodeView::Unmeasured(why) => Some(format!(
                 "warning: {} of `{}` cannot be checked: {why}",
                 member.endpoint,

@@ -191,7 +191,7 @@ impl Control {
                 self.daemon.geo_in_trouble(why);
             }
             ControlMessage::Upgrade(wait, reply) => self.upgrade(wait, reply),
-            ControlMessage::UpgradeObstacle(reply) => drop(reply.send(self.shown_obstacle())),
+            ControlMessage::UpgradeBlocker(reply) => drop(reply.send(self.shown_blocker())),
             ControlMessage::Established => {
                 self.daemon.established();
                 // systemd has ignored this process so far.

@@ -58,8 +58,8 @@ impl Control {
             self.log_gap();
         }
 
-        let aftermath = self.daemon.aftermath(now);
-        for event in aftermath.events {
+        let deferred_effects = self.daemon.deferred_effects(now);
+        for event in deferred_effects.events {
             event_log::log(&event);
             telemetry::event(&event);
             if let Some(listener) = &self.listener {
@@ -67,7 +67,7 @@ impl Control {
             }
         }
 
-        for over in aftermath.settled {
+        for over in deferred_effects.settled {
             telemetry::execution_over(&over.workflow, over.state);
             info!(
                 target: LOG_TARGET,
@@ -80,25 +80,25 @@ impl Control {
             );
         }
 
-        for notice in aftermath.notices {
+        for notice in deferred_effects.notices {
             self.notices.send(notice, &self.daemon.setup().config);
         }
 
-        if let Some(write) = aftermath.write {
+        if let Some(write) = deferred_effects.write {
             self.write(write);
         }
-        if let Some(work) = aftermath.shared {
+        if let Some(work) = deferred_effects.shared {
             self.share(work);
         }
 
-        for (order, reply) in aftermath.replies {
+        for (order, reply) in deferred_effects.replies {
             if let Some(client) = self.replies.remove(&order) {
                 // An error means that the client has gone; the order stays in force.
                 let _ = client.send(reply);
             }
         }
 
-        self.wake = aftermath.wake;
+        self.wake = deferred_effects.wake;
     }
 
     fn perform(&mut self, call: Call) {

@@ -32,7 +32,7 @@ impl Control {
             return;
         }
 
-        let first_round = self.daemon.senses().first_round_over();
+        let first_round = self.daemon.health_tracker().first_round_over();
         let patience = if self.daemon.is_catching_up() {
             CATCH_UP_MAX
         } else {

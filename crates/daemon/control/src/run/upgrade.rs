@@ -25,7 +25,7 @@ use super::{
     Service, TICK,
 };
 use crate::handle::ControlMessage;
-use crate::pending_upgrade::{Action, UPGRADE_WAIT_MAX, UpgradeObstacle, Waiting};
+use crate::pending_upgrade::{Action, UPGRADE_WAIT_MAX, UpgradeBlocker, Waiting};
 
 /// Time that a successor has to read and compile everything, signatures included.
 const PREPARE_WAIT: Duration = Duration::from_secs(120);
@@ -126,10 +126,10 @@ impl Control {
             return fail_upgrade("the command that requested it has ended", upgrade.reply);
         }
 
-        let obstacle = self.obstacle();
+        let blocker = self.blocker();
         match (
-            upgrade.waiting.action(obstacle.as_ref(), Clock.mono()),
-            obstacle,
+            upgrade.waiting.action(blocker.as_ref(), Clock.mono()),
+            blocker,
         ) {
             (Action::HandOver, _) => {
                 let Some(successor) = upgrade.successor else {
@@ -148,8 +148,8 @@ impl Control {
                 self.successor = Some((successor, upgrade.reply));
                 return self.begin_to_stop();
             }
-            (Action::Refuse, Some(obstacle)) => {
-                return fail_upgrade(&obstacle.refusal(upgrade.wait), upgrade.reply);
+            (Action::Refuse, Some(blocker)) => {
+                return fail_upgrade(&blocker.refusal(upgrade.wait), upgrade.reply);
             }
             (Action::Replace, _) => {
                 // Dropping a successor waits for the end of its process.
@@ -158,11 +158,11 @@ impl Control {
                 upgrade.waiting.outdated = false;
                 self.start_successor();
             }
-            (_, Some(obstacle @ UpgradeObstacle::Stages(_))) if !upgrade.has_waited => {
+            (_, Some(blocker @ UpgradeBlocker::Stages(_))) if !upgrade.has_waited => {
                 info!(
                     target: LOG_TARGET,
                     event = "daemon.upgrade_waiting",
-                    "the upgrade waits for {obstacle}"
+                    "the upgrade waits for {blocker}"
                 );
                 upgrade.has_waited = true;
             }
@@ -172,19 +172,19 @@ impl Control {
         self.upgrade = Some(upgrade);
     }
 
-    fn obstacle(&self) -> Option<UpgradeObstacle> {
-        UpgradeObstacle::of_stages(self.calls.running_stages()).or_else(|| {
+    fn blocker(&self) -> Option<UpgradeBlocker> {
+        UpgradeBlocker::of_stages(self.calls.running_stages()).or_else(|| {
             // Without an open execution no write is about a stage, so a failing store does not
             // prevent an upgrade.
             let is_open = || !self.daemon.executions(Clock.now(), 0).is_empty();
-            (!self.daemon.is_settled() && is_open()).then_some(UpgradeObstacle::UnfinishedWrite)
+            (!self.daemon.is_settled() && is_open()).then_some(UpgradeBlocker::UnfinishedWrite)
         })
     }
 
     /// What the requested upgrade waits for; `None` if there is no such upgrade, or nothing is in
     /// its way.
-    pub(super) fn shown_obstacle(&self) -> Option<UpgradeObstacle> {
-        self.upgrade.as_ref().and_then(|_| self.obstacle())
+    pub(super) fn shown_blocker(&self) -> Option<UpgradeBlocker> {
+        self.upgrade.as_ref().and_then(|_| self.blocker())
     }
 
     /// Closes the store and lets the successor open it. Until the successor serves, this process
@@ -336,7 +336,7 @@ impl Control {
             }
             ControlMessage::Upgrade(_, reply) => drop(reply.send(Err(busy()))),
             ControlMessage::Reconfigure(.., reply) => drop(reply.send(Err(busy()))),
-            ControlMessage::UpgradeObstacle(reply) => drop(reply.send(None)),
+            ControlMessage::UpgradeBlocker(reply) => drop(reply.send(None)),
             // `false` leaves the old geo databases or objects; the sender tries again later.
             ControlMessage::Relocate(_, _, reply) | ControlMessage::Redeclare(_, _, reply) => {
                 let _ = reply.send(false);

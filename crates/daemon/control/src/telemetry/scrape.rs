@@ -38,8 +38,8 @@ pub fn refresh(daemon: &Daemon, running: &Running) {
         .next()
         .is_none()));
     gauge!("pointsman_serving").set(bit(running.serving));
-    gauge!("pointsman_blind").set(bit(daemon.senses().self_check.blind().is_some()));
-    gauge!("pointsman_silences_waiting").set(daemon.senses().waiting() as f64);
+    gauge!("pointsman_blind").set(bit(daemon.health_tracker().self_check.blind().is_some()));
+    gauge!("pointsman_silences_waiting").set(daemon.health_tracker().waiting() as f64);
     gauge!("pointsman_table_generation").set(daemon.generation().0 as f64);
     gauge!("pointsman_automation_enabled").set(bit(daemon.situation().automation().enabled));
     gauge!("pointsman_roles_armed").set(bit(daemon.arming().disarmed().is_none()));
@@ -154,7 +154,7 @@ fn geo(daemon: &Daemon) {
 fn regions(daemon: &Daemon, config: &Config) {
     for (region, duty) in daemon.traffic().duties(config).iter() {
         let name = &**config.regions.name(region);
-        let state = &daemon.senses().regions[region];
+        let state = &daemon.health_tracker().regions[region];
         for health in Health::ALL {
             set(
                 "pointsman_region_health",
@@ -182,7 +182,7 @@ fn regions(daemon: &Daemon, config: &Config) {
 }
 
 fn places(daemon: &Daemon, config: &Config) {
-    for ((service, region), state) in &daemon.senses().places {
+    for ((service, region), state) in &daemon.health_tracker().places {
         let service = &**config.services.name(*service);
         let region = &**config.regions.name(*region);
         for health in Health::ALL {
@@ -212,7 +212,7 @@ fn checks(daemon: &Daemon, config: &Config, running: &Running) {
             &[("check", name)],
             spec.monitoring_only,
         );
-        let state = &daemon.senses().checks[id];
+        let state = &daemon.health_tracker().checks[id];
         for verdict in Verdict::ALL {
             set(
                 "pointsman_check_verdict",
@@ -221,7 +221,9 @@ fn checks(daemon: &Daemon, config: &Config, running: &Running) {
             );
         }
 
-        let unknown = daemon.senses().unmeasured(config, id, running.now.mono);
+        let unknown = daemon
+            .health_tracker()
+            .unmeasured(config, id, running.now.mono);
         let unknown = unknown.map(|(span, _)| span).unwrap_or_default();
         let intervals = unknown.as_secs_f64() / spec.schedule.interval.as_secs_f64();
         gauge!("pointsman_check_unknown_intervals", "check" => name.to_owned()).set(intervals);
@@ -231,7 +233,7 @@ fn checks(daemon: &Daemon, config: &Config, running: &Running) {
 fn groups(daemon: &Daemon, config: &Config) {
     for id in config.groups.ids() {
         let name = &**config.groups.name(id);
-        let Some((judgement, _)) = &daemon.senses().groups[id].judgement else {
+        let Some((judgement, _)) = &daemon.health_tracker().groups[id].judgement else {
             continue;
         };
 
@@ -277,7 +279,7 @@ fn groups(daemon: &Daemon, config: &Config) {
             .lag()
             .is_some()
         {
-            let lags = &daemon.senses().groups[id].lags;
+            let lags = &daemon.health_tracker().groups[id].lags;
             for region in config.groups[id]
                 .members
                 .iter()

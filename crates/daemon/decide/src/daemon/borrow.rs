@@ -5,7 +5,7 @@ macro_rules! situation {
     ($daemon:ident) => {
         crate::Situation {
             setup: &$daemon.setup,
-            senses: &$daemon.senses,
+            health_tracker: &$daemon.health_tracker,
             traffic: &$daemon.traffic,
             readings: &$daemon.readings,
             engine: &$daemon.engine,
@@ -39,7 +39,7 @@ macro_rules! edit_traffic {
         let mut editor = crate::traffic::editor::TrafficEditor {
             setup: &$daemon.setup,
             outside: &$daemon.outside,
-            senses: &$daemon.senses,
+            health_tracker: &$daemon.health_tracker,
             traffic: &mut $daemon.traffic,
             writers: &mut $daemon.writers,
             off: &mut $daemon.off,

@@ -12,7 +12,7 @@ use pointsman_sites::Sites;
 use pointsman_store_protocol::{SharedWork, StateKey};
 use pointsman_workflow::{Call, EngineAction, Op};
 
-use crate::daemon::{Aftermath, Daemon, Effects, ROUNDS_MAX};
+use crate::daemon::{Daemon, DeferredEffects, Effects, ROUNDS_MAX};
 use crate::databases::{AlertKind, add_rejoins};
 use crate::events::Event;
 use crate::situation::load::DrainInputs;
@@ -27,7 +27,7 @@ use crate::zones::updates::INLINE_NAMES_MAX;
 
 impl Daemon {
     /// Decides for all inputs since the last conclusion. The caller carries out the effects first,
-    /// because clients wait for the table, and then calls [`Daemon::aftermath`]. The head of
+    /// because clients wait for the table, and then calls [`Daemon::deferred_effects`]. The head of
     /// `daemon.rs` gives the whole order of calls.
     pub fn conclude(&mut self, now: Now) -> Effects {
         let mut effects = Effects {
@@ -76,11 +76,11 @@ impl Daemon {
         self.emit(outputs);
         let facts = (&self.reported, &self.triggers, &self.evacuations);
         let (notices, has_changed) =
-            self.impediments
+            self.site_blockers
                 .review(situation!(self), facts, &self.notices, now);
         self.emit(notices);
         if has_changed {
-            self.impediments.keep(&mut self.storage);
+            self.site_blockers.keep(&mut self.storage);
         }
 
         if let Some(rehearsed) = &self.reported.rehearsed {
@@ -124,12 +124,12 @@ impl Daemon {
             self.events.extend(events);
         }
 
-        effects.early_probes = self.senses.take_early_probes(&self.setup.config);
+        effects.early_probes = self.health_tracker.take_early_probes(&self.setup.config);
         effects
     }
 
-    /// Returns what happened since the last aftermath, and what must be written.
-    pub fn aftermath(&mut self, now: Now) -> Aftermath {
+    /// Returns what happened since the last call of `deferred_effects`, and what must be written.
+    pub fn deferred_effects(&mut self, now: Now) -> DeferredEffects {
         let moved = std::mem::take(&mut self.moved);
         for id in moved.places.iter() {
             edit_traffic!(self, keep_service(id));
@@ -144,7 +144,7 @@ impl Daemon {
         self.report_duties();
         let Self {
             setup,
-            senses,
+            health_tracker,
             traffic,
             engine,
             readings,
@@ -154,7 +154,7 @@ impl Daemon {
         self.drains.measure_drains(
             &DrainInputs {
                 setup,
-                senses,
+                health_tracker,
                 traffic,
                 engine,
             },
@@ -186,7 +186,7 @@ impl Daemon {
 
         let wake = self.wake(now);
         let settled = std::mem::take(&mut self.settled);
-        Aftermath {
+        DeferredEffects {
             events,
             write,
             replies,
@@ -201,7 +201,7 @@ impl Daemon {
         self.traffic.step(
             &self.setup.config,
             &self.setup.audiences,
-            &self.senses,
+            &self.health_tracker,
             &self.outside,
             now,
         )
@@ -209,11 +209,11 @@ impl Daemon {
 
     fn flips(&mut self, now: Now) {
         let config = Arc::clone(&self.setup.config);
-        let (turned, changes) = self.senses.settle(now.mono);
+        let (turned, changes) = self.health_tracker.settle(now.mono);
         self.events
-            .extend(report_changes(&self.setup, &self.senses, changes));
+            .extend(report_changes(&self.setup, &self.health_tracker, changes));
         if turned {
-            let blind = self.senses.self_check.blind();
+            let blind = self.health_tracker.self_check.blind();
             let description = blind.map_or_else(
                 || "enough targets respond again".to_owned(),
                 |blind| blind.description.clone(),
@@ -225,13 +225,13 @@ impl Daemon {
         let sites = self.storage.sites();
         let passed = LazyCell::new(|| sites.map(Sites::first_passes).unwrap_or_default());
         let probation = self
-            .senses
+            .health_tracker
             .review_probation(&move |check| passed.contains(&check));
         if let Some(probation) = probation {
             self.storage.put_local(Probation::KEY, probation);
         }
 
-        let turns = self.senses.turns(&config, now);
+        let turns = self.health_tracker.turns(&config, now);
         for flip in turns.regions {
             let region = config.regions.name(flip.region).to_string();
             self.tell_engine(&flip);
@@ -250,14 +250,16 @@ impl Daemon {
 
         for (id, members) in turns.pools {
             let pool = config.pools.name(id).to_string();
-            self.storage.keep_pool(&config, &self.senses, &pool);
+            self.storage.keep_pool(&config, &self.health_tracker, &pool);
             if members.is_empty() {
                 continue;
             }
 
             self.events.push(Event::Pool {
                 pool,
-                description: self.senses.describe_pool_change(&config, id, &members),
+                description: self
+                    .health_tracker
+                    .describe_pool_change(&config, id, &members),
             });
         }
 
@@ -271,7 +273,7 @@ impl Daemon {
             });
         }
 
-        for (place, state) in &self.senses.places {
+        for (place, state) in &self.health_tracker.places {
             let kept = self.kept_places.entry(*place).or_default();
             if let Some(known) = state
                 .known()
@@ -286,7 +288,7 @@ impl Daemon {
         }
 
         for region in config.regions.ids() {
-            let known = self.senses.regions[region].known();
+            let known = self.health_tracker.regions[region].known();
             let differs = differs(known, self.kept[region].as_ref());
             if differs && let Some(known) = known {
                 self.storage
@@ -332,26 +334,27 @@ impl Daemon {
             .chain(sharers_ahead(&self.setup, &self.engine));
         self.outside.dialling = self.countdowns.step(config, &self.traffic, ahead, now);
         self.engine.time_ttl_waits(now, |plan| {
-            self.countdowns.wait_ends(config, &self.senses, plan)
+            self.countdowns
+                .wait_ends(config, &self.health_tracker, plan)
         });
         self.outside.lacks_orders = self.storage.lacks_orders();
 
-        if !self.outside.lacks_orders && self.homes.review(&self.setup, &mut self.storage) {
-            self.outside.staying = self.homes.staying();
+        if !self.outside.lacks_orders && self.assignments.review(&self.setup, &mut self.storage) {
+            self.outside.staying = self.assignments.staying();
         }
     }
 
     /// Allows or refuses the moves that changed policies ask for. Returns whether it has judged
     /// any.
     fn judge_moves(&mut self, now: Now) -> bool {
-        let verdicts = self.homes.verdicts(self.situation(), now);
+        let verdicts = self.assignments.verdicts(self.situation(), now);
         for (service, entry) in &verdicts {
-            self.homes
+            self.assignments
                 .settle(&self.setup.config, *service, entry, &mut self.storage);
         }
 
         if !verdicts.is_empty() {
-            self.outside.staying = self.homes.staying();
+            self.outside.staying = self.assignments.staying();
         }
 
         !verdicts.is_empty()
@@ -583,7 +586,7 @@ impl Daemon {
     }
 
     /// Records what the last conclusion has changed. Call it after the table is published and
-    /// before [`Daemon::aftermath`], with the time of the conclusion.
+    /// before [`Daemon::deferred_effects`], with the time of the conclusion.
     pub fn record_answers(&mut self, now: Now) {
         if self.storage.storeless().is_some() {
             return;
@@ -603,7 +606,7 @@ impl Daemon {
 
         if let Some(frame) = self.recorder.frame(Sources {
             setup: &self.setup,
-            senses: &self.senses,
+            health_tracker: &self.health_tracker,
             traffic: &self.traffic,
             aliases: &self.aliases,
             outside: &self.outside,
@@ -615,7 +618,7 @@ impl Daemon {
 
     /// Hands the engine the facts that its executions wait for.
     fn pass_facts_to_engine(&mut self, now: Now) {
-        self.arming.record_serving_regions(&self.senses);
+        self.arming.record_serving_regions(&self.health_tracker);
         if self.engine.needs_observations() {
             let services: Vec<String> = self.engine.dials().map(str::to_owned).collect();
             let seen = self
@@ -656,7 +659,7 @@ impl Daemon {
                 self.site_reporter().report().zip(self.storage.sites_mut())
         {
             let flips = sites.judge_together(&self.setup, report, now);
-            sites.judge_scopes(&self.setup.config, &self.senses, now);
+            sites.judge_scopes(&self.setup.config, &self.health_tracker, now);
             for flip in flips {
                 self.tell_engine(&flip);
             }
@@ -675,7 +678,7 @@ impl Daemon {
         self.publisher
             .zones
             .count_versions(sites, self.updates.newest(), now);
-        self.homes.share(&mut self.storage);
+        self.assignments.share(&mut self.storage);
         if let Some(sites) = self.storage.leader_mut()
             && self.traffic.take_ordered()
         {

@@ -139,14 +139,14 @@ impl Daemon {
 
     /// Processes the result of one check's probe.
     pub fn sample(&mut self, sample: &Sample, now: Now) {
-        let change = self.senses.sample(sample, now);
+        let change = self.health_tracker.sample(sample, now);
         self.events
-            .extend(report_changes(&self.setup, &self.senses, change));
+            .extend(report_changes(&self.setup, &self.health_tracker, change));
     }
 
     /// Asks for early probes of a target that may have failed.
     pub fn hint(&mut self, hint: Hint, now: Now) {
-        self.senses.hint(&self.setup.config, hint, now.mono);
+        self.health_tracker.hint(&self.setup.config, hint, now.mono);
     }
 
     /// Records the load of a region. The next regular conclusion uses it.
@@ -157,7 +157,7 @@ impl Daemon {
     /// Whether results since the last conclusion may change what was decided. If not, the next
     /// conclusion can wait for the next tick or another input.
     pub fn has_news(&self) -> bool {
-        self.senses.has_news()
+        self.health_tracker.has_news()
     }
 
     /// Processes one round of a group of voters.
@@ -183,10 +183,10 @@ impl Daemon {
             .share_rewinds(&mut self.positions, &self.storage, name);
         self.refusals.round(&config, &round, now.mono);
         let needs_heartbeat = config.clusters[cluster].kind.heartbeat().is_some()
-            && (was_stuck || self.senses.groups[group].has_stuck_writer());
+            && (was_stuck || self.health_tracker.groups[group].has_stuck_writer());
 
         // A blind site would wrongly record all nodes as unreachable.
-        if self.senses.self_check.blind().is_none()
+        if self.health_tracker.self_check.blind().is_none()
             && let Some((key, nodes)) = self.nodes.take(&config, &round, needs_heartbeat, now)
         {
             self.storage.put_local(key, nodes);
@@ -194,28 +194,29 @@ impl Daemon {
 
         self.oversight.oversee_round(
             &self.setup,
-            &self.senses,
+            &self.health_tracker,
             self.storage.sites(),
             &mut self.engine,
             &round,
             now,
         );
-        let has_worked = self.senses.groups[group].has_worked();
+        let has_worked = self.health_tracker.groups[group].has_worked();
         let clues = WriterClues {
             was_stuck,
             ..self
                 .oversight
                 .writer_clues(name, has_worked, self.storage.sites())
         };
-        let changes = self.senses.round(&config, &round, clues, now);
-        self.senses.groups[group].round = Some(round);
+        let changes = self.health_tracker.round(&config, &round, clues, now);
+        self.health_tracker.groups[group].round = Some(round);
         self.events
-            .extend(report_changes(&self.setup, &self.senses, changes));
+            .extend(report_changes(&self.setup, &self.health_tracker, changes));
 
         let roles = self.situation().roles(cluster);
         self.writers
             .locate_writer(&self.setup, &mut self.storage, cluster, roles, began, now);
-        if let Some(well) = self.senses.groups[group].take_working_endpoints(&config.groups[group])
+        if let Some(well) =
+            self.health_tracker.groups[group].take_working_endpoints(&config.groups[group])
         {
             self.storage
                 .put_local(StateKey::Group(config.groups.name(group)), &well);
@@ -531,7 +532,7 @@ impl Daemon {
                 }
                 SitesChange::RegionSuspected(name) => {
                     if let Some(region) = self.setup.config.regions.id(&name) {
-                        self.senses
+                        self.health_tracker
                             .suspect_region(&self.setup.config, region, now.mono);
                     }
                 }

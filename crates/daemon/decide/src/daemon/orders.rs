@@ -32,7 +32,7 @@ use crate::workflows::evacuations::Due;
 
 impl Daemon {
     /// Carries out an operator's order, or hands it to the workflow engine or the leader site. The
-    /// reply follows in [`Aftermath::replies`](crate::Aftermath::replies).
+    /// reply follows in [`DeferredEffects::replies`](crate::DeferredEffects::replies).
     ///
     /// # Errors
     /// The order is refused at once.
@@ -603,11 +603,11 @@ impl Daemon {
         given: &str,
         now: Now,
     ) -> Result<Pending, Refused> {
-        let mut objections = self.situation().against_start(&plan, Initiator::Order, now);
+        let mut blockers = self.situation().against_start(&plan, Initiator::Order, now);
 
         // Only drills are refused because of load: a real move must not wait for capacity.
         if let OrderKind::Drill { percent, whole, .. } = order.what {
-            objections.extend(self.situation().against_overload_by_drill(
+            blockers.extend(self.situation().against_overload_by_drill(
                 &plan,
                 (!whole).then_some(percent),
                 now.mono,
@@ -616,7 +616,7 @@ impl Daemon {
 
         let mut why = self
             .situation()
-            .pass(&order.what, objections, &order.reason, now)?;
+            .pass(&order.what, blockers, &order.reason, now)?;
         if !given.is_empty() {
             why.push_str(&format!(" (with {given})"));
         }
@@ -632,7 +632,7 @@ impl Daemon {
                     .order_for_return(plan, (by, returned), &gate, &mut self.rng)
             }
             None => {
-                Countdowns::prepare(&self.setup.config, &self.senses, &mut plan);
+                Countdowns::prepare(&self.setup.config, &self.health_tracker, &mut plan);
                 self.situation().add_incident(&mut plan);
                 if self.planner().is_routine(&plan, &by.who) {
                     plan.mark_routine();

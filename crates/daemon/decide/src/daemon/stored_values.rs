@@ -10,7 +10,7 @@ use pointsman_store_protocol::{Ahead, StateKey};
 use serde::de::DeserializeOwned;
 
 use crate::traffic::anycast::SiteOrder;
-use crate::traffic::policy_change::StoredHome;
+use crate::traffic::policy_change::StoredAssignment;
 use crate::zones::serials::SharedVersion;
 
 /// Checks that this release can read a value. Taking an unreadable value for a missing one would
@@ -31,7 +31,7 @@ pub(crate) fn check_value(
         StateKey::Override(_) | StateKey::Drain(_) => is::<Override>(text),
         StateKey::Service(_) => is::<ServiceMemory>(text),
         StateKey::Dial(_) => is::<StoredDial>(text),
-        StateKey::Home(_) => is::<StoredHome>(text),
+        StateKey::Assignment(_) => is::<StoredAssignment>(text),
         StateKey::Automation => is::<Off>(text),
         StateKey::SiteDrain(_) => is::<SiteOrder>(text),
         StateKey::Ordered(_) => is::<OrderStamp>(text),

@@ -202,7 +202,7 @@ impl<'a> Replication<'a> {
         let is_unmeasured = |at: usize| {
             matches!(
                 self.views[at],
-                NodeView::Denied(_) | NodeView::Rubbish(_) | NodeView::Unmeasured(_)
+                NodeView::Denied(_) | NodeView::Malformed(_) | NodeView::Unmeasured(_)
             )
         };
         let Some(writer) = self.only_writer() else {

@@ -49,7 +49,7 @@ impl Oversight {
     pub(crate) fn oversee_round(
         &mut self,
         setup: &Setup,
-        senses: &HealthTracker,
+        health_tracker: &HealthTracker,
         sites: Option<&Sites>,
         engine: &mut Engine,
         round: &Round,
@@ -63,7 +63,7 @@ impl Oversight {
         };
 
         // A blind site would wrongly record all servers as unreachable.
-        if senses.self_check.blind().is_some() || self.called.contains(name) {
+        if health_tracker.self_check.blind().is_some() || self.called.contains(name) {
             return;
         }
         let Some(news) = database.take_round(round, now.mono) else {
@@ -116,7 +116,7 @@ impl Oversight {
             .is_some_and(|(node, last)| {
                 last.region != node.region && situation.engine.owes_fence(cluster, node)
             });
-        !is_replaced && situation.obstacle_to_heartbeats().is_none()
+        !is_replaced && situation.blocker_to_heartbeats().is_none()
     }
 
     /// Adds the token of its cluster's last promotion to an operation.
@@ -519,7 +519,7 @@ impl Oversight {
 
 impl Situation<'_> {
     /// Why this site commits no heartbeats.
-    pub(crate) fn obstacle_to_heartbeats(&self) -> Option<String> {
+    pub(crate) fn blocker_to_heartbeats(&self) -> Option<String> {
         let sites = self.sites?;
         if sites.cut_off().is_some() || self.storage.lacks_orders() {
             return Some("this site lacks the current shared state".to_owned());

@@ -77,13 +77,13 @@ impl Notices {
                     let attempted = self.pending_of(id).filter(|(_, it)| it.attempts > 0);
                     let attempted =
                         Vec::from_iter(attempted.map(|((_, subject, _), _)| subject.clone()));
-                    let told = self.delivered.entry(id.clone()).or_default();
+                    let notified = self.delivered.entry(id.clone()).or_default();
                     for subject in attempted {
-                        told.entry(subject).or_default();
+                        notified.entry(subject).or_default();
                     }
 
                     if !concerns_people {
-                        told.insert(
+                        notified.insert(
                             OVER.to_owned(),
                             if resolves {
                                 &without_incidents
@@ -94,8 +94,8 @@ impl Notices {
                         );
                     }
 
-                    let told = told.clone();
-                    storage.remember(format!("{KEY}{id}"), Some(&told));
+                    let notified = notified.clone();
+                    storage.remember(format!("{KEY}{id}"), Some(&notified));
                 }
             }
         }
@@ -154,24 +154,28 @@ impl Notices {
 
         let channels = self.audience(setup, execution);
         let message = (execution.clone(), about.clone());
-        let told = self.delivered.entry(execution.clone()).or_default();
+        let notified = self.delivered.entry(execution.clone()).or_default();
 
         // The stage's earlier questions are sent again if they return. Their keys stay, to resolve
         // their incidents.
         let asking = stage_of_question(about);
-        for (_, channels) in told
+        for (_, channels) in notified
             .iter_mut()
             .filter(|(it, _)| asking.is_some() && stage_of_question(it) == asking)
         {
             channels.remove(channel);
         }
 
-        told.entry(about.clone())
+        notified
+            .entry(about.clone())
             .or_default()
             .insert(channel.clone());
         let key = format!("{KEY}{execution}");
         if self.messages.contains_key(&message) {
-            if told.get(about).is_some_and(|told| channels.is_subset(told)) {
+            if notified
+                .get(about)
+                .is_some_and(|notified| channels.is_subset(notified))
+            {
                 self.messages.remove(&message);
                 self.audiences.remove(execution);
                 self.delivered.remove(execution);
@@ -182,14 +186,18 @@ impl Notices {
             return;
         }
 
-        let traced = setup.config.traces.is_none() || told.contains_key(TRACE);
-        if traced && told.get(OVER).is_some_and(|told| channels.is_subset(told)) {
+        let traced = setup.config.traces.is_none() || notified.contains_key(TRACE);
+        if traced
+            && notified
+                .get(OVER)
+                .is_some_and(|notified| channels.is_subset(notified))
+        {
             // No more messages about this execution will follow.
             self.delivered.remove(execution);
             storage.remember(&key, None::<&()>);
         } else {
-            let told = told.clone();
-            storage.remember(&key, Some(&told));
+            let notified = notified.clone();
+            storage.remember(&key, Some(&notified));
         }
     }
 
@@ -236,7 +244,7 @@ impl Notices {
         wanted
             .extend(own.map(|((of, state), message)| (of.clone(), state.clone(), message.clone())));
         let mut routine = BTreeMap::new();
-        let told: Vec<String> = self
+        let notified: Vec<String> = self
             .delivered
             .keys()
             .filter(|about| leads && !self.is_message(about))
@@ -255,9 +263,9 @@ impl Notices {
             wanted.push((STATE.to_owned(), about, (why.clone(), false)));
         }
 
-        for execution in told
+        for execution in notified
             .into_iter()
-            .filter(|told| told != STATE || disarmed.is_none())
+            .filter(|notified| notified != STATE || disarmed.is_none())
         {
             let is_wanted = collector || !channels.is_empty();
             let view = if is_wanted {

@@ -12,7 +12,7 @@ use pointsman_workflow::{By, DatabaseRole, Op, OrderVerb, Plan, StageView, State
 use serde::{Deserialize, Serialize};
 
 use crate::orders::idempotency::Answers;
-use crate::safety::refusal::Obstacle;
+use crate::safety::refusal::BlockerKind;
 use crate::safety::workflow_start::Initiator;
 use crate::situation::Situation;
 use crate::workflows::evacuations::Evacuations;
@@ -26,7 +26,7 @@ pub struct Forecast {
     /// Why the order would be refused; `None` if it would be accepted.
     pub refusal: Option<String>,
     /// The guards that object to the order.
-    pub guards: Vec<GuardObjection>,
+    pub guards: Vec<GuardBlocker>,
     /// Effects other than answers, for operators.
     pub notes: Vec<String>,
     /// The services that would choose differently, before and after. If only guards refuse the
@@ -36,7 +36,7 @@ pub struct Forecast {
 
 /// Why a guard objects to an order.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct GuardObjection {
+pub struct GuardBlocker {
     /// The command-line flag that overrides the guard.
     pub flag: String,
     /// What the guard has found.
@@ -122,12 +122,12 @@ impl Planner<'_> {
             _ => None,
         };
 
-        let objections = plan.as_ref().map_or_else(
+        let blockers = plan.as_ref().map_or_else(
             || situation.against_order(&order.what, now),
             |plan| situation.against_start(plan, Initiator::Inquiry, now),
         );
         let check = |order: &Order| match plan {
-            Some(_) => situation.pass(&order.what, objections.clone(), &order.reason, now),
+            Some(_) => situation.pass(&order.what, blockers.clone(), &order.reason, now),
             None => situation.validate_order(order, now),
         };
         let what = OrderGuard::ALL
@@ -138,13 +138,13 @@ impl Planner<'_> {
             ..order.clone()
         })?;
         forecast.refusal = check(order).err().map(String::from);
-        for objection in objections {
-            if let Obstacle::Guard(guard) = objection.kind {
+        for blocker in blockers {
+            if let BlockerKind::Guard(guard) = blocker.kind {
                 let flag = guard.flag().to_owned();
                 let overridden = order.with_implied_flags().overrides(guard);
-                forecast.guards.push(GuardObjection {
+                forecast.guards.push(GuardBlocker {
                     flag,
-                    why: objection.why,
+                    why: blocker.why,
                     overridden,
                 });
             }
@@ -171,7 +171,7 @@ impl Planner<'_> {
         let mut moved = traffic.step(
             config,
             audiences,
-            self.situation.senses,
+            self.situation.health_tracker,
             self.situation.outside,
             now,
         );
@@ -182,7 +182,7 @@ impl Planner<'_> {
             moved.extend(&traffic.step(
                 config,
                 audiences,
-                self.situation.senses,
+                self.situation.health_tracker,
                 self.situation.outside,
                 now,
             ));

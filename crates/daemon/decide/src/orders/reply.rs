@@ -13,8 +13,8 @@ use crate::storage::Pending;
 use crate::storage::Storage;
 use crate::storage::update_log::UpdateLog;
 
-/// Identifies an order within this process, until [`Aftermath::replies`](crate::Aftermath::replies)
-/// has its reply.
+/// Identifies an order within this process, until
+/// [`DeferredEffects::replies`](crate::DeferredEffects::replies) has its reply.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct OrderId(u64);
 

@@ -10,11 +10,11 @@ use pointsman_failover::{NeededPromotion, service_against_move, unfit};
 use pointsman_order::{Order, OrderGuard, OrderKind, Refused, RefusedKind, command};
 use pointsman_policy::{OverrideKind, UNKNOWN};
 use pointsman_workflow::{
-    Contradiction, DatabaseRole, Ends, ObligationView, Op, OrderVerb, Plan, StageState, StageView,
-    Subject,
+    Contradiction, DatabaseRole, Direction, ObligationView, Op, OrderVerb, Plan, StageState,
+    StageView, Subject,
 };
 
-use crate::safety::refusal::{Objection, Obstacle};
+use crate::safety::refusal::{BlockerKind, OrderBlocker};
 use crate::situation::Situation;
 
 /// A plan, and which of its stages are still to come.
@@ -54,40 +54,40 @@ impl<'a> Stages<'a> {
 }
 
 impl Situation<'_> {
-    /// Accepts an order if there are no objections, or if it overrides them all. Returns its
+    /// Accepts an order if there are no blockers, or if it overrides them all. Returns its
     /// reason, extended by what it overrides: that is journaled, and shown with the order.
     ///
     /// # Errors
-    /// The objections, and the command that overrides them.
+    /// The blockers, and the command that overrides them.
     pub(crate) fn pass(
         &self,
         what: &OrderKind,
-        objections: Vec<Objection>,
+        blockers: Vec<OrderBlocker>,
         reason: &str,
         now: Now,
     ) -> Result<String, Refused> {
         let mut allowed = what.clone();
         let mut noted = reason.to_owned();
         let mut refused = Vec::new();
-        if let Some(closed) = objections
+        if let Some(closed) = blockers
             .iter()
-            .find(|objection| objection.kind == Obstacle::Closed)
+            .find(|blocker| blocker.kind == BlockerKind::Closed)
         {
             return Err(RefusedKind::Unavailable.because(&closed.why));
         }
 
-        for Objection { why, kind } in objections {
+        for OrderBlocker { why, kind } in blockers {
             match kind {
-                Obstacle::Owed(id) => {
+                BlockerKind::Owed(id) => {
                     let paid = command(&OrderKind::resolve(id), reason, now.wall);
                     return Err(Refused::conflict(format!(
                         "{why}\nonce you have done that, confirm it with:\n  {paid}"
                     )));
                 }
-                Obstacle::Guard(guard) if what.overrides(guard) => {
+                BlockerKind::Guard(guard) if what.overrides(guard) => {
                     noted.push_str(&format!(" ({}: {why})", guard.flag()));
                 }
-                Obstacle::Guard(guard) => {
+                BlockerKind::Guard(guard) => {
                     allowed = allowed.overriding(guard);
                     refused.push(why);
                 }
@@ -108,8 +108,8 @@ impl Situation<'_> {
         }
     }
 
-    /// All objections to an operator's order.
-    pub(crate) fn against_order(&self, what: &OrderKind, now: Now) -> Vec<Objection> {
+    /// All blockers to an operator's order.
+    pub(crate) fn against_order(&self, what: &OrderKind, now: Now) -> Vec<OrderBlocker> {
         self.against(what, now)
             .into_iter()
             .chain(self.against_bypass(what))
@@ -117,7 +117,7 @@ impl Situation<'_> {
     }
 
     /// A dial must not make a move for which an execution still needs an approval.
-    pub(crate) fn against_bypass(&self, what: &OrderKind) -> Option<Objection> {
+    pub(crate) fn against_bypass(&self, what: &OrderKind) -> Option<OrderBlocker> {
         let OrderKind::Dial {
             service: name,
             shares,
@@ -156,7 +156,10 @@ impl Situation<'_> {
             "{id} needs an approval to move {name} to {}, and this dial bypasses it",
             plan.activate
         );
-        Some(Objection::new(Obstacle::Guard(OrderGuard::Unapproved), why))
+        Some(OrderBlocker::new(
+            BlockerKind::Guard(OrderGuard::Unapproved),
+            why,
+        ))
     }
 
     /// Applies that guard alone, for a leader that lacks it.
@@ -170,9 +173,9 @@ impl Situation<'_> {
         .map(drop)
     }
 
-    /// The objections to what an order does to clients and databases.
-    pub(crate) fn against(&self, what: &OrderKind, now: Now) -> Vec<Objection> {
-        let mut objections = match what {
+    /// The blockers to what an order does to clients and databases.
+    pub(crate) fn against(&self, what: &OrderKind, now: Now) -> Vec<OrderBlocker> {
+        let mut blockers = match what {
             OrderKind::Override {
                 region,
                 kind: OverrideKind::Drain,
@@ -182,11 +185,11 @@ impl Situation<'_> {
                 let why = self.traffic.against_drain(
                     &self.setup.config,
                     &self.setup.audiences,
-                    self.senses,
+                    self.health_tracker,
                     target,
                 );
                 Vec::from_iter(
-                    why.map(|why| Objection::new(Obstacle::Guard(OrderGuard::Empty), why)),
+                    why.map(|why| OrderBlocker::new(BlockerKind::Guard(OrderGuard::Empty), why)),
                 )
             }
             OrderKind::Dial {
@@ -218,12 +221,12 @@ impl Situation<'_> {
             | OrderKind::ShareKeys { .. } => Vec::new(),
         };
 
-        objections.dedup();
-        objections
+        blockers.dedup();
+        blockers
     }
 
     /// A drain must leave every service a fit region, and must not overload one.
-    fn against_draining(&self, name: &str, now: Now) -> Vec<Objection> {
+    fn against_draining(&self, name: &str, now: Now) -> Vec<OrderBlocker> {
         let config = &self.setup.config;
         let Some(region) = config.regions.id(name) else {
             return Vec::new();
@@ -241,9 +244,9 @@ impl Situation<'_> {
                 "without {name} there would be no fit region for {}",
                 listed(&emptied)
             );
-            Objection {
+            OrderBlocker {
                 why,
-                kind: Obstacle::Guard(OrderGuard::Empty),
+                kind: BlockerKind::Guard(OrderGuard::Empty),
             }
         });
         emptied
@@ -260,7 +263,7 @@ impl Situation<'_> {
         service: &str,
         shares: &BTreeMap<String, u32>,
         now: Now,
-    ) -> Vec<Objection> {
+    ) -> Vec<OrderBlocker> {
         let config = &self.setup.config;
         let Some(service) = config.services.id(service) else {
             return Vec::new();
@@ -275,13 +278,13 @@ impl Situation<'_> {
             .collect()
     }
 
-    /// The objections to sending a region more clients of a service that a workflow switches.
+    /// The blockers to sending a region more clients of a service that a workflow switches.
     pub(crate) fn against_gain(
         &self,
         service: ServiceId,
         region: RegionId,
         now: Now,
-    ) -> Vec<Objection> {
+    ) -> Vec<OrderBlocker> {
         let standbys = self
             .clusters_of(service)
             .into_iter()
@@ -296,7 +299,7 @@ impl Situation<'_> {
 
     /// Plans are not judged by pools: the servers of a standby region may fail until the plan has
     /// promoted or scaled it.
-    fn short_pool(&self, service: ServiceId, region: RegionId) -> Option<Objection> {
+    fn short_pool(&self, service: ServiceId, region: RegionId) -> Option<OrderBlocker> {
         let config = &self.setup.config;
         let pool = config.services[service].pools.get(&region)?.id;
         self.traffic.pool(pool)?.is_short().then(|| {
@@ -304,7 +307,7 @@ impl Situation<'_> {
             let region = config.regions.name(region);
             let why =
                 format!("the pool {pool} in {region} has fewer usable addresses than `at_least`");
-            Objection::new(Obstacle::Guard(OrderGuard::Unfit), why)
+            OrderBlocker::new(BlockerKind::Guard(OrderGuard::Unfit), why)
         })
     }
 
@@ -314,14 +317,14 @@ impl Situation<'_> {
             .clusters_of(service)
             .into_iter()
             .filter_map(|cluster| self.servers(cluster));
-        (self.senses.regions[region].measured()
+        (self.health_tracker.regions[region].measured()
             || self.setup.config.regions[region].layers.is_empty())
             && self
-                .senses
+                .health_tracker
                 .places
                 .get(&(service, region))
                 .is_none_or(|place| place.measured())
-            && groups.all(|group| self.senses.groups[group].round.is_some())
+            && groups.all(|group| self.health_tracker.groups[group].round.is_some())
     }
 
     /// The regions that would get more of a service's clients by these shares.
@@ -357,17 +360,17 @@ impl Situation<'_> {
             .collect()
     }
 
-    /// The objections to a plan: it moves to a region that is not fit, it dials a service to a
+    /// The blockers to a plan: it moves to a region that is not fit, it dials a service to a
     /// standby that it does not promote, or a stage contradicts its direction.
-    pub(crate) fn against_plan(&self, stages: &Stages<'_>, now: Now) -> Vec<Objection> {
+    pub(crate) fn against_plan(&self, stages: &Stages<'_>, now: Now) -> Vec<OrderBlocker> {
         let config = &self.setup.config;
         let plan = stages.plan;
-        let mut objections = Vec::new();
+        let mut blockers = Vec::new();
 
         // A region that has returned is usually unfit until this very plan has run, and the plan
         // moves nothing there.
         if plan.only_rejoins() || self.setup.return_trigger_of(plan).is_some() {
-            return objections;
+            return blockers;
         }
 
         let promoted = config
@@ -393,22 +396,21 @@ impl Situation<'_> {
             let promotions = self.promotions(here);
             let judge = self.for_targets_of(&plan.workflow);
             let unfit = judge.unfit(region, None, &promotions, now);
-            objections
-                .extend(unfit.or_else(|| judge.against_services(stages, region, &promotions)));
+            blockers.extend(unfit.or_else(|| judge.against_services(stages, region, &promotions)));
         }
 
-        objections.extend(self.dialled_to_standbys(stages));
+        blockers.extend(self.dialled_to_standbys(stages));
         let wrong = plan
             .contradictions(config)
             .into_iter()
             .filter(|wrong| wrong.harms);
         let ahead = wrong.filter(|wrong| !stages.over.contains(&plan.stages[wrong.stage].name));
-        objections.extend(ahead.map(|wrong| Objection {
+        blockers.extend(ahead.map(|wrong| OrderBlocker {
             why: format!("{}: {}", wrong.description, Contradiction::HINT),
-            kind: Obstacle::Guard(OrderGuard::Contradictory),
+            kind: BlockerKind::Guard(OrderGuard::Contradictory),
         }));
-        objections.dedup();
-        objections
+        blockers.dedup();
+        blockers
     }
 
     /// Judges the target by the services' own checks, unless a stage may yet start the services
@@ -418,7 +420,7 @@ impl Situation<'_> {
         stages: &Stages<'_>,
         target: RegionId,
         promotions: &[NeededPromotion],
-    ) -> Option<Objection> {
+    ) -> Option<OrderBlocker> {
         let config = &self.setup.config;
         let plan = stages.plan;
         let mut ahead = plan
@@ -436,20 +438,23 @@ impl Situation<'_> {
             return None;
         }
 
-        let ends = Ends {
+        let direction = Direction {
             activate: target,
             deactivate: config.regions.id(&plan.deactivate)?,
         };
         let services = plan.dialled().filter_map(|name| config.services.id(name));
         let services: Vec<_> = services
-            .map(|id| self.service_health(id, ends, promotions))
+            .map(|id| self.service_health(id, direction, promotions))
             .collect();
         let (service, why) = service_against_move(&services)?;
         let why = format!(
             "{} is not fit to take over: {service} fails there ({why})",
             plan.activate
         );
-        Some(Objection::new(Obstacle::Guard(OrderGuard::Unfit), why))
+        Some(OrderBlocker::new(
+            BlockerKind::Guard(OrderGuard::Unfit),
+            why,
+        ))
     }
 
     /// Where a plan will send clients: each service that it dials, with the region, if only dials
@@ -482,9 +487,9 @@ impl Situation<'_> {
             .collect()
     }
 
-    fn dialled_to_standbys(&self, stages: &Stages<'_>) -> Vec<Objection> {
+    fn dialled_to_standbys(&self, stages: &Stages<'_>) -> Vec<OrderBlocker> {
         let config = &self.setup.config;
-        let mut objections = Vec::new();
+        let mut blockers = Vec::new();
         for (service, name) in self.dialled(stages) {
             let Some(region) = config.regions.id(name) else {
                 continue;
@@ -492,15 +497,15 @@ impl Situation<'_> {
             let others = self.clusters_of(service).into_iter();
             let others =
                 others.filter(|id| stages.promoted(config.clusters.name(*id)) != Some(name));
-            objections.extend(others.filter_map(|cluster| self.standby(cluster, region)));
+            blockers.extend(others.filter_map(|cluster| self.standby(cluster, region)));
         }
 
-        objections
+        blockers
     }
 
-    /// The objections to approving or skipping. An approval sends clients to the target region, and
+    /// The blockers to approving or skipping. An approval sends clients to the target region, and
     /// skipping a promotion may send them to a standby.
-    fn against_steering(&self, of: &Subject, verb: OrderVerb, now: Now) -> Vec<Objection> {
+    fn against_steering(&self, of: &Subject, verb: OrderVerb, now: Now) -> Vec<OrderBlocker> {
         let (Subject::Execution(id) | Subject::Stage { execution: id, .. }) = of else {
             return Vec::new();
         };
@@ -552,7 +557,7 @@ impl Situation<'_> {
                 stages.skipped.insert(stage.clone());
                 stages.over.insert(stage.clone());
                 let mut after = self.dialled_to_standbys(&stages);
-                after.retain(|objection| !before.contains(objection));
+                after.retain(|blocker| !before.contains(blocker));
                 after
             }
             // The engine itself refuses an approval that it has not asked for.
@@ -561,11 +566,11 @@ impl Situation<'_> {
         }
     }
 
-    fn standby(&self, cluster: ClusterId, region: RegionId) -> Option<Objection> {
+    fn standby(&self, cluster: ClusterId, region: RegionId) -> Option<OrderBlocker> {
         let why = self.takes_no_writes(cluster, region)?;
-        Some(Objection {
+        Some(OrderBlocker {
             why,
-            kind: Obstacle::Guard(OrderGuard::Standby),
+            kind: BlockerKind::Guard(OrderGuard::Standby),
         })
     }
 
@@ -577,7 +582,7 @@ impl Situation<'_> {
         service: Option<ServiceId>,
         promotions: &[NeededPromotion],
         now: Now,
-    ) -> Option<Objection> {
+    ) -> Option<OrderBlocker> {
         let config = &self.setup.config;
         let name = config.regions.name(region);
         let eligibility = match service {
@@ -597,9 +602,9 @@ impl Situation<'_> {
             now,
         ) {
             let why = format!("{name} is quarantined until this obligation is met: {what}");
-            return Some(Objection {
+            return Some(OrderBlocker {
                 why,
-                kind: Obstacle::Owed(id),
+                kind: BlockerKind::Owed(id),
             });
         }
 
@@ -612,15 +617,15 @@ impl Situation<'_> {
             return None;
         }
 
-        let place = service.and_then(|service| self.senses.places.get(&(service, region)));
+        let place = service.and_then(|service| self.health_tracker.places.get(&(service, region)));
         let details = match (ordered, place) {
             (Some(verb), _) => verb.to_string(),
             (None, Some(place)) if !place.health().serves() => place.why().to_string(),
             (None, _) => self.agreement().why(region).to_string(),
         };
-        Some(Objection {
+        Some(OrderBlocker {
             why: format!("{why} ({details})"),
-            kind: Obstacle::Guard(OrderGuard::Unfit),
+            kind: BlockerKind::Guard(OrderGuard::Unfit),
         })
     }
 }

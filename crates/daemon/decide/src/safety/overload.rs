@@ -8,7 +8,7 @@ use pointsman_order::OrderGuard;
 use pointsman_policy::OverrideKind;
 use pointsman_workflow::{Op, Plan};
 
-use crate::safety::refusal::{Objection, Obstacle};
+use crate::safety::refusal::{BlockerKind, OrderBlocker};
 use crate::situation::Situation;
 use crate::situation::load::show_load;
 use crate::steering::LossForecast;
@@ -19,7 +19,7 @@ impl Situation<'_> {
         &self,
         region: RegionId,
         now: Mono,
-    ) -> Option<Objection> {
+    ) -> Option<OrderBlocker> {
         let config = &self.setup.config;
         config.regions[region].load.as_ref()?;
         if !self.traffic.answered(config).contains(region) || self.load(region, now) == Some(0.0) {
@@ -48,7 +48,7 @@ impl Situation<'_> {
         if forecast.overloads() {
             let lost = listed(&forecast.lost);
             let to = forecast.describe_destinations();
-            return Some(objection(format!(
+            return Some(blocker(format!(
                 "without {lost} there would be {to}: {}",
                 forecast.verdict()
             )));
@@ -65,7 +65,7 @@ impl Situation<'_> {
         plan: &Plan,
         percent: Option<u32>,
         now: Mono,
-    ) -> Option<Objection> {
+    ) -> Option<OrderBlocker> {
         let regions = &self.setup.config.regions;
         let measured = |name: &str| regions.id(name).filter(|id| regions[*id].load.is_some());
         let from = measured(&plan.deactivate)?;
@@ -102,7 +102,7 @@ impl Situation<'_> {
         (load > capacity).then(|| {
             let load = show_load(load);
             let capacity = show_load(capacity);
-            objection(format!(
+            blocker(format!(
                 "the drill could bring {} to a load of {load}, above its capacity of {capacity}",
                 plan.activate
             ))
@@ -113,13 +113,13 @@ impl Situation<'_> {
         &self,
         regions: impl Iterator<Item = RegionId>,
         now: Mono,
-    ) -> Option<Objection> {
+    ) -> Option<OrderBlocker> {
         let unknown = regions.filter(|id| self.load(*id, now).is_none());
         let unknown: Vec<&str> = unknown
             .map(|id| &**self.setup.config.regions.name(id))
             .collect();
         (!unknown.is_empty()).then(|| {
-            objection(format!(
+            blocker(format!(
                 "the load of {} is not known, so a region may be overloaded",
                 listed(&unknown)
             ))
@@ -133,6 +133,6 @@ impl Situation<'_> {
     }
 }
 
-fn objection(why: String) -> Objection {
-    Objection::new(Obstacle::Guard(OrderGuard::Overloaded), why)
+fn blocker(why: String) -> OrderBlocker {
+    OrderBlocker::new(BlockerKind::Guard(OrderGuard::Overloaded), why)
 }

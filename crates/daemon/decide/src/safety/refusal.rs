@@ -5,14 +5,14 @@ use pointsman_workflow::ObligationId;
 
 /// A reason to refuse an order or a start.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Objection {
+pub(crate) struct OrderBlocker {
     pub(crate) why: String,
-    pub(crate) kind: Obstacle,
+    pub(crate) kind: BlockerKind,
 }
 
-/// The kind of an objection, which determines how it can be overcome.
+/// The kind of a blocker, which determines how it can be overcome.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Obstacle {
+pub(crate) enum BlockerKind {
     /// No workflow can start now, for example because automation is off or the store is lost.
     Closed,
     /// Another execution holds the workflow or one of its databases.
@@ -24,25 +24,25 @@ pub(crate) enum Obstacle {
     Owed(ObligationId),
 }
 
-impl Objection {
-    pub(crate) fn new(kind: Obstacle, why: String) -> Self {
+impl OrderBlocker {
+    pub(crate) fn new(kind: BlockerKind, why: String) -> Self {
         Self { why, kind }
     }
 }
 
-/// The order with the flags that override these objections.
+/// The order with the flags that override these blockers.
 ///
 /// # Errors
 /// An obligation that must be settled first, because no flag overrides it.
 pub(crate) fn overriding_all(
     what: OrderKind,
-    objections: Vec<Objection>,
+    blockers: Vec<OrderBlocker>,
 ) -> Result<OrderKind, ObligationId> {
-    objections
+    blockers
         .into_iter()
-        .try_fold(what, |what, objection| match objection.kind {
-            Obstacle::Guard(guard) => Ok(what.overriding(guard)),
-            Obstacle::Owed(obligation) => Err(obligation),
+        .try_fold(what, |what, blocker| match blocker.kind {
+            BlockerKind::Guard(guard) => Ok(what.overriding(guard)),
+            BlockerKind::Owed(obligation) => Err(obligation),
             _ => Ok(what),
         })
 }

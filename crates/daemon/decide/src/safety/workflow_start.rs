@@ -4,10 +4,10 @@
 
 use pointsman_base::{ClusterId, Now, RegionId};
 use pointsman_failover::{Repair, unfit};
-use pointsman_workflow::{Ends, Gate, Plan, Refusal, Wish, Workflow};
+use pointsman_workflow::{Direction, Gate, Plan, Refusal, RequestedDirection, Workflow};
 
 use crate::safety::harmful_orders::Stages;
-use crate::safety::refusal::{Objection, Obstacle};
+use crate::safety::refusal::{BlockerKind, OrderBlocker};
 use crate::situation::Situation;
 use crate::situation::nodes::facts;
 
@@ -21,14 +21,14 @@ pub(crate) enum Initiator {
 }
 
 impl Situation<'_> {
-    /// All objections to starting a plan now. Changes nothing.
+    /// All blockers to starting a plan now. Changes nothing.
     pub(crate) fn against_start(
         &self,
         plan: &Plan,
         initiator: Initiator,
         now: Now,
-    ) -> Vec<Objection> {
-        let mut objections = self.against_plan(&Stages::of(plan), now);
+    ) -> Vec<OrderBlocker> {
+        let mut blockers = self.against_plan(&Stages::of(plan), now);
         if let Some(site) = self.sites.and_then(|it| it.site_without_cloud_services())
             && plan
                 .stages
@@ -37,7 +37,7 @@ impl Situation<'_> {
         {
             let why =
                 format!("site {site} runs a release without `promote_with`: upgrade or stop it");
-            objections.push(Objection::new(Obstacle::Closed, why));
+            blockers.push(OrderBlocker::new(BlockerKind::Closed, why));
         }
 
         let gate = match (self.gate(), initiator) {
@@ -46,31 +46,31 @@ impl Situation<'_> {
         };
         if let Err(refusal) = self.engine.admits(plan, &gate) {
             let kind = match refusal {
-                Refusal::Owes { obligation, .. } => Obstacle::Owed(obligation),
-                Refusal::Busy { .. } => Obstacle::Busy,
-                _ => Obstacle::Closed,
+                Refusal::Owes { obligation, .. } => BlockerKind::Owed(obligation),
+                Refusal::Busy { .. } => BlockerKind::Busy,
+                _ => BlockerKind::Closed,
             };
-            if !objections.iter().any(|known| known.kind == kind) {
-                objections.push(Objection::new(kind, refusal.to_string()));
+            if !blockers.iter().any(|known| known.kind == kind) {
+                blockers.push(OrderBlocker::new(kind, refusal.to_string()));
             }
         }
 
-        objections
+        blockers
     }
 
     /// Chooses the source and target regions of a workflow. A healthy target is preferred to a
     /// degraded one, and a target for which `may` is true is preferred to both. Among those, one
     /// with all commits of a lost writer comes first.
-    pub(crate) fn ends(
+    pub(crate) fn direction(
         &self,
         workflow: &Workflow,
-        wish: Wish,
+        requested: RequestedDirection,
         may: &dyn Fn(RegionId) -> bool,
-    ) -> Result<Ends, String> {
+    ) -> Result<Direction, String> {
         if let (None, narrowed @ Situation { scope: Some(_), .. }) =
             (self.scope, self.for_targets_of(&workflow.name))
         {
-            return narrowed.ends(workflow, wish, may);
+            return narrowed.direction(workflow, requested, may);
         }
 
         let config = &self.setup.config;
@@ -103,22 +103,30 @@ impl Situation<'_> {
                     .any(|it| self.is_behind(it, region))
         };
 
-        let ends = workflow.ends(config, wish, &|region| healthy(region) && is_best(region));
-        let ends = ends
-            .or_else(|_| workflow.ends(config, wish, &|region| serves(region) && is_best(region)));
-        let ends =
-            ends.or_else(|_| workflow.ends(config, wish, &|region| healthy(region) && may(region)));
-        let ends =
-            ends.or_else(|_| workflow.ends(config, wish, &|region| serves(region) && may(region)));
-        let ends = ends.or_else(|_| workflow.ends(config, wish, &healthy));
-        let ends = ends.or_else(|_| workflow.ends(config, wish, &serves));
-        let ends = ends.or_else(|_| {
-            workflow.ends(config, wish, &|region| {
+        let direction = workflow.direction(config, requested, &|region| {
+            healthy(region) && is_best(region)
+        });
+        let direction = direction.or_else(|_| {
+            workflow.direction(config, requested, &|region| {
+                serves(region) && is_best(region)
+            })
+        });
+        let direction = direction.or_else(|_| {
+            workflow.direction(config, requested, &|region| healthy(region) && may(region))
+        });
+        let direction = direction.or_else(|_| {
+            workflow.direction(config, requested, &|region| serves(region) && may(region))
+        });
+        let direction = direction.or_else(|_| workflow.direction(config, requested, &healthy));
+        let direction = direction.or_else(|_| workflow.direction(config, requested, &serves));
+        let direction = direction.or_else(|_| {
+            workflow.direction(config, requested, &|region| {
                 lacks_only_writer(region) && is_best(region)
             })
         });
-        let ends = ends.or_else(|_| workflow.ends(config, wish, &lacks_only_writer));
-        ends.map_err(|why| why.to_string())
+        let direction =
+            direction.or_else(|_| workflow.direction(config, requested, &lacks_only_writer));
+        direction.map_err(|why| why.to_string())
     }
 
     /// Whether a standby elsewhere has more of a lost writer's log than any that could be promoted
@@ -129,7 +137,7 @@ impl Situation<'_> {
             return false;
         };
 
-        let views = self.senses.groups[group]
+        let views = self.health_tracker.groups[group]
             .round
             .iter()
             .flat_map(|round| &round.views);

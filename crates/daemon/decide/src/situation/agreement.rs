@@ -17,7 +17,7 @@ use crate::situation::Situation;
 pub struct Agreement<'a> {
     config: &'a Config,
     sites: Option<&'a Sites>,
-    senses: &'a HealthTracker,
+    health_tracker: &'a HealthTracker,
     traffic: &'a Traffic,
     outside: &'a Outside,
     scope: Option<ScopeId>,
@@ -29,7 +29,7 @@ impl<'a> Situation<'a> {
         let Self {
             setup,
             sites,
-            senses,
+            health_tracker,
             traffic,
             outside,
             scope,
@@ -38,7 +38,7 @@ impl<'a> Situation<'a> {
         Agreement {
             config: &setup.config,
             sites,
-            senses,
+            health_tracker,
             traffic,
             outside,
             scope,
@@ -73,7 +73,7 @@ impl<'a> Situation<'a> {
 
     /// The health of a region by this site's own checks.
     pub fn seen_here(&self, region: RegionId) -> &'a RegionState {
-        self.senses.state_in(self.scope, region)
+        self.health_tracker.state_in(self.scope, region)
     }
 
     /// The newest flip of a region that a workflow has run for.
@@ -88,7 +88,8 @@ impl<'a> Situation<'a> {
             Some(sites) => sites.agreed(self.scope, region),
             None => Agreed::by_only_site(
                 self.seen_here(region),
-                self.senses.wavers(&self.setup.config, self.scope, region),
+                self.health_tracker
+                    .wavers(&self.setup.config, self.scope, region),
             ),
         }
     }
@@ -124,14 +125,14 @@ impl<'a> Agreement<'a> {
     pub(crate) fn new(
         config: &'a Config,
         sites: Option<&'a Sites>,
-        senses: &'a HealthTracker,
+        health_tracker: &'a HealthTracker,
         traffic: &'a Traffic,
         outside: &'a Outside,
     ) -> Self {
         Self {
             config,
             sites,
-            senses,
+            health_tracker,
             traffic,
             outside,
             scope: None,
@@ -146,20 +147,23 @@ impl<'a> Agreement<'a> {
     pub(crate) fn health(self, region: RegionId) -> Health {
         let health = self.consensus(region).map(|consensus| consensus.health);
         health
-            .or(self.senses.state_in(self.scope, region).known_health())
+            .or(self
+                .health_tracker
+                .state_in(self.scope, region)
+                .known_health())
             .unwrap_or(Health::Unknown)
     }
 
     pub(crate) fn why(self, region: RegionId) -> Why {
         self.consensus(region).map_or_else(
-            || self.senses.state_in(self.scope, region).why(),
+            || self.health_tracker.state_in(self.scope, region).why(),
             |it| it.why.clone(),
         )
     }
 
     /// Whether this site sees a region failing, while most sites see it serving.
     pub fn outvotes_this_site(self, region: RegionId) -> bool {
-        self.senses
+        self.health_tracker
             .state_in(self.scope, region)
             .known_health()
             .is_some_and(Health::is_bad)
@@ -172,7 +176,7 @@ impl<'a> Agreement<'a> {
     pub(crate) fn fitness(self, region: RegionId) -> Option<Eligibility> {
         let mut own = *self.traffic.eligibility_of(region)?;
         if let Some(scope) = self.scope {
-            let state = self.senses.scopes.get(scope, region);
+            let state = self.health_tracker.scopes.get(scope, region);
             own.known = state.known_health();
             own.unmeasured = !state.measured() || state.unknown_since().is_some();
             own.quarantined |= self.config.scopes.all[scope]
@@ -199,7 +203,7 @@ impl<'a> Agreement<'a> {
             return Some(own);
         }
 
-        let place = self.senses.places.get(&(service, region));
+        let place = self.health_tracker.places.get(&(service, region));
         Some(Eligibility {
             known: Some(health).max(place.and_then(|place| place.known_health())),
             unmeasured: place

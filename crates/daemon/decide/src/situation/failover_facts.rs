@@ -12,7 +12,7 @@ use pointsman_failover::{
 use pointsman_region::{RegionState, Why};
 use pointsman_sites::LISTED_MAX;
 use pointsman_workflow::{
-    Call, Cause, DatabaseRole, Ends, NodeRole, Plan, Side, Spec, Workflow, WriterHealth,
+    Call, Cause, DatabaseRole, Direction, NodeRole, Plan, Side, Spec, Workflow, WriterHealth,
 };
 
 use crate::situation::Situation;
@@ -94,7 +94,10 @@ impl<'a> Situation<'a> {
 
     pub(crate) fn writer_health(&self, cluster: &str) -> Option<WriterHealth> {
         let id = self.setup.config.clusters.id(cluster)?;
-        let views = &self.senses.groups[self.servers(id)?].round.as_ref()?.views;
+        let views = &self.health_tracker.groups[self.servers(id)?]
+            .round
+            .as_ref()?
+            .views;
         if views.iter().any(
             |view| matches!(view, NodeView::Answered(Facts::Database(it)) if it.cannot_commit()),
         ) {
@@ -116,7 +119,7 @@ impl<'a> Situation<'a> {
             .clusters
             .id(cluster)
             .and_then(|id| self.servers(id));
-        group.is_some_and(|group| self.senses.groups[group].has_crashing_writer())
+        group.is_some_and(|group| self.health_tracker.groups[group].has_crashing_writer())
     }
 
     /// Whether a region fails only because a writer is certainly lost.
@@ -130,7 +133,7 @@ impl<'a> Situation<'a> {
     /// site's own checks.
     pub(crate) fn lacked_writers(&self, region: RegionId) -> Vec<String> {
         let config = &self.setup.config;
-        let state = &self.senses.regions[region];
+        let state = &self.health_tracker.regions[region];
         if !state.known().is_some_and(|known| known.why.replies) {
             return Vec::new();
         }
@@ -221,7 +224,7 @@ impl<'a> Situation<'a> {
             .map(|known| known.since);
         TargetFailure {
             layers,
-            checks: &self.senses.checks,
+            checks: &self.health_tracker.checks,
             since,
             agreed,
         }
@@ -233,7 +236,8 @@ impl<'a> Situation<'a> {
     ) -> Vec<NeededPromotion> {
         let config = &self.setup.config;
         let loss = |cluster| {
-            self.senses.checks[config.database_check(cluster, self.writer_of(cluster)?)?].loss()
+            self.health_tracker.checks[config.database_check(cluster, self.writer_of(cluster)?)?]
+                .loss()
         };
         let promotion = |cluster| {
             let seen = self.nodes.of(config.clusters.name(cluster));
@@ -254,20 +258,20 @@ impl<'a> Situation<'a> {
     pub(crate) fn service_health(
         &self,
         service: ServiceId,
-        ends: Ends,
+        direction: Direction,
         promotions: &[NeededPromotion],
     ) -> ServiceHealth<'a> {
         let config = &self.setup.config;
         let failure_in_target = || {
             let place = self
-                .senses
+                .health_tracker
                 .places
-                .get(&(service, ends.activate))
+                .get(&(service, direction.activate))
                 .filter(|it| it.health().is_bad())?;
-            let layers = config.services[service].layers.get(&ends.activate)?;
+            let layers = config.services[service].layers.get(&direction.activate)?;
             let is_forced = self
                 .traffic
-                .eligibility_of(ends.activate)
+                .eligibility_of(direction.activate)
                 .is_some_and(|it| it.forced);
             (!is_forced
                 && !self
@@ -278,7 +282,7 @@ impl<'a> Situation<'a> {
 
         ServiceHealth {
             name: config.services.name(service),
-            works_in_source: !self.is_lost(service, ends.deactivate),
+            works_in_source: !self.is_lost(service, direction.deactivate),
             failure_in_target: failure_in_target(),
         }
     }

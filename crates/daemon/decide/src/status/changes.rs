@@ -39,7 +39,7 @@ impl Situation<'_> {
             let audience = &self.setup.audiences[id.position()];
             let (rule, _) = self
                 .traffic
-                .explain(config, self.senses, id, audience, UNKNOWN, now.mono)
+                .explain(config, self.health_tracker, id, audience, UNKNOWN, now.mono)
                 .unwrap_or_default();
             let choice = self.traffic.choice(id);
             ServiceAnswer {
@@ -65,7 +65,7 @@ impl Situation<'_> {
 #[must_use]
 pub(crate) fn report_changes(
     setup: &Setup,
-    senses: &HealthTracker,
+    health_tracker: &HealthTracker,
     changes: impl IntoIterator<Item = HealthChange>,
 ) -> Vec<Event> {
     let mut events = Vec::new();
@@ -78,10 +78,10 @@ pub(crate) fn report_changes(
                 check: config.checks.name(check).to_string(),
                 from,
                 to,
-                reason: senses.checks[check].reason().to_owned(),
+                reason: health_tracker.checks[check].reason().to_owned(),
             },
             HealthChange::Standing { group, from, to } => {
-                let judgement = senses.groups[group]
+                let judgement = health_tracker.groups[group]
                     .judgement
                     .as_ref()
                     .map(|(judgement, _)| judgement);
@@ -90,7 +90,7 @@ pub(crate) fn report_changes(
                     from,
                     to,
                     reason: judgement.map_or(String::new(), |judgement| judgement.reason.clone()),
-                    evidence: senses.evidence(config, group).unwrap_or_default(),
+                    evidence: health_tracker.evidence(config, group).unwrap_or_default(),
                 }
             }
         });

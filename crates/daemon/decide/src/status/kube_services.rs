@@ -46,11 +46,11 @@ impl Situation<'_> {
             let answered = chosen
                 .answerable(service.regions.iter().copied(), &offer)
                 .regions();
-            let obstacles = service.regions.iter().filter_map(|region| {
+            let blockers = service.regions.iter().filter_map(|region| {
                 Some(format!(
                     "{}: {}",
                     name(*region),
-                    self.obstacle(id, *region, has_address(region))?
+                    self.blocker(id, *region, has_address(region))?
                 ))
             });
             let dial = self
@@ -63,7 +63,7 @@ impl Situation<'_> {
             });
             let why = dial
                 .into_iter()
-                .chain(obstacles)
+                .chain(blockers)
                 .chain(geo)
                 .collect::<Vec<_>>()
                 .join("; ");
@@ -91,7 +91,7 @@ impl Situation<'_> {
     }
 
     /// What keeps a region out of a service. The text stays the same as long as the cause does.
-    fn obstacle(&self, service: ServiceId, region: RegionId, has_address: bool) -> Option<String> {
+    fn blocker(&self, service: ServiceId, region: RegionId, has_address: bool) -> Option<String> {
         let place = self.traffic.place_of(service, region)?;
         let health = self
             .traffic

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::situation::Situation;
 use crate::steering::Balancer;
-use crate::traffic::policy_change::Homes;
+use crate::traffic::policy_change::Assignments;
 
 /// What a simulation needs in order to continue from a running daemon. It has no secrets.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -99,7 +99,7 @@ impl MemberState {
             NodeView::Answered(_) => Self::Follows,
             NodeView::Refused(_) => Self::Refused,
             NodeView::Silent(_) => Self::Silent,
-            NodeView::Denied(_) | NodeView::Rubbish(_) | NodeView::Unmeasured(_) => {
+            NodeView::Denied(_) | NodeView::Malformed(_) | NodeView::Unmeasured(_) => {
                 Self::Unmeasured
             }
         }
@@ -107,31 +107,37 @@ impl MemberState {
 }
 
 impl Situation<'_> {
-    pub(crate) fn conditions(&self, homes: &Homes) -> TrafficConditions {
-        let homes = self.home_conditions(homes).homes;
+    pub(crate) fn conditions(&self, assignments: &Assignments) -> TrafficConditions {
+        let assignments = self.home_conditions(assignments).assignments;
         TrafficConditions {
-            homes,
-            ..self.traffic.conditions(&self.setup.config, self.senses)
+            assignments,
+            ..self
+                .traffic
+                .conditions(&self.setup.config, self.health_tracker)
         }
     }
 
-    /// Only [`TrafficConditions::homes`]. The rest takes long to collect.
-    pub(crate) fn home_conditions(&self, homes: &Homes) -> TrafficConditions {
-        let homes = self
+    /// Only [`TrafficConditions::assignments`]. The rest takes long to collect.
+    pub(crate) fn home_conditions(&self, assignments: &Assignments) -> TrafficConditions {
+        let assignments = self
             .traffic
             .stepped()
-            .map(|now| homes.conditions(*self, now));
+            .map(|now| assignments.conditions(*self, now));
         TrafficConditions {
-            homes: homes.unwrap_or_default(),
+            assignments: assignments.unwrap_or_default(),
             ..TrafficConditions::default()
         }
     }
 
     /// The stored state from which a simulated daemon resumes.
-    pub fn present_state(&self, homes: &Homes, balancer: &Balancer) -> BTreeMap<String, Value> {
+    pub fn present_state(
+        &self,
+        assignments: &Assignments,
+        balancer: &Balancer,
+    ) -> BTreeMap<String, Value> {
         let config = &self.setup.config;
         let mut state: BTreeMap<String, Value> =
-            self.writers.state().chain(homes.state()).collect();
+            self.writers.state().chain(assignments.state()).collect();
         let mut put = |key: StateKey<'_>, value: Value| drop(state.insert(key.to_string(), value));
         for id in config.regions.ids() {
             let name = config.regions.name(id);
@@ -141,11 +147,11 @@ impl Situation<'_> {
         }
 
         let regions = self
-            .senses
+            .health_tracker
             .regions
             .iter()
             .filter_map(|(id, it)| Some((config.regions.name(id).to_string(), it.known()?)));
-        for (key, known) in regions.chain(self.senses.scopes.known(config)) {
+        for (key, known) in regions.chain(self.health_tracker.scopes.known(config)) {
             // The journal is not copied, so a stored loss would start its workflows a second time.
             let found = Known {
                 generation: 0,
@@ -159,7 +165,7 @@ impl Situation<'_> {
             );
         }
 
-        for (&(service, region), place) in &self.senses.places {
+        for (&(service, region), place) in &self.health_tracker.places {
             if let Some(known) = place.known() {
                 put(
                     StateKey::Place(&place_name(config, service, region)),
@@ -189,7 +195,7 @@ impl Situation<'_> {
         config.pools.iter().for_each(|(id, it)| {
             put(
                 StateKey::Pool(config.pools.name(id)),
-                json!(self.senses.pool_verdicts(it)),
+                json!(self.health_tracker.pool_verdicts(it)),
             );
         });
         if let Some(balance) = balancer.state() {

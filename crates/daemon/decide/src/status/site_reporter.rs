@@ -31,10 +31,10 @@ impl SiteReporter<'_> {
     fn facts(&self, sites: &Sites) -> LocalFacts {
         let config = &self.situation.setup.config;
         let regions = config.regions.ids().filter_map(|region| {
-            let state = &self.situation.senses.regions[region];
+            let state = &self.situation.health_tracker.regions[region];
             let is_sure = state.measured()
                 && state.unknown_since().is_none()
-                && !self.situation.senses.wavers(config, None, region);
+                && !self.situation.health_tracker.wavers(config, None, region);
             Some((
                 config.regions.name(region).to_string(),
                 Sighting::new(
@@ -55,14 +55,14 @@ impl SiteReporter<'_> {
             serving: self.anycast.is_serving,
             blind: self
                 .situation
-                .senses
+                .health_tracker
                 .self_check
                 .blind()
                 .map(|blind| blind.description.clone()),
-            scopes: ScopeSightings::of(config, self.situation.senses, &regions),
+            scopes: ScopeSightings::of(config, self.situation.health_tracker, &regions),
             regions,
             databases: self.oversight.reported_roles(),
-            first_passes: self.situation.senses.first_passes(),
+            first_passes: self.situation.health_tracker.first_passes(),
             misses_target: self.misses_target(),
             answers: answers.collect(),
             triggers: if sites.leads() {
@@ -130,10 +130,10 @@ impl SiteReporter<'_> {
     /// waits for `time_to_truth` after a writer's crash, and the one that probes last is no worse
     /// than the others.
     fn is_out_of_sight(&self, region: RegionId) -> bool {
-        let senses = self.situation.senses;
-        match senses.regions[region].health() {
+        let health_tracker = self.situation.health_tracker;
+        match health_tracker.regions[region].health() {
             Health::Unknown => {
-                let judgements = senses
+                let judgements = health_tracker
                     .groups
                     .values()
                     .filter_map(|group| group.judgement.as_ref());

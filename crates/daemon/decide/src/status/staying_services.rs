@@ -4,13 +4,13 @@ use pointsman_base::{Now, ServiceId};
 use pointsman_order::{EvenIf, OrderKind, suggested};
 
 use crate::situation::Situation;
-use crate::traffic::policy_change::{Homes, Move, awaits_leader};
+use crate::traffic::policy_change::{Assignments, Move, awaits_leader};
 use crate::view::StayingService;
 
 /// The most services that the status lists. Each needs the plan of a workflow.
 const LISTED_MAX: usize = 20;
 
-impl Homes {
+impl Assignments {
     /// The first services that do not follow their policy.
     pub fn views(&self, view: Situation<'_>, now: Now) -> Vec<StayingService> {
         let config = &*view.setup.config;

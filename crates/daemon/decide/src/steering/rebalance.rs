@@ -28,7 +28,7 @@ impl Balancer {
             setup, readings, ..
         } = situation;
         let mut balancer = self.clone().without_rounds();
-        let is_blind = situation.senses.self_check.blind().is_some();
+        let is_blind = situation.health_tracker.self_check.blind().is_some();
         balancer.step(Inputs {
             setup,
             traffic,
@@ -135,7 +135,7 @@ impl Balancer {
             setup: situation.setup,
             traffic: situation.traffic,
             readings: situation.readings,
-            is_blind: situation.senses.self_check.blind().is_some(),
+            is_blind: situation.health_tracker.self_check.blind().is_some(),
             peers: peers.as_deref(),
             now,
         };

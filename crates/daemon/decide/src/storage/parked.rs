@@ -98,7 +98,7 @@ pub(crate) fn dials_in_force(
 /// Keeps the state of regions and services that a new configuration does not have, as the store
 /// does. If a later configuration brings them back, they must resume from that state.
 pub(crate) fn park(
-    senses: &HealthTracker,
+    health_tracker: &HealthTracker,
     traffic: &Traffic,
     parked: &mut BTreeMap<String, Value>,
     old: &Config,
@@ -115,7 +115,7 @@ pub(crate) fn park(
         if new.regions.id(name).is_some() {
             continue;
         }
-        if let Some(known) = senses.regions[region].known() {
+        if let Some(known) = health_tracker.regions[region].known() {
             park(StateKey::Region(name), serde_json::to_value(known));
         }
 
@@ -127,7 +127,7 @@ pub(crate) fn park(
         }
     }
 
-    for (key, known) in senses
+    for (key, known) in health_tracker
         .scopes
         .known(old)
         .filter(|(key, _)| new.read_health_key(key).is_none())
@@ -135,7 +135,7 @@ pub(crate) fn park(
         park(StateKey::Region(&key), serde_json::to_value(known));
     }
 
-    for (&(service, region), state) in &senses.places {
+    for (&(service, region), state) in &health_tracker.places {
         let place = place_name(old, service, region);
         let stays = !is_unknown_to(new, StateKey::Place(&place));
         if !stays && let Some(known) = state.known() {

@@ -72,7 +72,7 @@ impl Retention {
                 key.strip_prefix(STATE).zip(storage.sites_mut()),
             ) {
                 (None, _) if self.unused.len() < KEYS_MAX => {
-                    drop(self.unused.insert(key, now.wall))
+                    self.unused.insert(key, now.wall);
                 }
                 (since, _) if since.is_none_or(|since| now.wall < *since + KEPT_FOR) => {}
                 (_, Some((shared, sites))) => sites.forget(StateKey::parse(shared)),

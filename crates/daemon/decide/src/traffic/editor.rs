@@ -27,7 +27,7 @@ use crate::storage::Storage;
 pub(crate) struct TrafficEditor<'a> {
     pub(crate) setup: &'a Setup,
     pub(crate) outside: &'a Outside,
-    pub(crate) senses: &'a HealthTracker,
+    pub(crate) health_tracker: &'a HealthTracker,
     pub(crate) traffic: &'a mut Traffic,
     pub(crate) writers: &'a mut Writers,
     pub(crate) off: &'a mut Option<Off>,
@@ -41,7 +41,7 @@ impl TrafficEditor<'_> {
         Agreement::new(
             &self.setup.config,
             self.storage.sites(),
-            self.senses,
+            self.health_tracker,
             self.traffic,
             self.outside,
         )

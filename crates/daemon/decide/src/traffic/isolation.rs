@@ -122,7 +122,7 @@ impl<'a> Partition<'a> {
     fn find(situation: Situation<'a>) -> Option<Self> {
         let config = &situation.setup.config;
         if *situation.storage.knowledge()? == Knowledge::Current
-            || situation.senses.self_check.blind().is_some()
+            || situation.health_tracker.self_check.blind().is_some()
         {
             return None;
         }
@@ -186,7 +186,7 @@ impl<'a> Partition<'a> {
         // Unlike the time of the last response, that of a region's flip is known after a restart
         // too.
         let failed_at = |region: RegionId| {
-            let known = self.situation.senses.regions[region].known()?;
+            let known = self.situation.health_tracker.regions[region].known()?;
             known.health.is_bad().then_some(known.since)
         };
         let newest = silent
@@ -232,14 +232,14 @@ impl<'a> Partition<'a> {
         }
 
         let config = &self.situation.setup.config;
-        let senses = self.situation.senses;
+        let health_tracker = self.situation.health_tracker;
         let own_layers = config.services[service].layers.get(&region);
         let all_layers = own_layers
             .into_iter()
             .chain([&config.regions[region].layers]);
         let mut applications = all_layers.filter_map(|layers| layers.get(&Layer::Service));
         applications.any(|checks| {
-            Tally::of(checks, |id| senses.checks[id].verdict()).verdict() == Verdict::Fail
+            Tally::of(checks, |id| health_tracker.checks[id].verdict()).verdict() == Verdict::Fail
         })
     }
 
@@ -286,7 +286,7 @@ fn lost_databases(situation: Situation<'_>, home: RegionId) -> BTreeSet<ClusterI
 
         let has_failed = check.region == Some(home)
             && check.layer == Layer::Quorum
-            && situation.senses.checks[id].verdict() == Verdict::Fail;
+            && situation.health_tracker.checks[id].verdict() == Verdict::Fail;
         (has_failed
             && situation
                 .writer_of(cluster)
@@ -310,7 +310,7 @@ fn has_lost_writer(situation: Situation<'_>, cluster: ClusterId, home: RegionId)
     if situation.writer_of(cluster) != Some(home) {
         return false;
     }
-    let Some(round) = &situation.senses.groups[group].round else {
+    let Some(round) = &situation.health_tracker.groups[group].round else {
         return false;
     };
 
@@ -325,14 +325,14 @@ fn has_lost_writer(situation: Situation<'_>, cluster: ClusterId, home: RegionId)
             NodeView::Refused(_) | NodeView::Silent(_) => true,
             NodeView::Answered(_)
             | NodeView::Denied(_)
-            | NodeView::Rubbish(_)
+            | NodeView::Malformed(_)
             | NodeView::Unmeasured(_) => false,
         })
 }
 
 fn contact(situation: Situation<'_>, region: RegionId) -> Contact {
     let config = &situation.setup.config;
-    let probes = &situation.senses.self_check;
+    let probes = &situation.health_tracker.self_check;
     let Some(whole) = probes.contact_with(region) else {
         return Contact::NotProbed;
     };

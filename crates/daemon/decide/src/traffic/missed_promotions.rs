@@ -142,7 +142,7 @@ impl Situation<'_> {
                 let members = config.groups[group]
                     .members
                     .iter()
-                    .zip(&self.senses.groups[group].round.as_ref()?.views);
+                    .zip(&self.health_tracker.groups[group].round.as_ref()?.views);
                 let silent = members.filter(|(_, view)| matches!(view, NodeView::Silent(_)));
                 let silent =
                     Vec::from_iter(silent.filter_map(|(member, _)| member.endpoint.address()));

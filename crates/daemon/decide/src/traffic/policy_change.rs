@@ -1,19 +1,20 @@
 //! Keeps a changed policy from making a move that `dial` would refuse.
 //!
-//! The [`Home`] of each service that a workflow switches is stored under its DNS names, so it
+//! The [`Assignment`] of each service that a workflow switches is stored under its DNS names, so it
 //! survives a renaming. A policy with another first choice asks for a move. The service stays until
 //! the guards can judge that move, and they judge it once: otherwise a later change of health would
 //! move the service.
 //!
 //! Sites must not send clients to different writers, and they reload at different times. So the
-//! leader shares its homes, and a site with the same home waits for the leader's verdict.
+//! leader shares its assignments, and a site with the same assignment waits for the leader's
+//! verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{Index as _, Now, ServiceId};
 use pointsman_config::{Config, SwitchedBy};
-use pointsman_policy::Home;
-use pointsman_routing::{HomeCondition, Setup, names_of};
+use pointsman_policy::Assignment;
+use pointsman_routing::{AssignmentCondition, Setup, names_of};
 use pointsman_store_protocol::StateKey;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -21,66 +22,70 @@ use serde_json::Value;
 use crate::situation::Situation;
 use crate::storage::Storage;
 
-/// Homes are shared a few at a time, so that no order waits behind thousands of them.
-const HOMES_PER_WRITE: usize = 32;
+/// Assignments are shared a few at a time, so that no order waits behind thousands of them.
+const ASSIGNMENTS_PER_WRITE: usize = 32;
 
 /// What is stored for one DNS name.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct StoredHome {
-    home: Home,
+pub(crate) struct StoredAssignment {
+    #[serde(rename = "home")]
+    assignment: Assignment,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     refused: Option<RefusedMove>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct RefusedMove {
-    to: Home,
+    to: Assignment,
     why: String,
 }
 
 /// A move that a policy asks for, and that has not happened.
 #[derive(Debug)]
 pub(crate) struct Move {
-    pub from: Home,
-    pub to: Home,
+    pub from: Assignment,
+    pub to: Assignment,
     /// Why the guards have refused it; `None` until they have judged it.
     pub refusal: Option<String>,
 }
 
-/// The homes of all services.
+/// The assignments of all services.
 #[derive(Debug, Default)]
-pub struct Homes {
-    by_name: BTreeMap<String, StoredHome>,
+pub struct Assignments {
+    by_name: BTreeMap<String, StoredAssignment>,
     moves: BTreeMap<ServiceId, Move>,
     /// `moves` belongs to the present setup.
     is_reviewed: bool,
     /// The names that the leader has yet to compare with the shared state.
     unshared: BTreeSet<String>,
-    /// The epoch in which this site has shared its homes last.
+    /// The epoch in which this site has shared its assignments last.
     shared_in: Option<u64>,
 }
 
-impl Homes {
+impl Assignments {
     pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
-        let homes = state
+        let assignments = state
             .iter()
             .filter_map(|(key, value)| match StateKey::parse(key) {
-                StateKey::Home(name) => {
-                    Some((name.to_owned(), StoredHome::deserialize(value).ok()?))
+                StateKey::Assignment(name) => {
+                    Some((name.to_owned(), StoredAssignment::deserialize(value).ok()?))
                 }
                 _ => None,
             });
         Self {
-            by_name: homes.collect(),
+            by_name: assignments.collect(),
             ..Self::default()
         }
     }
 
-    /// The state keys and values from which [`Self::restored`] restores the homes.
+    /// The state keys and values from which [`Self::restored`] restores the assignments.
     pub(crate) fn state(&self) -> impl Iterator<Item = (String, Value)> {
-        self.by_name
-            .iter()
-            .map(|(name, stored)| (StateKey::Home(name).to_string(), serde_json::json!(stored)))
+        self.by_name.iter().map(|(name, stored)| {
+            (
+                StateKey::Assignment(name).to_string(),
+                serde_json::json!(stored),
+            )
+        })
     }
 
     /// Notes that the policies, or the classes of clients, may have changed.
@@ -104,31 +109,37 @@ impl Homes {
                 continue;
             }
 
-            let to = Home::of(setup.audiences[id.position()].trees(), &config.regions);
+            let to = Assignment::of(setup.audiences[id.position()].trees(), &config.regions);
             let stored = self.of(config, id).cloned();
             let stored = stored.or_else(|| {
                 names_of(config, id)
                     .iter()
-                    .find_map(|name| storage.sites()?.value(StateKey::Home(name)))
+                    .find_map(|name| storage.sites()?.value(StateKey::Assignment(name)))
             });
-            let entry = match stored
-                .filter(|it| it.home != to && it.home.is_usable(service, &config.regions))
-            {
-                Some(StoredHome { home, refused }) => {
+            let entry = match stored.filter(|it| {
+                it.assignment != to && it.assignment.is_usable(service, &config.regions)
+            }) {
+                Some(StoredAssignment {
+                    assignment,
+                    refused,
+                }) => {
                     let refused = refused.filter(|refused| refused.to == to);
                     let refusal = refused.as_ref().map(|refused| refused.why.clone());
                     self.moves.insert(
                         id,
                         Move {
-                            from: home.clone(),
+                            from: assignment.clone(),
                             to,
                             refusal,
                         },
                     );
-                    StoredHome { home, refused }
+                    StoredAssignment {
+                        assignment,
+                        refused,
+                    }
                 }
-                None => StoredHome {
-                    home: to,
+                None => StoredAssignment {
+                    assignment: to,
                     refused: None,
                 },
             };
@@ -140,7 +151,11 @@ impl Homes {
     }
 
     /// The new entries of the services whose moves can be judged now.
-    pub(crate) fn verdicts(&self, view: Situation<'_>, now: Now) -> Vec<(ServiceId, StoredHome)> {
+    pub(crate) fn verdicts(
+        &self,
+        view: Situation<'_>,
+        now: Now,
+    ) -> Vec<(ServiceId, StoredAssignment)> {
         let config = &*view.setup.config;
         let verdicts = self
             .open_moves(view)
@@ -148,24 +163,24 @@ impl Homes {
                 let moved = || {
                     Some((
                         id,
-                        StoredHome {
-                            home: to.clone(),
+                        StoredAssignment {
+                            assignment: to.clone(),
                             refused: None,
                         },
                     ))
                 };
 
                 match shared_entry(view, id) {
-                    Some(of_leader) if of_leader.home == *to => return moved(),
+                    Some(of_leader) if of_leader.assignment == *to => return moved(),
                     _ if refusal.is_some() => return None,
-                    Some(StoredHome {
+                    Some(StoredAssignment {
                         refused: Some(refused),
                         ..
                     }) if refused.to == *to => {
                         return Some((
                             id,
-                            StoredHome {
-                                home: from.clone(),
+                            StoredAssignment {
+                                assignment: from.clone(),
                                 refused: Some(refused),
                             },
                         ));
@@ -178,23 +193,23 @@ impl Homes {
                     .gains(from)
                     .filter_map(|name| config.regions.id(name))
                     .collect();
-                let mut objections = gaining
+                let mut blockers = gaining
                     .iter()
                     .flat_map(|region| view.against_gain(id, *region, now));
-                let Some(objection) = objections.next() else {
+                let Some(blocker) = blockers.next() else {
                     return moved();
                 };
 
                 let refused = Some(RefusedMove {
                     to: to.clone(),
-                    why: objection.why,
+                    why: blocker.why,
                 });
                 let is_final = gaining.iter().all(|region| view.has_measured(id, *region));
                 is_final.then(|| {
                     (
                         id,
-                        StoredHome {
-                            home: from.clone(),
+                        StoredAssignment {
+                            assignment: from.clone(),
                             refused,
                         },
                     )
@@ -208,7 +223,7 @@ impl Homes {
         &mut self,
         config: &Config,
         id: ServiceId,
-        entry: &StoredHome,
+        entry: &StoredAssignment,
         storage: &mut Storage,
     ) {
         match entry.refused.as_ref().zip(self.moves.get_mut(&id)) {
@@ -219,7 +234,7 @@ impl Homes {
     }
 
     /// The services that do not follow their policy, and where they stay.
-    pub(crate) fn staying(&self) -> BTreeMap<ServiceId, Home> {
+    pub(crate) fn staying(&self) -> BTreeMap<ServiceId, Assignment> {
         self.moves
             .iter()
             .map(|(id, asked)| (*id, asked.from.clone()))
@@ -233,14 +248,14 @@ impl Homes {
             return;
         };
 
-        while sites.outbox().state().len() < HOMES_PER_WRITE {
+        while sites.outbox().state().len() < ASSIGNMENTS_PER_WRITE {
             if self.shared_in.replace(epoch) != Some(epoch) {
                 self.unshared.extend(self.by_name.keys().cloned());
             }
             let Some(name) = self.unshared.pop_first() else {
                 break;
             };
-            sites.share(StateKey::Home(&name), self.by_name.get(&name));
+            sites.share(StateKey::Assignment(&name), self.by_name.get(&name));
         }
     }
 
@@ -253,7 +268,7 @@ impl Homes {
         moves.filter(move |(id, _)| view.traffic.dial(*id).is_none())
     }
 
-    fn of(&self, config: &Config, id: ServiceId) -> Option<&StoredHome> {
+    fn of(&self, config: &Config, id: ServiceId) -> Option<&StoredAssignment> {
         names_of(config, id)
             .iter()
             .find_map(|name| self.by_name.get(name))
@@ -263,7 +278,7 @@ impl Homes {
         &mut self,
         config: &Config,
         id: ServiceId,
-        entry: Option<&StoredHome>,
+        entry: Option<&StoredAssignment>,
         storage: &mut Storage,
     ) {
         for name in names_of(config, id) {
@@ -271,7 +286,7 @@ impl Homes {
                 continue;
             }
 
-            storage.set_local(StateKey::Home(&name), entry);
+            storage.set_local(StateKey::Assignment(&name), entry);
             match entry {
                 Some(entry) => self.by_name.insert(name.clone(), entry.clone()),
                 None => self.by_name.remove(&name),
@@ -286,7 +301,7 @@ impl Homes {
         &self,
         view: Situation<'_>,
         now: Now,
-    ) -> BTreeMap<String, HomeCondition> {
+    ) -> BTreeMap<String, AssignmentCondition> {
         let config = &*view.setup.config;
         let mut conditions = BTreeMap::new();
 
@@ -322,16 +337,16 @@ impl Homes {
                             standbys.collect::<BTreeMap<_, _>>(),
                         )
                     });
-            let condition = HomeCondition {
-                home: stored.home.clone(),
-                allowed: if awaits_leader(view, id, &stored.home) {
+            let condition = AssignmentCondition {
+                assignment: stored.assignment.clone(),
+                allowed: if awaits_leader(view, id, &stored.assignment) {
                     Vec::new()
                 } else {
                     allowed.clone()
                 },
                 standbys: standbys.clone(),
                 refused: stored.refused.as_ref().map(|refused| refused.to.clone()),
-                shared: shared_entry(view, id).map(|entry| entry.home),
+                shared: shared_entry(view, id).map(|entry| entry.assignment),
             };
             if condition.allowed.len() < config.regions.len() || condition.refused.is_some() {
                 conditions.extend(
@@ -346,13 +361,14 @@ impl Homes {
     }
 }
 
-fn shared_entry(view: Situation<'_>, id: ServiceId) -> Option<StoredHome> {
-    view.sites?
-        .value::<StoredHome>(StateKey::Home(names_of(&view.setup.config, id).first()?))
+fn shared_entry(view: Situation<'_>, id: ServiceId) -> Option<StoredAssignment> {
+    view.sites?.value::<StoredAssignment>(StateKey::Assignment(
+        names_of(&view.setup.config, id).first()?,
+    ))
 }
 
-/// Whether another site decides when a service leaves this home.
-pub(crate) fn awaits_leader(view: Situation<'_>, id: ServiceId, home: &Home) -> bool {
+/// Whether another site decides when a service leaves this assignment.
+pub(crate) fn awaits_leader(view: Situation<'_>, id: ServiceId, assignment: &Assignment) -> bool {
     view.sites.is_some_and(|sites| !sites.leads())
-        && shared_entry(view, id).is_some_and(|it| it.home == *home)
+        && shared_entry(view, id).is_some_and(|it| it.assignment == *assignment)
 }

@@ -14,7 +14,7 @@ use crate::triggers::{Triggers, Watch};
 
 /// Why a trigger does not start its workflow.
 #[derive(Debug)]
-pub enum Hindrance {
+pub enum TriggerBlocker {
     /// The target region is in its cooldown, so an operator must start the workflow.
     Cooldown(String),
     /// An operator must start it for another reason.
@@ -32,13 +32,13 @@ impl Triggers {
     }
 
     /// What keeps the triggers for a region from starting a workflow. The text advises no command.
-    pub fn hindrance(
+    pub fn blocker(
         &self,
         situation: Situation<'_>,
         workflow: usize,
         region: RegionId,
         now: Now,
-    ) -> Option<Hindrance> {
+    ) -> Option<TriggerBlocker> {
         let mut own = self
             .watches_of(workflow)
             .iter()
@@ -51,11 +51,13 @@ impl Triggers {
                 match watch.asks.then(|| self.decide(situation, watch, now).0) {
                     Some(MoveDecision::Ask(FailoverQuestion::Cooldown {
                         target, until, ..
-                    })) => {
-                        Hindrance::Cooldown(format!("{target} is in its cooldown until {until:.0}"))
+                    })) => TriggerBlocker::Cooldown(format!(
+                        "{target} is in its cooldown until {until:.0}"
+                    )),
+                    Some(MoveDecision::Ask(question)) => {
+                        TriggerBlocker::Question(question.to_string())
                     }
-                    Some(MoveDecision::Ask(question)) => Hindrance::Question(question.to_string()),
-                    _ => Hindrance::Blocked(why.clone()),
+                    _ => TriggerBlocker::Blocked(why.clone()),
                 },
             )
         })

@@ -8,13 +8,15 @@ use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_routing::Setup;
 use pointsman_routing::trigger::TriggerState;
 use pointsman_sites::trigger_name;
-use pointsman_workflow::{Approach, Cause, Ends, Engine, Plan, Receipt, Refusal, Wish, Workflow};
+use pointsman_workflow::{
+    Approach, Cause, Direction, Engine, Plan, Receipt, Refusal, RequestedDirection, Workflow,
+};
 
 use super::{NOTIFY_BLOCKED_AFTER, Watch};
 use crate::Event;
 use crate::events::notice::{Notice, Output};
 use crate::safety::harmful_orders::Stages;
-use crate::safety::refusal::Obstacle;
+use crate::safety::refusal::BlockerKind;
 use crate::safety::workflow_start::Initiator;
 use crate::situation::Situation;
 use crate::triggers::Triggers;
@@ -58,13 +60,17 @@ impl Triggers {
         self.unstarted(setup, situation.engine)
             .filter_map(move |watch| {
                 let workflow = &setup.workflows[watch.workflow];
-                let ends = situation
-                    .ends(workflow, Wish::of(watch.trigger(setup)), &|_| true)
+                let direction = situation
+                    .direction(
+                        workflow,
+                        RequestedDirection::of(watch.trigger(setup)),
+                        &|_| true,
+                    )
                     .ok()?;
                 situation
-                    .still_in(workflow, ends.deactivate)
+                    .still_in(workflow, direction.deactivate)
                     .is_none_or(|it| !it.is_empty())
-                    .then_some((workflow, ends.activate))
+                    .then_some((workflow, direction.activate))
             })
     }
 
@@ -100,7 +106,7 @@ impl Triggers {
             return may_start;
         }
 
-        let (decision, ends) = if situation.is_open_question(&self.watches[position], turn) {
+        let (decision, direction) = if situation.is_open_question(&self.watches[position], turn) {
             self.decide(situation, &self.watches[position], now)
         } else if matches!(self.watches[position].state, TriggerState::Left { .. }) {
             // Operators would otherwise hear that the way back is blocked, while a workflow moves
@@ -153,7 +159,8 @@ impl Triggers {
             }
             MoveDecision::Ask(question) => {
                 let workflow = &situation.setup.workflows[watch.workflow];
-                let advice = ends.map(|ends| situation.advice_to_move(workflow, ends, now));
+                let advice =
+                    direction.map(|direction| situation.advice_to_move(workflow, direction, now));
                 watch.asks = true;
                 watch.state.hold(now.mono);
                 watch
@@ -171,7 +178,7 @@ impl Triggers {
         situation: Situation<'a>,
         watch: &Watch,
         now: Now,
-    ) -> (MoveDecision<'a>, Option<Ends>) {
+    ) -> (MoveDecision<'a>, Option<Direction>) {
         let workflow = &situation.setup.workflows[watch.workflow];
 
         // Only the first recovery counts, or a flapping target would delay the failover for ever.
@@ -391,22 +398,22 @@ impl Triggers {
             });
         }
 
-        let (decision, ends) = self.decide(planner.situation, watch, now);
+        let (decision, direction) = self.decide(planner.situation, watch, now);
         if let MoveDecision::Wait(why @ (Wait::Blocked(_) | Wait::Behind(_))) = decision {
             return Err(Refusal::Unfit(why.to_string()));
         }
 
         let plan = workflow.plan(
             &setup.config,
-            ends.expect("a trigger without regions is blocked"),
+            direction.expect("a trigger without regions is blocked"),
         );
         let mut plan = planner.informed(plan.map_err(|why| Refusal::Unfit(why.to_string()))?);
-        let objections = planner
+        let blockers = planner
             .situation
             .against_start(&plan, Initiator::Order, now);
-        let is_busy = objections
+        let is_busy = blockers
             .first()
-            .is_some_and(|first| first.kind == Obstacle::Busy);
+            .is_some_and(|first| first.kind == BlockerKind::Busy);
 
         // The engine refuses a busy workflow itself, and may cancel the execution that is in the
         // way. That is harmful unless this one would start in its place.
@@ -414,7 +421,7 @@ impl Triggers {
             decision,
             MoveDecision::Move | MoveDecision::Ask(FailoverQuestion::Confirm { .. })
         );
-        if let Some(first) = objections.into_iter().next()
+        if let Some(first) = blockers.into_iter().next()
             && !(is_busy && would_start)
         {
             return Err(Refusal::Unfit(first.why));
@@ -470,11 +477,11 @@ impl Situation<'_> {
             && self.storage.store_trouble().is_none()
     }
 
-    /// The end of a question: the objections to the move, and the command that makes it.
-    fn advice_to_move(&self, workflow: &Workflow, ends: Ends, now: Now) -> String {
+    /// The end of a question: the blockers to the move, and the command that makes it.
+    fn advice_to_move(&self, workflow: &Workflow, direction: Direction, now: Now) -> String {
         let config = &self.setup.config;
-        let from = config.regions.name(ends.deactivate);
-        let to = config.regions.name(ends.activate);
+        let from = config.regions.name(direction.deactivate);
+        let to = config.regions.name(direction.activate);
         let run = OrderKind::Run {
             workflow: workflow.name.clone(),
             activate: Some(to.to_string()),
@@ -483,13 +490,13 @@ impl Situation<'_> {
             even_if: EvenIf::default(),
         };
         let against = workflow
-            .plan(config, ends)
+            .plan(config, direction)
             .map(|plan| self.against_plan(&Stages::of(&plan), now));
         let against = against
             .unwrap_or_default()
             .into_iter()
             .map(|against| format!("; {}", against.why));
-        let health = self.agreement().health(ends.deactivate);
+        let health = self.agreement().health(direction.deactivate);
         let run = command(&run, &format!("{from} is {health}"), now.wall);
         format!("{}; to move anyway: `{run}`", String::from_iter(against))
     }

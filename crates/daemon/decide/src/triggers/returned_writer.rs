@@ -14,7 +14,7 @@ use pointsman_base::{Mono, Now, show_span};
 use pointsman_config::{Config, ReturnTrigger};
 use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_routing::{Setup, return_triggers};
-use pointsman_workflow::{Ends, Engine, Plan, Receipt, Refusal, Return, Workflow};
+use pointsman_workflow::{Direction, Engine, Plan, Receipt, Refusal, Return, Workflow};
 
 use super::NOTIFY_BLOCKED_AFTER;
 use crate::Event;
@@ -332,7 +332,7 @@ impl Planner<'_> {
 
         writer: &str,
     ) -> Result<Plan, Refusal> {
-        let ends = Ends {
+        let direction = Direction {
             activate: trigger.region,
             deactivate: self
                 .situation
@@ -340,7 +340,7 @@ impl Planner<'_> {
                 .map_err(|why| Refusal::Unfit(why.message))?,
         };
         let plan = workflow
-            .plan(&self.situation.setup.config, ends)
+            .plan(&self.situation.setup.config, direction)
             .map_err(|why| Refusal::Unfit(why.to_string()))?;
         Ok(self.informed(plan))
     }

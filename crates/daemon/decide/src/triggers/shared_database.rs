@@ -11,11 +11,11 @@ use pointsman_failover::Precedent;
 use pointsman_order::OrderGuard;
 use pointsman_routing::Setup;
 use pointsman_workflow::{
-    Approach, By, Cause, Ends, Engine, Mark, Occasion, Plan, Promotion, Wish,
+    Approach, By, Cause, Direction, Engine, Mark, Occasion, Plan, Promotion, RequestedDirection,
 };
 
 use super::Triggers;
-use crate::safety::refusal::Obstacle;
+use crate::safety::refusal::BlockerKind;
 use crate::safety::workflow_start::Initiator;
 use crate::{Planner, Situation, Storage};
 
@@ -60,7 +60,7 @@ impl Followers {
             .insert(follower.workflow, ("blocked", why.to_owned()));
         let entry = self
             .stranded
-            .entry((follower.cluster, follower.ends.deactivate));
+            .entry((follower.cluster, follower.direction.deactivate));
         entry
             .or_insert_with(|| (Vec::new(), why.to_owned()))
             .0
@@ -73,7 +73,7 @@ struct Follower<'a> {
     workflow: usize,
     cluster: ClusterId,
     promotion: &'a Promotion,
-    ends: Ends,
+    direction: Direction,
     mark: Mark,
 }
 
@@ -125,7 +125,7 @@ impl Triggers {
         }
 
         for follower in due {
-            let from = follower.ends.deactivate;
+            let from = follower.direction.deactivate;
             let plan = match self.dependency(situation, follower.workflow, from, Some(from)) {
                 Some(Precedent::Awaited(why)) => {
                     match situation.asking_dependency(follower.workflow) {
@@ -189,11 +189,11 @@ impl Triggers {
             };
             match way {
                 _ if engine.runs(name) => {}
-                Some(ends) => found.push(Follower {
+                Some(direction) => found.push(Follower {
                     workflow,
                     cluster,
                     promotion,
-                    ends,
+                    direction,
                     mark,
                 }),
                 None => marks.push(mark),
@@ -253,7 +253,7 @@ impl Planner<'_> {
         let mut further = fleet[follower.workflow]
             .promoted
             .iter()
-            .filter(|it| self.situation.sole_writer(**it) != Some(follower.ends.activate));
+            .filter(|it| self.situation.sole_writer(**it) != Some(follower.direction.activate));
         further
             .next()
             .map(|it| format!("`{}` would have to move too", config.clusters.name(*it)))
@@ -266,7 +266,7 @@ impl Planner<'_> {
         } = &**self.situation.setup;
         let mut plan = self.informed(
             workflows[follower.workflow]
-                .plan(config, follower.ends)
+                .plan(config, follower.direction)
                 .map_err(|why| why.to_string())?,
         );
         let cluster = config.clusters.name(follower.cluster);
@@ -276,13 +276,13 @@ impl Planner<'_> {
 
         // Clients can write nowhere else, and the target's health may date from before the
         // promotion.
-        let mut objections = self
+        let mut blockers = self
             .situation
             .against_start(&plan, Initiator::Order, now)
             .into_iter();
-        if let Some(objection) = objections.find(|it| it.kind != Obstacle::Guard(OrderGuard::Unfit))
+        if let Some(blocker) = blockers.find(|it| it.kind != BlockerKind::Guard(OrderGuard::Unfit))
         {
-            return Err(objection.why);
+            return Err(blocker.why);
         }
 
         plan.start_once(follower.mark.clone());
@@ -312,18 +312,18 @@ impl Situation<'_> {
         workflow: usize,
         promotion: &Promotion,
         writer: RegionId,
-    ) -> Option<Ends> {
-        let wishes = self.setup.config.workflows[workflow]
+    ) -> Option<Direction> {
+        let requested_directions = self.setup.config.workflows[workflow]
             .when
             .iter()
             .filter(|it| it.leaves())
-            .map(Wish::of);
-        let mut sources = wishes
+            .map(RequestedDirection::of);
+        let mut sources = requested_directions
             .filter(|it| it.activate.is_none_or(|it| it == writer))
             .filter_map(|it| it.deactivate);
         let deactivate =
             sources.find(|from| *from != writer && self.is_left_in(workflow, promotion, *from))?;
-        Some(Ends {
+        Some(Direction {
             activate: writer,
             deactivate,
         })

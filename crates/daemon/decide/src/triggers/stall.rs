@@ -14,12 +14,12 @@ use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_routing::Setup;
 use pointsman_routing::trigger::TriggerState;
 use pointsman_sites::trigger_name;
-use pointsman_workflow::{ExecutionView, State, Wish, Workflow};
+use pointsman_workflow::{ExecutionView, RequestedDirection, State, Workflow};
 
 use crate::Event;
 use crate::events::SitesEvent;
 use crate::events::notice::{Notice, Output};
-use crate::safety::refusal::{Obstacle, overriding_all};
+use crate::safety::refusal::{BlockerKind, overriding_all};
 use crate::safety::workflow_start::Initiator;
 use crate::situation::Situation;
 use crate::triggers::Triggers;
@@ -294,7 +294,7 @@ impl Triggers {
         let trigger = watch.trigger(situation.setup);
         if let Some(why) = situation
             .sites
-            .and_then(|sites| sites.obstacle(situation.setup, &workflow.name, trigger))
+            .and_then(|sites| sites.blocker(situation.setup, &workflow.name, trigger))
         {
             return why;
         }
@@ -391,19 +391,19 @@ impl Situation<'_> {
         let config = &self.setup.config;
         let workflow = &self.setup.workflows[watch.workflow];
         let trigger = watch.trigger(self.setup);
-        let ends = self.ends(workflow, Wish::of(trigger), &|_| true);
-        let ends = ends
-            .or_else(|_| workflow.ends(config, Wish::of(trigger), &|_| true))
+        let direction = self.direction(workflow, RequestedDirection::of(trigger), &|_| true);
+        let direction = direction
+            .or_else(|_| workflow.direction(config, RequestedDirection::of(trigger), &|_| true))
             .ok();
-        let from = ends.map_or(trigger.region, |ends| ends.deactivate);
-        let plan = ends.and_then(|ends| workflow.plan(config, ends).ok());
-        let objections = plan
+        let from = direction.map_or(trigger.region, |direction| direction.deactivate);
+        let plan = direction.and_then(|direction| workflow.plan(config, direction).ok());
+        let blockers = plan
             .as_ref()
             .map(|plan| self.against_start(plan, Initiator::Inquiry, now))
             .unwrap_or_default();
-        let is_closed = objections
+        let is_closed = blockers
             .iter()
-            .any(|objection| objection.kind == Obstacle::Closed)
+            .any(|blocker| blocker.kind == BlockerKind::Closed)
             || self
                 .sites
                 .is_some_and(|sites| sites.leader_lacks(&workflow.name));
@@ -438,7 +438,7 @@ impl Situation<'_> {
         let is_possible = first.is_some() || !is_closed;
         (
             first.unwrap_or_else(|| {
-                overriding_all(run, objections).unwrap_or_else(OrderKind::resolve)
+                overriding_all(run, blockers).unwrap_or_else(OrderKind::resolve)
             }),
             is_possible,
         )

@@ -5,7 +5,7 @@ use pointsman_config::Trigger;
 use pointsman_failover::{
     Blocker, FailoverProgress, MoveDecision, Precedent, Proposal, SourceRegion, TargetRegion, Wait,
 };
-use pointsman_workflow::{Ends, Wish, Workflow};
+use pointsman_workflow::{Direction, RequestedDirection, Workflow};
 
 use crate::situation::Situation;
 
@@ -19,7 +19,7 @@ impl<'a> Situation<'a> {
         precedent: Option<&Precedent>,
         recovered: &dyn Fn(&str) -> Option<Mono>,
         now: Now,
-    ) -> (MoveDecision<'a>, Option<Ends>) {
+    ) -> (MoveDecision<'a>, Option<Direction>) {
         let own = self.for_triggers_of(&workflow.name);
         let wider = self.for_targets_of(&workflow.name);
         match own.decide_in_scope(workflow, trigger, precedent, recovered, now) {
@@ -61,15 +61,15 @@ impl<'a> Situation<'a> {
         precedent: Option<&Precedent>,
         recovered: &dyn Fn(&str) -> Option<Mono>,
         now: Now,
-    ) -> (MoveDecision<'a>, Option<Ends>) {
+    ) -> (MoveDecision<'a>, Option<Direction>) {
         let regions = &self.setup.config.regions;
         let is_fresh = |region| {
             self.cooldown_since(workflow, trigger, region, now.wall)
                 .is_none()
         };
-        let chosen = self.ends(workflow, Wish::of(trigger), &is_fresh);
-        let ends = chosen.clone().map(
-            |Ends {
+        let chosen = self.direction(workflow, RequestedDirection::of(trigger), &is_fresh);
+        let direction = chosen.clone().map(
+            |Direction {
                  activate,
                  deactivate,
              }| {
@@ -95,7 +95,7 @@ impl<'a> Situation<'a> {
             trigger,
             precedent: precedent.cloned(),
             too_few_voters: self.too_few_voting_sites(trigger.region),
-            ends,
+            direction,
         };
         (
             self.decide(

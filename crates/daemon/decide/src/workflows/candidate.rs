@@ -22,7 +22,7 @@ impl Situation<'_> {
             .clusters
             .id(&op.cluster)
             .and_then(|cluster| self.servers(cluster));
-        let round = group.and_then(|group| self.senses.groups[group].round.as_ref());
+        let round = group.and_then(|group| self.health_tracker.groups[group].round.as_ref());
         let Some(round) = round else {
             return;
         };

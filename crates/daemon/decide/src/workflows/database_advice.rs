@@ -16,7 +16,7 @@ use crate::databases::alerts::AlertChange;
 use crate::databases::database::Database;
 use crate::databases::{AlertKind, AlertView, Problem, Route, describe};
 use crate::events::database::DatabaseEvent;
-use crate::safety::refusal::{Obstacle, overriding_all};
+use crate::safety::refusal::{BlockerKind, overriding_all};
 use crate::safety::workflow_start::Initiator;
 use crate::situation::Situation;
 use crate::workflows::planner::Planner;
@@ -259,7 +259,7 @@ impl Planner<'_> {
                             .fleet
                             .shared_databases()
                             .any(|it| it == database.scope.id)
-                        && self.situation.obstacle_to_evacuations().is_none()
+                        && self.situation.blocker_to_evacuations().is_none()
                         && self.situation.gate() == Gate::Open =>
                     {
                         Remedy::order(advice, OrderKind::move_database(cluster, &routes[0].region))
@@ -344,8 +344,8 @@ impl Planner<'_> {
                 self.plan(&workflow.name, Some(region), writer, &BTreeMap::new())
                     .ok()
             })?;
-            let objections = self.situation.against_start(&plan, Initiator::Inquiry, now);
-            overriding_all(run(plan), objections).ok()
+            let blockers = self.situation.against_start(&plan, Initiator::Inquiry, now);
+            overriding_all(run(plan), blockers).ok()
         });
         match run {
             Some(run) => {
@@ -421,18 +421,18 @@ impl Planner<'_> {
         let cannot =
             |why: String| Remedy::none(format!("No workflow can move the writer to {to}: {why}."));
         let plan = self.plan_towards(database, from, to, now).map_err(cannot)?;
-        let objections = self.situation.against_start(&plan, Initiator::Inquiry, now);
-        if let Some(refusal) = objections
+        let blockers = self.situation.against_start(&plan, Initiator::Inquiry, now);
+        if let Some(refusal) = blockers
             .iter()
-            .find(|it| matches!(it.kind, Obstacle::Closed | Obstacle::Busy))
+            .find(|it| matches!(it.kind, BlockerKind::Closed | BlockerKind::Busy))
         {
             return Err(cannot(refusal.why.clone()));
         }
 
-        overriding_all(run(plan), objections).map_err(quarantined)
+        overriding_all(run(plan), blockers).map_err(quarantined)
     }
 
-    /// Of the plans that promote a region, the one with the fewest objections.
+    /// Of the plans that promote a region, the one with the fewest blockers.
     fn plan_towards(
         &self,
         database: &Database,
@@ -578,8 +578,8 @@ impl Situation<'_> {
             expires: None,
             even_if: EvenIf::default(),
         };
-        let objections = self.against(&dial, now);
-        overriding_all(dial, objections)
+        let blockers = self.against(&dial, now);
+        overriding_all(dial, blockers)
             .ok()
             .filter(|dial| !dial.overrides(OrderGuard::Standby))
     }
@@ -642,10 +642,10 @@ impl Situation<'_> {
             question,
             even_if: EvenIf::default(),
         };
-        let objections = self.against(&steer, now);
+        let blockers = self.against(&steer, now);
         Remedy::order(
             advice,
-            overriding_all(steer, objections).unwrap_or_else(OrderKind::resolve),
+            overriding_all(steer, blockers).unwrap_or_else(OrderKind::resolve),
         )
     }
 }

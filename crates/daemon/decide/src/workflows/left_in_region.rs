@@ -10,10 +10,10 @@ use pointsman_base::{ClusterId, Now, RegionId, ServiceId};
 use pointsman_config::SwitchedBy;
 use pointsman_order::{EvenIf, OrderGuard, OrderKind, command};
 use pointsman_workflow::Plan;
-use pointsman_workflow::{Wish, Workflow};
+use pointsman_workflow::{RequestedDirection, Workflow};
 use serde::{Deserialize, Serialize};
 
-use crate::safety::refusal::Obstacle;
+use crate::safety::refusal::BlockerKind;
 use crate::safety::workflow_start::Initiator;
 use crate::situation::Situation;
 
@@ -110,7 +110,7 @@ impl Situation<'_> {
             });
             match self.way_to(
                 workflow,
-                Wish {
+                RequestedDirection {
                     deactivate: Some(region),
                     activate: home.or(target),
                 },
@@ -216,7 +216,7 @@ impl Situation<'_> {
     ) -> Result<OrderKind, String> {
         self.way_to(
             workflow,
-            Wish {
+            RequestedDirection {
                 deactivate: Some(region),
                 activate: None,
             },
@@ -230,33 +230,35 @@ impl Situation<'_> {
     fn way_to(
         &self,
         workflow: &Workflow,
-        wish: Wish,
+        requested: RequestedDirection,
         releases: bool,
         now: Now,
     ) -> Result<(OrderKind, RegionId), String> {
         let config = &self.setup.config;
-        let ends = self.ends(workflow, wish, &|_| true)?;
-        let plan = workflow.plan(config, ends).map_err(|why| why.to_string())?;
+        let direction = self.direction(workflow, requested, &|_| true)?;
+        let plan = workflow
+            .plan(config, direction)
+            .map_err(|why| why.to_string())?;
 
         // The order is for later, so an execution that is in the way now or a closed gate is no
         // reason to omit it.
         let against = self
             .against_start(&plan, Initiator::Inquiry, now)
             .into_iter();
-        let against =
-            against.filter(|against| !matches!(against.kind, Obstacle::Closed | Obstacle::Busy));
+        let against = against
+            .filter(|against| !matches!(against.kind, BlockerKind::Closed | BlockerKind::Busy));
         let will_be_fit = releases
-            && self.traffic.override_of(ends.activate).is_some()
+            && self.traffic.override_of(direction.activate).is_some()
             && self
                 .for_targets_of(&workflow.name)
                 .agreement()
-                .health(ends.activate)
+                .health(direction.activate)
                 .serves();
         let against =
-            against.filter(|it| !will_be_fit || it.kind != Obstacle::Guard(OrderGuard::Unfit));
+            against.filter(|it| !will_be_fit || it.kind != BlockerKind::Guard(OrderGuard::Unfit));
         let against: Vec<_> = against.map(|against| against.why).collect();
         if against.is_empty() {
-            Ok((run_of(plan), ends.activate))
+            Ok((run_of(plan), direction.activate))
         } else {
             Err(against.join("; "))
         }
@@ -270,19 +272,19 @@ impl Situation<'_> {
         now: Now,
     ) -> Option<OrderKind> {
         let config = &self.setup.config;
-        let wish = Wish {
+        let requested = RequestedDirection {
             deactivate: Some(region),
             activate: None,
         };
-        let ends = self
-            .ends(workflow, wish, &|_| true)
-            .or_else(|_| workflow.ends(config, wish, &|_| true))
+        let direction = self
+            .direction(workflow, requested, &|_| true)
+            .or_else(|_| workflow.direction(config, requested, &|_| true))
             .ok()?;
-        let plan = workflow.plan(config, ends).ok()?;
+        let plan = workflow.plan(config, direction).ok()?;
         let is_possible = self
             .against_start(&plan, Initiator::Inquiry, now)
             .iter()
-            .all(|it| matches!(it.kind, Obstacle::Guard(_)));
+            .all(|it| matches!(it.kind, BlockerKind::Guard(_)));
         is_possible.then(|| run_of(plan))
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use pointsman_base::{Health, Now, no_such};
 use pointsman_order::{Order, OrderKind, Refused, RefusedKind};
 use pointsman_policy::OverrideKind;
-use pointsman_workflow::{Op, Plan, Wish};
+use pointsman_workflow::{Op, Plan, RequestedDirection};
 
 use crate::databases::Oversight;
 use crate::situation::Situation;
@@ -24,7 +24,7 @@ impl Planner<'_> {
     /// Applies the guard against overload, which a leader of an earlier release does not have.
     pub(crate) fn check_overload_here(&self, order: &Order, now: Now) -> Result<(), Refused> {
         let view = self.situation;
-        let objection = match &order.what {
+        let blocker = match &order.what {
             OrderKind::Override {
                 region,
                 kind: OverrideKind::Drain,
@@ -55,7 +55,7 @@ impl Planner<'_> {
 
         view.pass(
             &order.what,
-            objection.into_iter().collect(),
+            blocker.into_iter().collect(),
             &order.reason,
             now,
         )
@@ -79,7 +79,7 @@ impl Planner<'_> {
                 .collect();
             RefusedKind::NotFound.because(no_such("workflow", name, &names))
         })?;
-        let wish = Wish {
+        let requested = RequestedDirection {
             activate: activate
                 .map(|name| self.situation.region(name))
                 .transpose()?,
@@ -88,12 +88,12 @@ impl Planner<'_> {
         let workflow = setup.workflows[position]
             .with(parameters, &setup.config.workflows[position], &setup.config)
             .map_err(Refused::conflict)?;
-        let ends = self
+        let direction = self
             .situation
-            .ends(&workflow, wish, &|_| true)
+            .direction(&workflow, requested, &|_| true)
             .map_err(Refused::conflict)?;
         let plan = workflow
-            .plan(&setup.config, ends)
+            .plan(&setup.config, direction)
             .map_err(|why| Refused::conflict(why.to_string()))?;
         Ok(self.informed(plan))
     }
@@ -120,7 +120,7 @@ impl Planner<'_> {
             region.map_or(Health::Unknown, |region| scoped.agreement().health(region)),
         );
 
-        // An execution that starts despite an objection was overridden by an operator, so its dials
+        // An execution that starts despite a blocker was overridden by an operator, so its dials
         // may proceed too.
         for stage in &mut plan.stages {
             if let Op::Dial(dial) = &mut stage.op {

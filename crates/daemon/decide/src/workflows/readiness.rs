@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::Now;
 use pointsman_config::WorkflowUse;
-use pointsman_workflow::{DatabaseRole, Op, Plan, Readiness, ReadinessFinding, Wish, Workflow};
+use pointsman_workflow::{
+    DatabaseRole, Op, Plan, Readiness, ReadinessFinding, RequestedDirection, Workflow,
+};
 
 use crate::databases::add_rejoins;
 use crate::safety::workflow_start::Initiator;
@@ -81,22 +83,22 @@ impl Planner<'_> {
     fn alternatives(&self, workflow: &Workflow, use_: &WorkflowUse) -> Vec<Plan> {
         let config = &self.situation.setup.config;
         let mut all = BTreeSet::new();
-        for wish in use_
+        for requested in use_
             .when
             .iter()
             .filter(|trigger| trigger.is_for_loss())
-            .map(Wish::of)
+            .map(RequestedDirection::of)
         {
-            let first = workflow.ends(config, wish, &|_| true).ok();
+            let first = workflow.direction(config, requested, &|_| true).ok();
             let each = config
                 .regions
                 .ids()
-                .filter_map(|fit| workflow.ends(config, wish, &|it| it == fit).ok());
-            all.extend(each.filter(|ends| Some(*ends) != first));
+                .filter_map(|fit| workflow.direction(config, requested, &|it| it == fit).ok());
+            all.extend(each.filter(|direction| Some(*direction) != first));
         }
 
         all.into_iter()
-            .filter_map(|ends| Some(self.informed(workflow.plan(config, ends).ok()?)))
+            .filter_map(|direction| Some(self.informed(workflow.plan(config, direction).ok()?)))
             .collect()
     }
 
@@ -122,11 +124,17 @@ impl Planner<'_> {
     /// A plan for each direction of the workflow.
     fn plans(&self, workflow: &Workflow, use_: &WorkflowUse) -> Result<Vec<Plan>, String> {
         let config = &self.situation.setup.config;
-        let plans = self.situation.wishes(use_).into_iter().map(|wish| {
-            // Fitness is not checked here, because region health shows it already.
-            let ends = workflow.ends(config, wish, &|_| true)?;
-            workflow.plan(config, ends).map(|plan| self.informed(plan))
-        });
+        let plans = self
+            .situation
+            .requested_directions(use_)
+            .into_iter()
+            .map(|requested| {
+                // Fitness is not checked here, because region health shows it already.
+                let direction = workflow.direction(config, requested, &|_| true)?;
+                workflow
+                    .plan(config, direction)
+                    .map(|plan| self.informed(plan))
+            });
         let (plans, why): (Vec<_>, Vec<_>) = plans.partition(Result::is_ok);
         match why.into_iter().find_map(Result::err) {
             Some(why) if plans.is_empty() => Err(why.to_string()),
@@ -139,7 +147,7 @@ impl Planner<'_> {
     ///
     /// # Errors
     /// The workflow has no plan for this move.
-    pub fn obstacles(
+    pub fn blockers(
         &self,
         reported: &ReportedFacts,
         workflow: &str,
@@ -148,11 +156,11 @@ impl Planner<'_> {
         now: Now,
     ) -> Result<Vec<String>, String> {
         let plan = self.plan(workflow, to, from, parameters)?;
-        let objections = self
+        let blockers = self
             .situation
             .against_start(&plan, Initiator::Inquiry, now)
             .into_iter()
-            .map(|objection| objection.why);
+            .map(|blocker| blocker.why);
         let tested = reported.tested(workflow);
         let untested = tested
             .is_none()
@@ -162,7 +170,7 @@ impl Planner<'_> {
             .flat_map(|readiness| readiness.towards(plan.writer_target()));
         let found = found.filter(|finding| finding.stops);
         let found = found.map(|finding| format!("{}: {}", finding.stage, finding.what));
-        Ok(objections
+        Ok(blockers
             .chain(self.situation.warn_of_stranding(&plan, now))
             .chain(untested)
             .chain(found)
@@ -198,15 +206,15 @@ impl Situation<'_> {
 
     /// The directions of the workflow's triggers; one that only operators start may leave any
     /// region.
-    fn wishes(&self, use_: &WorkflowUse) -> Vec<Wish> {
+    fn requested_directions(&self, use_: &WorkflowUse) -> Vec<RequestedDirection> {
         if !use_.when.is_empty() {
-            return use_.when.iter().map(Wish::of).collect();
+            return use_.when.iter().map(RequestedDirection::of).collect();
         }
 
         if !use_.returns.is_empty() {
             let each = use_.returns.iter().flat_map(|trigger| {
                 let writers = trigger.other_regions(&self.setup.config).into_iter();
-                writers.map(|writer| Wish {
+                writers.map(|writer| RequestedDirection {
                     activate: Some(trigger.region),
                     deactivate: Some(writer),
                 })
@@ -221,7 +229,7 @@ impl Situation<'_> {
             .ids()
             .filter(|region| use_.deactivate.is_none_or(|of| of == *region));
         regions
-            .map(|region| Wish {
+            .map(|region| RequestedDirection {
                 activate: use_.activate,
                 deactivate: Some(region),
             })
@@ -241,12 +249,14 @@ impl Situation<'_> {
             .map(|op| op.region.clone())
             .collect();
         if !workflow.clusters().is_empty() {
-            for wish in self.wishes(use_) {
-                let ends = config
+            for requested in self.requested_directions(use_) {
+                let direction = config
                     .regions
                     .ids()
-                    .filter_map(|fit| workflow.ends(config, wish, &|it| it == fit).ok());
-                targets.extend(ends.map(|ends| config.regions.name(ends.activate).to_string()));
+                    .filter_map(|fit| workflow.direction(config, requested, &|it| it == fit).ok());
+                targets.extend(
+                    direction.map(|direction| config.regions.name(direction.activate).to_string()),
+                );
             }
         }
 

@@ -4,7 +4,7 @@
 use pointsman_base::{ClusterId, Now, RegionId, listed};
 use pointsman_order::{OrderKind, command};
 use pointsman_routing::Setup;
-use pointsman_workflow::{Ends, Plan, Promotion};
+use pointsman_workflow::{Direction, Plan, Promotion};
 
 use crate::{Planner, Situation};
 
@@ -30,17 +30,17 @@ impl<'a> Planner<'a> {
     pub(crate) fn promotions_for(
         &self,
         workflow: usize,
-        ends: Ends,
+        direction: Direction,
     ) -> impl Iterator<Item = (ClusterId, &'a Promotion)> {
         self.situation.setup.fleet[workflow]
             .promoted
             .iter()
             .filter_map(move |&cluster| {
                 let (promotion, writer) = self.finished_promotion(cluster)?;
-                (writer == ends.activate
+                (writer == direction.activate
                     && self
                         .situation
-                        .is_left_in(workflow, promotion, ends.deactivate))
+                        .is_left_in(workflow, promotion, direction.deactivate))
                 .then_some((cluster, promotion))
             })
     }
@@ -48,18 +48,19 @@ impl<'a> Planner<'a> {
     /// Leaves those promotions out of a plan, whoever starts it.
     pub(crate) fn leave_out_promoted(&self, plan: &mut Plan) {
         let Setup { config, fleet, .. } = &**self.situation.setup;
-        let ends = config
+        let direction = config
             .regions
             .id(plan.writer_target())
             .zip(config.regions.id(&plan.deactivate));
-        let Some((workflow, (activate, deactivate))) = fleet.position(&plan.workflow).zip(ends)
+        let Some((workflow, (activate, deactivate))) =
+            fleet.position(&plan.workflow).zip(direction)
         else {
             return;
         };
 
         for (cluster, promotion) in self.promotions_for(
             workflow,
-            Ends {
+            Direction {
                 activate,
                 deactivate,
             },

@@ -111,12 +111,12 @@ fn capture_service(daemon: &Daemon, id: ServiceId, now: Now) -> CapturedService 
         .layers
         .iter()
         .filter_map(|(region, layers)| {
-            let state = daemon.senses().places.get(&(id, *region))?;
+            let state = daemon.health_tracker().places.get(&(id, *region))?;
             let failing = layers
                 .values()
                 .flat_map(|layer| &layer.checks)
                 .filter(|check| {
-                    let state = &daemon.senses().checks[**check];
+                    let state = &daemon.health_tracker().checks[**check];
                     check_severity(
                         state.verdict(),
                         state.window().unknown_for(now.mono).is_some(),

@@ -74,7 +74,7 @@ impl Offer {
     pub fn is_open_to(&self, owner: &str) -> bool {
         self.approvers.as_ref().is_none_or(|approvers| {
             Identity::parse(owner)
-                .objection_to_approving(approvers)
+                .blocker_to_approving(approvers)
                 .is_none()
         })
     }
@@ -235,7 +235,7 @@ pub fn workflow_offer(daemon: &Daemon, workflow: &Workflow, now: Now) -> Option<
     regions.sort_by_cached_key(|id| {
         (
             !used.contains(id),
-            !daemon.senses().regions[*id].health().is_bad(),
+            !daemon.health_tracker().regions[*id].health().is_bad(),
         )
     });
     regions

@@ -28,7 +28,7 @@ pub(super) fn workflow(ready: &Readiness) -> Option<Problem> {
             Critical,
             format!(
                 "{}; `pointsman workflow ready {name}` shows how to fix it",
-                ready.describe_obstacles()
+                ready.describe_blockers()
             ),
         )
     };

@@ -253,7 +253,7 @@ fn eligibility(daemon: &Daemon, service: ServiceId, region: RegionId) -> Option<
         .get(&region)
         .is_some_and(|pool| {
             traffic.pool(pool.id).is_some_and(|it| it.is_short())
-                && daemon.senses().pools[pool.id]
+                && daemon.health_tracker().pools[pool.id]
                     .failed
                     .iter()
                     .all(|it| is_drained(daemon, *it))
@@ -316,7 +316,7 @@ fn addresses(
         weight: answered
             .next_if(|it| it.address == member.address)
             .map_or(0, |it| it.weight),
-        has_failed: daemon.senses().pools[pool.id]
+        has_failed: daemon.health_tracker().pools[pool.id]
             .failed
             .contains(&member.address)
             && !is_drained(daemon, member.address),

@@ -343,7 +343,7 @@ impl Sites {
 
         let is_late = now.mono.since(alarm.chosen_at) >= CHOICE_LASTS;
         if let Some(Choice { site, .. }) = alarm.report.choice.take_if(|_| is_late) {
-            let obstacle = match &self.leader {
+            let blocker = match &self.leader {
                 Some(leader) if *leader != site => {
                     format!("{leader} does not give up leadership: stop or upgrade it")
                 }
@@ -353,7 +353,7 @@ impl Sites {
                 ),
             };
 
-            let why = format!("{site} has not written its copy back; {obstacle}");
+            let why = format!("{site} has not written its copy back; {blocker}");
             changes.push(SitesChange::Reply(
                 ANSWER.to_owned(),
                 Err(RefusedKind::Unavailable.because(why)),

@@ -35,7 +35,7 @@ struct Asking<'a> {
     /// The agent's deadline.
     until: Timestamp,
     /// The last error that blocked the call. It is cleared when the message is delivered.
-    obstacle: Mutex<Option<String>>,
+    blocker: Mutex<Option<String>>,
 }
 
 pub(crate) async fn perform(
@@ -58,13 +58,13 @@ pub(crate) async fn perform(
         bus,
         message: Message::of(&order, now.wall, until),
         until,
-        obstacle: Mutex::default(),
+        blocker: Mutex::default(),
     };
     let soon = deadline.less(CLOSE_MAX.min(deadline.left() / 4));
     match soon.bound(asking.begin()).await {
         Err(_) => {
             let why = asking
-                .replace_obstacle(None)
+                .replace_blocker(None)
                 .unwrap_or_else(|| "no answer in time".to_owned());
             asking.not_started(&format!("etcd: {why}"))
         }
@@ -84,10 +84,10 @@ pub(crate) async fn perform(
 
 impl Asking<'_> {
     /// Stores the current error, and returns the previous one.
-    fn replace_obstacle(&self, obstacle: Option<String>) -> Option<String> {
+    fn replace_blocker(&self, blocker: Option<String>) -> Option<String> {
         std::mem::replace(
-            &mut self.obstacle.lock().unwrap_or_else(PoisonError::into_inner),
-            obstacle,
+            &mut self.blocker.lock().unwrap_or_else(PoisonError::into_inner),
+            blocker,
         )
     }
 
@@ -112,13 +112,13 @@ impl Asking<'_> {
             match self.open(&keys).await {
                 Ok(Some(Opened::Answer(outcome))) => return Err(outcome),
                 Ok(Some(opened)) => {
-                    self.replace_obstacle(None);
+                    self.replace_blocker(None);
                     return Ok((keys, opened));
                 }
                 // Something has changed meanwhile.
                 Ok(None) => {}
                 Err(why) => {
-                    self.replace_obstacle(Some(why));
+                    self.replace_blocker(Some(why));
                     keys.reconnect().await;
                 }
             }
@@ -184,7 +184,7 @@ impl Asking<'_> {
                 Err(why) => Err(why),
             };
             let arrived = sent.is_ok();
-            self.replace_obstacle(sent.err());
+            self.replace_blocker(sent.err());
             if arrived {
                 return;
             }
@@ -231,7 +231,7 @@ impl Asking<'_> {
     }
 
     fn unanswered(&self) -> Outcome {
-        match (self.act, self.replace_obstacle(None)) {
+        match (self.act, self.replace_blocker(None)) {
             (_, Some(why)) => self.not_started(&why),
             (Act::Apply, None) => {
                 let topic = &self.bus.kafka.topic;

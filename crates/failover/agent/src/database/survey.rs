@@ -369,7 +369,7 @@ impl<S: Server> Slot<S> {
                 Err(error) => error,
             };
             let is_certain = match failure.class {
-                FailureClass::Denied | FailureClass::Rubbish => true,
+                FailureClass::Denied | FailureClass::Malformed => true,
                 FailureClass::Refused | FailureClass::Silent => has_failed && tries == 1,
                 FailureClass::Unmeasured => false,
             };
@@ -462,7 +462,7 @@ fn absence(failure: &Failure) -> Absence {
         why: failure.description.clone(),
         down: matches!(failure.class, FailureClass::Refused | FailureClass::Silent),
         denied: failure.class == FailureClass::Denied,
-        garbled: failure.class == FailureClass::Rubbish,
+        garbled: failure.class == FailureClass::Malformed,
         guarded: false,
         stuck: None,
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::note::{Note, Obstacle};
+use super::note::{Note, ScaleBlocker};
 use super::resource::{Kind, Resource};
 
 /// A workload, and the pods that it must have at least.
@@ -53,13 +53,13 @@ impl Scaler {
     }
 
     /// Why a higher minimum would have no effect.
-    fn obstacle(&self) -> Option<Obstacle> {
+    fn blocker(&self) -> Option<ScaleBlocker> {
         if self.is_derived {
-            Some(Obstacle::NoAccess(
+            Some(ScaleBlocker::NoAccess(
                 "its ScaledObject cannot be read".to_owned(),
             ))
         } else {
-            self.pause.map(Obstacle::Paused)
+            self.pause.map(ScaleBlocker::Paused)
         }
     }
 }
@@ -104,13 +104,13 @@ pub(super) fn goals(
     let mut goals = Vec::new();
     for (workload, full) in named {
         let scaler = by_target.get(&Ok(workload));
-        let obstacle = scaler.and_then(|it| it.obstacle());
-        let scaler = if obstacle.is_none() {
+        let blocker = scaler.and_then(|it| it.blocker());
+        let scaler = if blocker.is_none() {
             scaler.map(|it| it.resource.clone())
         } else {
             None
         };
-        notes.extend(obstacle.map(|why| Note::Unprotected(workload.clone(), why)));
+        notes.extend(blocker.map(|why| Note::Unprotected(workload.clone(), why)));
         goals.push(Goal {
             workload: workload.clone(),
             pods: part(*full),
@@ -119,12 +119,14 @@ pub(super) fn goals(
     }
 
     for scaler in by_target.into_values() {
-        match (scaler.target.clone(), scaler.obstacle(), scaler.maximum) {
+        match (scaler.target.clone(), scaler.blocker(), scaler.maximum) {
             (Err(name), ..) => notes.push(Note::UnknownKind(name)),
             _ if !named.is_empty() => {}
             (Ok(workload), Some(why), _) => notes.push(Note::LeftOut(workload, why)),
             // KEDA's default of 100 pods says nothing about the workload.
-            (Ok(workload), None, None) => notes.push(Note::LeftOut(workload, Obstacle::NoMaximum)),
+            (Ok(workload), None, None) => {
+                notes.push(Note::LeftOut(workload, ScaleBlocker::NoMaximum))
+            }
             (Ok(workload), None, Some(0)) => notes.push(Note::SwitchedOff(workload)),
             // A maximum is raised only for workloads that the configuration names.
             (Ok(workload), None, Some(most)) => {

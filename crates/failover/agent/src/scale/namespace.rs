@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::edit::Edit;
 use super::goal::Scaler;
-use super::note::{Note, Obstacle};
+use super::note::{Note, ScaleBlocker};
 use super::resource::{Kind, Resource};
 use crate::{CallResult, not_applied};
 
@@ -222,18 +222,18 @@ impl<'n> Namespace<'n> {
         }
     }
 
-    /// An obstacle if the kind is optional and lacks its definition or a permission. Other errors
+    /// A blocker if the kind is optional and lacks its definition or a permission. Other errors
     /// fail the call.
-    pub async fn tolerate(&self, resource: &Resource, why: &ApiError) -> CallResult<Obstacle> {
+    pub async fn tolerate(&self, resource: &Resource, why: &ApiError) -> CallResult<ScaleBlocker> {
         if resource.kind.is_optional() && why.is(StatusCode::FORBIDDEN) {
-            Ok(Obstacle::NoAccess(why.to_string()))
+            Ok(ScaleBlocker::NoAccess(why.to_string()))
         } else if why.is(StatusCode::NOT_FOUND)
             && self
                 .lacks(resource.kind)
                 .await
                 .map_err(|why| self.outcome(resource, &why))?
         {
-            Ok(Obstacle::NoAccess(format!(
+            Ok(ScaleBlocker::NoAccess(format!(
                 "the cluster has no definition of {}",
                 resource.kind.plural()
             )))

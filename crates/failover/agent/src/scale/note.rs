@@ -12,9 +12,9 @@ pub(super) enum Note {
     Unnamed(Vec<Resource>),
     WithoutAutoscaler(Vec<Resource>),
     UnknownKind(String),
-    LeftOut(Resource, Obstacle),
+    LeftOut(Resource, ScaleBlocker),
     /// The workload is scaled, but its autoscaler is not changed.
-    Unprotected(Resource, Obstacle),
+    Unprotected(Resource, ScaleBlocker),
     Unlisted(Kind),
     Unrecorded(Resource, String),
     Reverted(Resource),
@@ -26,7 +26,7 @@ pub(super) enum Note {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Obstacle {
+pub(super) enum ScaleBlocker {
     /// By this annotation of its `ScaledObject`.
     Paused(&'static str),
     NoMaximum,
@@ -48,7 +48,7 @@ impl Note {
     pub fn is_beyond_reach(&self) -> bool {
         matches!(
             self,
-            Self::LeftOut(_, Obstacle::NoAccess(_)) | Self::Halted(_)
+            Self::LeftOut(_, ScaleBlocker::NoAccess(_)) | Self::Halted(_)
         )
     }
 }
@@ -116,7 +116,7 @@ impl fmt::Display for Note {
     }
 }
 
-impl fmt::Display for Obstacle {
+impl fmt::Display for ScaleBlocker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Paused(annotation) => {

@@ -74,7 +74,7 @@ async fn raise_one(
                 }) if why.is(StatusCode::NOT_FOUND) && !is_named => {
                     break 'left_out Note::Missing(workload);
                 }
-                obstacle => break 'left_out Note::LeftOut(workload, obstacle?),
+                blocker => break 'left_out Note::LeftOut(workload, blocker?),
             },
         };
 
@@ -92,13 +92,13 @@ async fn raise_one(
         if let Some(scaler) = &goal.scaler
             && let Err(why) = raise_and_record(namespace, scaler, pods, report).await
         {
-            let obstacle = namespace.tolerate(scaler, &why).await?;
+            let blocker = namespace.tolerate(scaler, &why).await?;
             if !is_named {
-                break 'left_out Note::LeftOut(workload, obstacle);
+                break 'left_out Note::LeftOut(workload, blocker);
             }
             report
                 .notes
-                .push(Note::Unprotected(workload.clone(), obstacle));
+                .push(Note::Unprotected(workload.clone(), blocker));
             goal.scaler = None;
         }
 

@@ -90,7 +90,7 @@ fn a_failover_lowers_durability_only_with_an_approval_or_the_key() {
 }
 
 #[test]
-fn only_an_obstacle_on_the_candidate_makes_a_failover_ask() {
+fn only_an_blocker_on_the_candidate_makes_a_failover_ask() {
     let with = |defect: Defect| ReportedState {
         defects: vec![defect],
         ..wal(WriteRole::Standby, 1, 100)

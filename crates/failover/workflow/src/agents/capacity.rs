@@ -11,11 +11,11 @@ use pointsman_config::yaml::{Node, Value};
 use pointsman_config::{Carried, Config, HeaderValue, Kubernetes, is_workload};
 use serde::{Deserialize, Serialize};
 
-use super::definition::{Definition, Directed, Objection, Operation, PlanContext, Recovery};
+use super::definition::{Conflict, Definition, Directed, Operation, PlanContext, Recovery};
 use super::reader::Reader;
 use super::text::{Text, check_url, without_query};
 use super::{Op, Spec};
-use crate::ends::Side;
+use crate::direction::Side;
 use crate::unplannable::Unplannable;
 
 pub(super) const AGENT: Definition = Definition {
@@ -543,7 +543,7 @@ impl Directed for CapacityOp {
         Vec::new()
     }
 
-    fn objection(&self, plan: &PlanContext<'_>) -> Option<Objection> {
+    fn conflict(&self, plan: &PlanContext<'_>) -> Option<Conflict> {
         let PlanContext { from, to, .. } = *plan;
         if self.restores() {
             let moves = |op: &&Op| op.operation().directed().is_some_and(|op| op.moves(to));
@@ -556,14 +556,14 @@ impl Directed for CapacityOp {
                 return None;
             };
 
-            return Some(Objection { what, harms: true });
+            return Some(Conflict { what, harms: true });
         }
 
         let makes_room = plan
             .all
             .iter()
             .any(|op| matches!(op, Op::Capacity(op) if op.region == to));
-        (self.region == from && self.percent >= ROOM_PERCENT && !makes_room).then(|| Objection {
+        (self.region == from && self.percent >= ROOM_PERCENT && !makes_room).then(|| Conflict {
             what: format!("adds capacity in {from}, but {from} is the source region"),
             harms: false,
         })

@@ -69,7 +69,7 @@ pub(crate) trait Directed {
     fn uses(&self) -> Vec<&str>;
 
     /// How the operation works against the move, if it does.
-    fn objection(&self, plan: &PlanContext<'_>) -> Option<Objection>;
+    fn conflict(&self, plan: &PlanContext<'_>) -> Option<Conflict>;
 }
 
 /// The plan around one operation.
@@ -86,7 +86,7 @@ pub(crate) struct PlanContext<'a> {
 }
 
 /// How an operation works against a move.
-pub(crate) struct Objection {
+pub(crate) struct Conflict {
     /// Continues a sentence that starts with the stage's name.
     pub what: String,
     /// See [`crate::Contradiction::harms`].

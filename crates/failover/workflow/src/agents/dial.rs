@@ -12,10 +12,10 @@ use pointsman_config::{Config, SwitchedBy};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-use super::definition::{Definition, Directed, Objection, Operation, PlanContext, Recovery};
+use super::definition::{Conflict, Definition, Directed, Operation, PlanContext, Recovery};
 use super::reader::Reader;
 use super::{Op, Spec};
-use crate::ends::{Ends, Side};
+use crate::direction::{Direction, Side};
 use crate::unplannable::Unplannable;
 
 pub(super) const AGENT: Definition = Definition {
@@ -205,14 +205,17 @@ pub(super) fn plan(
     config: &Config,
     services: &[ServiceId],
     shares: &Shares,
-    ends: Ends,
+    direction: Direction,
 ) -> Result<Op, Unplannable> {
     let shares = match shares {
-        Shares::All(side) => BTreeMap::from([(side.of(ends), 100)]),
-        Shares::Part(side, percent) if side.of(ends) != ends.deactivate => {
-            BTreeMap::from([(side.of(ends), *percent), (ends.deactivate, 100 - percent)])
+        Shares::All(side) => BTreeMap::from([(side.of(direction), 100)]),
+        Shares::Part(side, percent) if side.of(direction) != direction.deactivate => {
+            BTreeMap::from([
+                (side.of(direction), *percent),
+                (direction.deactivate, 100 - percent),
+            ])
         }
-        Shares::Part(side, _) => BTreeMap::from([(side.of(ends), 100)]),
+        Shares::Part(side, _) => BTreeMap::from([(side.of(direction), 100)]),
         Shares::Percent(shares) => shares.clone(),
     };
 
@@ -401,7 +404,7 @@ impl Directed for DialOp {
             .collect()
     }
 
-    fn objection(&self, plan: &PlanContext<'_>) -> Option<Objection> {
+    fn conflict(&self, plan: &PlanContext<'_>) -> Option<Conflict> {
         let PlanContext {
             config,
             from,
@@ -424,7 +427,7 @@ impl Directed for DialOp {
         let names = self.services().collect::<Vec<_>>().join("`, `");
         let what =
             format!("sends the clients of `{names}` to {from}, but {from} is the source region");
-        Some(Objection { what, harms })
+        Some(Conflict { what, harms })
     }
 }
 

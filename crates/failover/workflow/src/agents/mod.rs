@@ -35,7 +35,7 @@ use self::database::rejoin::{self, LostCommits};
 use self::definition::{Definition, Operation, Recovery};
 use self::dial::Shares;
 use self::text::Text;
-use crate::ends::{Ends, Side};
+use crate::direction::{Direction, Side};
 use crate::unplannable::Unplannable;
 
 /// The value of a stage's `agent`.
@@ -220,7 +220,7 @@ impl Spec {
     pub(crate) fn plan(
         &self,
         config: &Config,
-        ends: Ends,
+        direction: Direction,
         runs_on: Option<&str>,
     ) -> Result<Op, Unplannable> {
         match self {
@@ -229,18 +229,18 @@ impl Spec {
                 percent,
                 hook,
                 extra,
-            } => capacity::plan(config, region.of(ends), *percent, hook.as_ref(), extra),
+            } => capacity::plan(config, region.of(direction), *percent, hook.as_ref(), extra),
             Self::Database {
                 cluster,
                 role,
                 region,
-            } => database::plan(config, *cluster, *role, region.of(ends)).map(Op::Database),
+            } => database::plan(config, *cluster, *role, region.of(direction)).map(Op::Database),
             Self::Rejoin {
                 cluster,
                 lost_commits,
-            } => rejoin::plan(config, *cluster, *lost_commits, ends.activate, runs_on),
+            } => rejoin::plan(config, *cluster, *lost_commits, direction.activate, runs_on),
             Self::Bootstrap(cluster) => bootstrap::plan(config, *cluster),
-            Self::Dial { services, shares } => dial::plan(config, services, shares, ends),
+            Self::Dial { services, shares } => dial::plan(config, services, shares, direction),
             Self::Fixed(op) => Ok(op.clone()),
         }
     }

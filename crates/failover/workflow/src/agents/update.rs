@@ -12,7 +12,7 @@ use pointsman_config::{Carried, TsigAlgorithm, parse_url};
 use pointsman_wire::Name;
 use serde::{Deserialize, Serialize};
 
-use super::definition::{Definition, Directed, Objection, Operation, PlanContext, Recovery};
+use super::definition::{Conflict, Definition, Directed, Operation, PlanContext, Recovery};
 use super::reader::Reader;
 use super::{Op, Spec};
 use crate::unplannable::Unplannable;
@@ -491,7 +491,7 @@ impl Directed for UpdateOp {
         Vec::new()
     }
 
-    fn objection(&self, _plan: &PlanContext<'_>) -> Option<Objection> {
+    fn conflict(&self, _plan: &PlanContext<'_>) -> Option<Conflict> {
         None
     }
 }

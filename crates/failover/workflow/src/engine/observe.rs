@@ -52,8 +52,10 @@ impl Engine {
             .iter()
             .filter_map(|number| self.executions.get(number));
         watched.flat_map(|Execution { plan, blocks, .. }| {
-            let ends = [&plan.activate, &plan.deactivate].map(|region| plan.health_key(region));
-            ends.into_iter()
+            let direction =
+                [&plan.activate, &plan.deactivate].map(|region| plan.health_key(region));
+            direction
+                .into_iter()
                 .chain(blocks.iter().map(|(_, lost)| lost.clone()))
         })
     }

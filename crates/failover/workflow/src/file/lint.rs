@@ -10,7 +10,7 @@ use pointsman_config::yaml::{Key, Node, Value};
 use pointsman_config::{Config, Failback, SwitchedBy, Trigger, WorkflowUse};
 
 use super::Written;
-use crate::ends::{Ends, Wish, other};
+use crate::direction::{Direction, RequestedDirection, other};
 use crate::plan::Plan;
 use crate::{
     Contradiction, DatabaseRole, OnFailure, Op, Recovery, Shares, Side, Spec, Stage, TargetChoice,
@@ -184,8 +184,8 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
     }
 
     for trigger in &use_.when {
-        let wish = Wish::of(trigger);
-        let moves = possible(workflow, wish, config);
+        let requested = RequestedDirection::of(trigger);
+        let moves = possible(workflow, requested, config);
         if moves.is_empty() {
             report_trigger_without_move(workflow, use_, trigger, config, diagnostics);
             continue;
@@ -194,8 +194,8 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
         let region = config.regions.name(trigger.region);
         let starts = format!("when {region} turns {}", trigger.describe_turns());
         let mut found = Diagnostics::default();
-        for ends in moves {
-            if trigger.leaves() && ends.activate == trigger.region {
+        for direction in moves {
+            if trigger.leaves() && direction.activate == trigger.region {
                 found
                     .warn(
                         &trigger.place,
@@ -203,7 +203,7 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
                     )
                     .help("no execution would start: `deactivate` must be the source region");
             }
-            match workflow.plan(config, ends) {
+            match workflow.plan(config, direction) {
                 Ok(plan) => {
                     consistent(workflow, &plan, &mut found);
                     for wrong in plan.contradictions(config) {
@@ -259,7 +259,9 @@ fn report_trigger_without_move(
 ) {
     let place = &use_.place;
     let region = config.regions.name(trigger.region);
-    if workflow.activate == TargetChoice::Asked && Wish::of(trigger).activate.is_none() {
+    if workflow.activate == TargetChoice::Asked
+        && RequestedDirection::of(trigger).activate.is_none()
+    {
         diagnostics.error(place, "there are more than two regions, and no target region is set").help(
             "name it with `activate`, or dial a service whose policy is `failover`: its order then \
              decides",
@@ -292,30 +294,30 @@ fn check_manual_moves(
     config: &Config,
     diagnostics: &mut Diagnostics,
 ) {
-    let moves = possible(workflow, Wish::default(), config);
+    let moves = possible(workflow, RequestedDirection::default(), config);
     let mut failed = Vec::new();
     let mut wrong = Vec::new();
     let tried = moves.len();
-    for ends in moves {
-        match workflow.plan(config, ends) {
+    for direction in moves {
+        match workflow.plan(config, direction) {
             Ok(plan) => {
                 consistent(workflow, &plan, diagnostics);
                 wrong.push(plan.contradictions(config));
             }
-            Err(why) => failed.push((ends, why)),
+            Err(why) => failed.push((direction, why)),
         }
     }
 
     let fatal = failed.len() == tried;
-    for (ends, why) in failed {
+    for (direction, why) in failed {
         let stage = why
             .stage
             .map_or(&use_.place, |stage| &workflow.stages[stage].place);
         if fatal {
             diagnostics.error(stage, why.message).maybe_help(why.help);
         } else {
-            let to = config.regions.name(ends.activate);
-            let from = config.regions.name(ends.deactivate);
+            let to = config.regions.name(direction.activate);
+            let from = config.regions.name(direction.deactivate);
             let message = format!("cannot move from `{from}` to `{to}`: {}", why.message);
             diagnostics.warn(stage, message).maybe_help(why.help);
         }
@@ -333,18 +335,18 @@ fn check_manual_moves(
     }
 }
 
-/// The moves that are possible with the regions that `wish` names.
-fn possible(workflow: &Workflow, wish: Wish, config: &Config) -> Vec<Ends> {
+/// The moves that are possible with the regions that `requested` names.
+fn possible(workflow: &Workflow, requested: RequestedDirection, config: &Config) -> Vec<Direction> {
     let named = workflow
         .deactivate
-        .filter(|region| Some(*region) != wish.activate);
-    let from: Vec<RegionId> = match wish.deactivate.or(named) {
+        .filter(|region| Some(*region) != requested.activate);
+    let from: Vec<RegionId> = match requested.deactivate.or(named) {
         Some(region) => vec![region],
         None => config.regions.ids().collect(),
     };
     let mut moves = Vec::new();
     for deactivate in from {
-        let to: Vec<RegionId> = match (wish.activate, &workflow.activate) {
+        let to: Vec<RegionId> = match (requested.activate, &workflow.activate) {
             (Some(region), _) => vec![region],
             (None, TargetChoice::Named(region)) => vec![*region],
             (None, TargetChoice::Other) => other(config, deactivate).into_iter().collect(),
@@ -353,7 +355,7 @@ fn possible(workflow: &Workflow, wish: Wish, config: &Config) -> Vec<Ends> {
         };
 
         let to = to.into_iter().filter(|activate| *activate != deactivate);
-        moves.extend(to.map(|activate| Ends {
+        moves.extend(to.map(|activate| Direction {
             activate,
             deactivate,
         }));

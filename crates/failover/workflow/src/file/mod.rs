@@ -31,7 +31,7 @@ use self::parameters::{Given, Parameters};
 pub use self::schema::schema;
 use super::agents::Agent;
 use super::agents::reader::Reader;
-use super::ends::other;
+use super::direction::other;
 use super::{
     Condition, Form, OnFailure, Shares, Side, Spec, Stage, StagePolicy, TargetChoice, Workflow,
 };

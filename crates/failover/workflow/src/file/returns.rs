@@ -6,7 +6,7 @@
 use pointsman_base::Diagnostics;
 use pointsman_config::{Config, ReturnTrigger};
 
-use crate::{Ends, Workflow};
+use crate::{Direction, Workflow};
 
 pub(super) fn lint(
     workflow: &Workflow,
@@ -28,7 +28,7 @@ pub(super) fn lint(
     for deactivate in writers {
         let plan = match workflow.plan(
             config,
-            Ends {
+            Direction {
                 activate: trigger.region,
                 deactivate,
             },

@@ -8,8 +8,8 @@ use pointsman_config::{self as config, Environment};
 
 use super::*;
 use crate::{
-    CapacityOp, Ends, OnFailure, Op, Plan, Provider, Receiver, RetryJitter, RetryPolicy, Until,
-    Wish,
+    CapacityOp, Direction, OnFailure, Op, Plan, Provider, Receiver, RequestedDirection,
+    RetryJitter, RetryPolicy, Until,
 };
 
 const ARTICLE: &str = r#"stages:
@@ -143,8 +143,10 @@ fn messages(result: &Result<(Workflow, Diagnostics), Diagnostics>) -> Vec<(Sever
 }
 
 fn plan_of(workflow: &Workflow, config: &Config) -> Plan {
-    let ends = workflow.ends(config, Wish::default(), &|_| true).unwrap();
-    workflow.plan(config, ends).unwrap()
+    let direction = workflow
+        .direction(config, RequestedDirection::default(), &|_| true)
+        .unwrap();
+    workflow.plan(config, direction).unwrap()
 }
 
 fn one(stage: &str) -> String {
@@ -247,12 +249,12 @@ fn the_shipped_example_loads_without_warnings() {
     );
 
     // The same file moves back.
-    let back = Wish {
+    let back = RequestedDirection {
         activate: config.regions.id("eu-west"),
         deactivate: None,
     };
-    let ends = workflow.ends(&config, back, &|_| true).unwrap();
-    let plan = workflow.plan(&config, ends).unwrap();
+    let direction = workflow.direction(&config, back, &|_| true).unwrap();
+    let plan = workflow.plan(&config, direction).unwrap();
     assert_eq!(
         (plan.activate.as_str(), plan.deactivate.as_str()),
         ("eu-west", "us-east")
@@ -1651,39 +1653,43 @@ fn ends_come_from_wishes_then_the_configuration_then_the_policy() {
     let a = id("region-a");
     let b = id("region-b");
     let c = id("region-c");
-    let ends = |wish, fit: &dyn Fn(RegionId) -> bool| workflow.ends(&three, wish, fit);
-    let wish = |activate, deactivate| Wish {
+    let direction =
+        |requested, fit: &dyn Fn(RegionId) -> bool| workflow.direction(&three, requested, fit);
+    let requested = |activate, deactivate| RequestedDirection {
         activate,
         deactivate,
     };
     let ok = |activate, deactivate| {
-        Ok(Ends {
+        Ok(Direction {
             activate,
             deactivate,
         })
     };
 
     // The first region of the policy, then the next healthy one, but never the region that is left.
-    assert_eq!(ends(wish(None, None), &|_| true), ok(c, b));
-    assert_eq!(ends(wish(None, None), &|region| region != c), ok(a, b));
+    assert_eq!(direction(requested(None, None), &|_| true), ok(c, b));
+    assert_eq!(
+        direction(requested(None, None), &|region| region != c),
+        ok(a, b)
+    );
     assert!(
-        ends(wish(None, None), &|region| region == b)
+        direction(requested(None, None), &|region| region == b)
             .unwrap_err()
             .message
             .contains("no possible target region")
     );
-    assert_eq!(ends(wish(None, Some(c)), &|_| true), ok(b, c));
-    assert_eq!(ends(wish(Some(a), None), &|_| false), ok(a, b));
+    assert_eq!(direction(requested(None, Some(c)), &|_| true), ok(b, c));
+    assert_eq!(direction(requested(Some(a), None), &|_| false), ok(a, b));
 
     // A move back to the region that is left by default must name the region to leave.
     assert!(
-        ends(wish(Some(b), None), &|_| true)
+        direction(requested(Some(b), None), &|_| true)
             .unwrap_err()
             .message
             .contains("the source region is not known")
     );
     assert!(
-        ends(wish(Some(b), Some(b)), &|_| true)
+        direction(requested(Some(b), Some(b)), &|_| true)
             .unwrap_err()
             .message
             .contains("both the source and the target")

@@ -557,7 +557,7 @@ fn regions(
             ),
             NodeView::Silent(why)
             | NodeView::Denied(why)
-            | NodeView::Rubbish(why)
+            | NodeView::Malformed(why)
             | NodeView::Unmeasured(why) => (
                 Standing::Unknown,
                 format!("{why}; the writer is still working"),

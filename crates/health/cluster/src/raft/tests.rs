@@ -73,7 +73,7 @@ impl Bench {
                 'O' => facts(Some(&member), 4),
                 'x' => NodeView::Refused("refused".into()),
                 '?' => NodeView::Denied("denied".into()),
-                '!' => NodeView::Rubbish("rubbish".into()),
+                '!' => NodeView::Malformed("rubbish".into()),
                 _ => NodeView::Silent("silent".into()),
             }
         });
@@ -888,7 +888,7 @@ fn names_do_nothing_to_a_terminal() {
         judged.evidence.leader.as_deref(),
         Some("\\x1b]0;mine\\x07\\u{202e}")
     );
-    let names = NodeView::Rubbish(format!("it is {name}"));
+    let names = NodeView::Malformed(format!("it is {name}"));
     let round = Round {
         views: vec![names; 3],
         ..round

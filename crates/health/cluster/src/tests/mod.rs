@@ -79,7 +79,7 @@ impl Watch<'_> {
             (_, Voter::Refused) => NodeView::Refused("refused".to_owned()),
             (n, Voter::Denied) => match n % 3 {
                 0 => NodeView::Denied("who are you?".to_owned()),
-                1 => NodeView::Rubbish("no healthy upstream".to_owned()),
+                1 => NodeView::Malformed("no healthy upstream".to_owned()),
                 _ => NodeView::Unmeasured("no such name".to_owned()),
             },
             (_, Voter::Silent) => NodeView::Silent("silent".to_owned()),

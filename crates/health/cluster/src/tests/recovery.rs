@@ -128,7 +128,7 @@ fn obscure(rng: &mut Rng, round: &mut Round, may_crash: impl Fn(usize) -> bool) 
     for (position, view) in round.views.iter_mut().enumerate() {
         match (rng.u8(0..20), &mut *view) {
             (0, _) => *view = NodeView::Denied("denied".to_owned()),
-            (1, _) => *view = NodeView::Rubbish("bad gateway".to_owned()),
+            (1, _) => *view = NodeView::Malformed("bad gateway".to_owned()),
             (2, _) => *view = NodeView::Unmeasured("no such name".to_owned()),
             (3, _) => *view = NodeView::Silent("silent".to_owned()),
             (4 | 5, _) if may_crash(position) => *view = NodeView::Refused("refused".to_owned()),

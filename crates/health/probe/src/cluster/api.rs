@@ -130,7 +130,7 @@ impl Api<'_> {
     pub fn parse<T: DeserializeOwned>(&self, answer: &Answer) -> Result<T, Failure> {
         serde_json::from_slice(&answer.body).map_err(|_| {
             if answer.cut {
-                Failure::rubbish(format!(
+                Failure::malformed(format!(
                     "{} answers with more than {} bytes",
                     self.place(),
                     self.body_bytes_max
@@ -144,7 +144,7 @@ impl Api<'_> {
     /// The error for a response that this system would not send.
     pub fn invalid_response(&self, answer: &Answer) -> Failure {
         let Self { system, .. } = self;
-        Failure::rubbish(format!(
+        Failure::malformed(format!(
             "{} does not answer like {system}: {}",
             self.place(),
             excerpt(answer)
@@ -158,7 +158,7 @@ impl Api<'_> {
         let description = format!("{} answers {status}: {explanation}", self.place());
         match status {
             401 | 403 | 407 | 429 => Failure::denied(description),
-            _ => Failure::rubbish(description),
+            _ => Failure::malformed(description),
         }
     }
 }

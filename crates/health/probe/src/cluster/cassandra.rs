@@ -116,13 +116,13 @@ fn facts(
     let [local, peers, keyspaces, beats, hints] = [next(), next(), next(), next(), next()];
     let invalid_response = |what: &str| {
         (
-            FailureClass::Rubbish,
+            FailureClass::Malformed,
             format!("sends rows of {what} that cannot be read"),
         )
     };
     let refused = |complaint: ServerError| {
         let class = match complaint.code {
-            ServerError::INVALID => FailureClass::Rubbish,
+            ServerError::INVALID => FailureClass::Malformed,
             // For example overloaded, bootstrapping or unauthorized.
             _ => FailureClass::Denied,
         };
@@ -485,7 +485,7 @@ mod tests {
         strange[0] = Answer::Rows(Vec::new());
         assert_eq!(
             facts(&options(), strange).unwrap_err().0,
-            FailureClass::Rubbish
+            FailureClass::Malformed
         );
         let mut without = options();
         without

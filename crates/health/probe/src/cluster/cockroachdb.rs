@@ -74,7 +74,7 @@ pub(super) async fn status(
             "{} answers with more than {BODY_BYTES_MAX} bytes",
             api.place()
         );
-        return Err(Failure::rubbish(description));
+        return Err(Failure::malformed(description));
     }
 
     let facts = facts(&api.place(), &String::from_utf8_lossy(&answer.body));
@@ -299,7 +299,7 @@ mod tests {
             ("58C00", "n1 says: key range id:71 is unavailable"),
             ("XXUUU", breaker),
         ] {
-            let lost = says(of(Some(code), Failure::rubbish(message)), &connected);
+            let lost = says(of(Some(code), Failure::malformed(message)), &connected);
             assert!(matches!(lost, LinearizableResult::NoQuorum(_)), "{code}");
         }
 
@@ -315,13 +315,13 @@ mod tests {
             (of(None, Failure::silent("t")), &contact),
             (of(Some("28P01"), Failure::denied("who?")), &connected),
             (
-                of(Some("42P01"), Failure::rubbish("no such table")),
+                of(Some("42P01"), Failure::malformed("no such table")),
                 &connected,
             ),
             (
                 of(
                     Some("XXUUU"),
-                    Failure::rubbish("descriptor is being dropped"),
+                    Failure::malformed("descriptor is being dropped"),
                 ),
                 &connected,
             ),

@@ -242,8 +242,11 @@ mod tests {
             alone("\"10.77.20.1:8300\"").unwrap().leader.as_deref(),
             Some("10.77.20.1:8300")
         );
-        assert_eq!(alone("\"hello\"").unwrap_err().class, FailureClass::Rubbish);
-        assert_eq!(alone("{}").unwrap_err().class, FailureClass::Rubbish);
+        assert_eq!(
+            alone("\"hello\"").unwrap_err().class,
+            FailureClass::Malformed
+        );
+        assert_eq!(alone("{}").unwrap_err().class, FailureClass::Malformed);
     }
 
     #[test]

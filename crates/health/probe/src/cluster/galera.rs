@@ -54,7 +54,7 @@ pub(super) async fn status(
     facts(&status, &variables)
         .map(Facts::Component)
         .ok_or_else(|| {
-            Failure::rubbish(format!(
+            Failure::malformed(format!(
                 "{address} is not a Galera member: it has no wsrep status"
             ))
         })

@@ -135,7 +135,7 @@ pub(super) async fn view(
             FailureClass::Refused => NodeView::Refused(detail),
             FailureClass::Silent => NodeView::Silent(detail),
             FailureClass::Denied => NodeView::Denied(detail),
-            FailureClass::Rubbish => NodeView::Rubbish(detail),
+            FailureClass::Malformed => NodeView::Malformed(detail),
             FailureClass::Unmeasured => NodeView::Unmeasured(detail),
         },
     }

@@ -69,7 +69,7 @@ async fn ask(
     address: &HostPort,
 ) -> Result<RaftFacts, MongoFailure> {
     let (mut session, hello) = greet(contact, net, options, address).await?;
-    let mut facts = facts(address, options, &hello).map_err(Failure::rubbish)?;
+    let mut facts = facts(address, options, &hello).map_err(Failure::malformed)?;
     let has_users = hello.is("isWritablePrimary") || hello.is("secondary");
     if has_users && let Some(login) = options.login.as_ref() {
         log_in(contact, &mut session, login, &hello).await?;

@@ -72,7 +72,7 @@ pub(super) async fn status(
     };
 
     facts(&rows).map(Facts::Component).ok_or_else(|| {
-        Failure::rubbish(format!(
+        Failure::malformed(format!(
             "{address} is not a member of Group Replication: it lists no members"
         ))
     })

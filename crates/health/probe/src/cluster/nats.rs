@@ -322,13 +322,13 @@ async fn log_in<'a>(
     let mut wire = Wire::open(contact, net, to, first, SESSION_BYTES_MAX).await?;
     let info = wire.line(contact).await?;
     let Some(info) = info.strip_prefix("INFO ") else {
-        return Err(Failure::rubbish(format!(
+        return Err(Failure::malformed(format!(
             "{to} does not speak the NATS protocol"
         )));
     };
 
     let info: Info = serde_json::from_str(info)
-        .map_err(|why| Failure::rubbish(format!("{to} sends an INFO that is not JSON: {why}")))?;
+        .map_err(|why| Failure::malformed(format!("{to} sends an INFO that is not JSON: {why}")))?;
     match publish.tls {
         NatsTls::None if info.tls_required => {
             return Err(Failure::denied(format!(
@@ -361,7 +361,7 @@ async fn log_in<'a>(
 }
 
 fn too_many_lines(to: &HostPort) -> Failure {
-    Failure::rubbish(format!("{to} keeps sending, but not the answer"))
+    Failure::malformed(format!("{to} keeps sending, but not the answer"))
 }
 
 async fn acknowledged(

@@ -225,7 +225,7 @@ mod tests {
         assert!(client.unwrap_err().description.contains("list the servers"));
         let denied = with_api(|api| super::facts(api, &answer(403, &[], "Permission denied")));
         assert_eq!(denied.unwrap_err().class, FailureClass::Denied);
-        assert_eq!(facts("{}").unwrap_err().class, FailureClass::Rubbish);
+        assert_eq!(facts("{}").unwrap_err().class, FailureClass::Malformed);
     }
 
     #[test]

@@ -132,7 +132,7 @@ async fn ask(
 
 /// The failure for a server that speaks the protocol but is not PostgreSQL.
 fn invalid_response(target: &DatabaseTarget) -> Failure {
-    Failure::rubbish(format!(
+    Failure::malformed(format!(
         "{} does not answer like PostgreSQL",
         target.address
     ))

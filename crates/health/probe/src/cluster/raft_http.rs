@@ -276,20 +276,20 @@ mod tests {
     #[test]
     fn what_is_not_there_is_no_fact() {
         let class = |status, body| read(&options(), status, body).unwrap_err().class;
-        assert_eq!(class(200, "{}"), FailureClass::Rubbish);
-        assert_eq!(class(200, r#"{"status":"ok"}"#), FailureClass::Rubbish);
+        assert_eq!(class(200, "{}"), FailureClass::Malformed);
+        assert_eq!(class(200, r#"{"status":"ok"}"#), FailureClass::Malformed);
         assert_eq!(
             class(200, r#"{"id":"a","raft":{"leader":"b","term":"seven"}}"#),
-            FailureClass::Rubbish
+            FailureClass::Malformed
         );
-        assert_eq!(class(200, "ok"), FailureClass::Rubbish);
+        assert_eq!(class(200, "ok"), FailureClass::Malformed);
         assert_eq!(
             class(403, r#"{"id":"a","raft":{"leader":"b","term":7}}"#),
             FailureClass::Denied
         );
         assert_eq!(
             class(503, r#"{"id":"a","raft":{"leader":"b","term":7}}"#),
-            FailureClass::Rubbish
+            FailureClass::Malformed
         );
         let strict = RaftHttpOptions {
             expect: Some("ledgerd".to_owned()),

@@ -54,7 +54,7 @@ pub(super) async fn status(
         return sentinel_facts(&replies)
             .map(Facts::Sentinel)
             .map_err(|message| {
-                Failure::rubbish(format!(
+                Failure::malformed(format!(
                     "{address} is not a Sentinel of `{name}`: it says {message}"
                 ))
             });
@@ -66,7 +66,7 @@ pub(super) async fn status(
         _ => None,
     };
     facts.map(Facts::Redis).ok_or_else(|| {
-        Failure::rubbish(format!(
+        Failure::malformed(format!(
             "{address} does not answer INFO like a Redis server"
         ))
     })

@@ -41,7 +41,7 @@ pub(super) async fn status(
     };
     let commands: [&[&str]; 2] = [&["CLUSTER", "INFO"], &["CLUSTER", "NODES"]];
     let invalid_response = || {
-        Failure::rubbish(format!(
+        Failure::malformed(format!(
             "{address} does not answer like a node of a Redis Cluster"
         ))
     };
@@ -53,7 +53,7 @@ pub(super) async fn status(
             .map(Facts::Peer)
             .ok_or_else(invalid_response),
         [Reply::Error(description), _] => {
-            Err(Failure::rubbish(format!("{address} says: {description}")))
+            Err(Failure::malformed(format!("{address} says: {description}")))
         }
         _ => Err(invalid_response()),
     }

@@ -61,7 +61,7 @@ pub(super) async fn status(
     facts(options, own, state, health)
         .map(Facts::Raft)
         .ok_or_else(|| {
-            Failure::rubbish(format!(
+            Failure::malformed(format!(
                 "{} does not answer like {}: it should describe one node, itself",
                 api.place(),
                 api.system
@@ -488,7 +488,7 @@ mod tests {
         ] {
             assert_eq!(
                 read::<State>(state).unwrap_err().class,
-                FailureClass::Rubbish,
+                FailureClass::Malformed,
                 "{state}"
             );
         }
@@ -529,7 +529,7 @@ mod tests {
         );
         assert_eq!(
             (class(503), class(404)),
-            (FailureClass::Rubbish, FailureClass::Rubbish)
+            (FailureClass::Malformed, FailureClass::Malformed)
         );
     }
 

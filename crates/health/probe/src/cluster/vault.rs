@@ -361,15 +361,15 @@ mod tests {
                 .unwrap_err()
                 .class
         };
-        assert_eq!(class(200, "{}"), FailureClass::Rubbish);
-        assert_eq!(class(200, r#"{"status":"ok"}"#), FailureClass::Rubbish);
-        assert_eq!(class(503, "no healthy upstream"), FailureClass::Rubbish);
+        assert_eq!(class(200, "{}"), FailureClass::Malformed);
+        assert_eq!(class(200, r#"{"status":"ok"}"#), FailureClass::Malformed);
+        assert_eq!(class(503, "no healthy upstream"), FailureClass::Malformed);
         assert_eq!(class(429, "slow down"), FailureClass::Denied);
         assert_eq!(
             class(403, r#"{"errors":["permission denied"]}"#),
             FailureClass::Denied
         );
-        assert_eq!(class(404, ACTIVE), FailureClass::Rubbish);
+        assert_eq!(class(404, ACTIVE), FailureClass::Malformed);
     }
 
     #[test]

@@ -69,7 +69,7 @@ pub(super) async fn status(
         .map(|place| place.to_string())
         .unwrap_or_default();
     let mut facts = facts(&itself, leads, &masters).ok_or_else(|| {
-        Failure::rubbish(format!(
+        Failure::malformed(format!(
             "{} lists no masters: is it a YugabyteDB master?",
             api.place()
         ))

@@ -67,7 +67,7 @@ fn facts(place: &str, answer: &str) -> Result<RaftFacts, Failure> {
             .filter(|c| !c.is_control())
             .take(80)
             .collect();
-        Failure::rubbish(format!("{place} does not answer like ZooKeeper: {excerpt}"))
+        Failure::malformed(format!("{place} does not answer like ZooKeeper: {excerpt}"))
     };
 
     let member = place.to_owned();
@@ -249,7 +249,7 @@ mod tests {
         ] {
             assert_eq!(
                 read(no_answer).unwrap_err().class,
-                FailureClass::Rubbish,
+                FailureClass::Malformed,
                 "{no_answer}"
             );
         }

@@ -102,7 +102,7 @@ impl Effects {
             })
             .or_else(|| {
                 let names = Some(&self.changed)?;
-                if (self.old_values.len() <= ORDINARY_VALUES_MAX) {
+                if self.old_values.len() <= ORDINARY_VALUES_MAX {
                     return None;
                 }
 

@@ -236,7 +236,7 @@ fn new_warnings(
     }
 
     let first = new.first()?;
-    if (new.len() < limits.min_names) {
+    if new.len() < limits.min_names {
         return None;
     }
 

@@ -269,7 +269,7 @@ impl History {
             (0..setup.workflows.len()).map(|workflow| trigger_of(daemon, workflow, zero));
         Self {
             regions: daemon
-                .senses()
+                .health_tracker()
                 .regions
                 .map(|_, state| Track::new(state.health())),
             services: setup
@@ -343,7 +343,7 @@ impl History {
             }
         }
 
-        for (id, state) in daemon.senses().regions.iter() {
+        for (id, state) in daemon.health_tracker().regions.iter() {
             if self.regions[id].set(self.at, state.health()) {
                 let why = state.why().to_string();
                 self.add(

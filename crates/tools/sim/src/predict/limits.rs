@@ -124,7 +124,7 @@ pub(super) fn assumptions(
 pub(super) fn unlike_start(daemon: &Daemon, present: Option<&LiveState>) -> Vec<String> {
     let config = &daemon.setup().config;
     let mut all = Vec::new();
-    for (id, state) in daemon.senses().regions.iter() {
+    for (id, state) in daemon.health_tracker().regions.iter() {
         let name = config.regions.name(id);
         let health = state.health();
         let real: Option<&Health> = present.and_then(|present| present.health.get(&**name));

@@ -158,7 +158,7 @@ impl World {
         }
     }
 
-    /// If the readiness test finds no obstacle, a move succeeds. In a healthy cluster it finds
+    /// If the readiness test finds no blocker, a move succeeds. In a healthy cluster it finds
     /// none.
     fn check_readiness(&mut self, region: usize) {
         let mut copy = self.copy("a readiness test and a move");

@@ -7,7 +7,7 @@ use std::time::Duration;
 use pointsman_base::{Health, Index as _, Mono, RegionId, ServiceId, Timestamp, listed};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_policy::{
-    Allowance, Dial, Eligibility, EndpointReadiness, Home, Membership, Portion,
+    Allowance, Assignment, Dial, Eligibility, EndpointReadiness, Membership, Portion,
 };
 use pointsman_policy::{DrainTarget, PoolHealth};
 use pointsman_region::Fault;
@@ -33,8 +33,8 @@ pub struct TrafficConditions {
     /// By the service's name.
     pub services: BTreeMap<String, ServiceCondition>,
     /// By DNS name: the services that a changed policy cannot move freely.
-    #[serde(skip_serializing_if = "is_usual")]
-    pub homes: BTreeMap<String, HomeCondition>,
+    #[serde(rename = "homes", skip_serializing_if = "is_usual")]
+    pub assignments: BTreeMap<String, AssignmentCondition>,
     /// By the pool's name.
     #[serde(skip_serializing_if = "is_usual")]
     pub pools: BTreeMap<String, PoolHealth>,
@@ -103,17 +103,18 @@ pub struct ServiceCondition {
 
 /// Where a service that a workflow switches is before its first dial, and where it may go.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct HomeCondition {
+pub struct AssignmentCondition {
     /// Where the service is.
-    pub home: Home,
+    #[serde(rename = "home")]
+    pub assignment: Assignment,
     /// The regions to which a dial would be accepted.
     pub allowed: Vec<String>,
     /// The move that was refused.
-    pub refused: Option<Home>,
+    pub refused: Option<Assignment>,
     /// The regions that take no writes, each with the reason.
     pub standbys: BTreeMap<String, String>,
     /// Where the leader has the service.
-    pub shared: Option<Home>,
+    pub shared: Option<Assignment>,
 }
 
 /// A region, as one service sees it.
@@ -185,16 +186,16 @@ impl TrafficConditions {
             let condition = service
                 .names
                 .iter()
-                .find_map(|(name, _)| self.homes.get(&name.to_string()));
-            let HomeCondition {
-                home,
+                .find_map(|(name, _)| self.assignments.get(&name.to_string()));
+            let AssignmentCondition {
+                assignment,
                 standbys,
                 refused,
                 ..
-            } = condition.filter(|it| !it.home.is_usable(service, &config.regions))?;
-            let to = Home::of(new.audiences[id.position()].trees(), &config.regions);
+            } = condition.filter(|it| !it.assignment.is_usable(service, &config.regions))?;
+            let to = Assignment::of(new.audiences[id.position()].trees(), &config.regions);
             let standby = to
-                .gains(home)
+                .gains(assignment)
                 .find_map(|region| standbys.get(region))
                 .map(String::as_str);
             let why =
@@ -203,7 +204,7 @@ impl TrafficConditions {
                 "{} is in {}, which its new policy does not name, and {why}: move the service \
                  first, or keep the region",
                 config.services.name(id),
-                listed(&home.regions())
+                listed(&assignment.regions())
             ))
         })
     }
@@ -286,13 +287,13 @@ impl TrafficConditions {
 
 impl Traffic {
     /// The conditions as of the last step.
-    pub fn conditions(&self, config: &Config, senses: &HealthTracker) -> TrafficConditions {
+    pub fn conditions(&self, config: &Config, health_tracker: &HealthTracker) -> TrafficConditions {
         let mut conditions = TrafficConditions::default();
         let Some(now) = self.stepped else {
             return conditions;
         };
 
-        let pools = senses
+        let pools = health_tracker
             .pools
             .iter()
             .filter(|(_, it)| !it.failed.is_empty() || !it.unknown.is_empty());

@@ -7,12 +7,12 @@ use std::time::Duration;
 use pointsman_base::{Health, Mono, Named, Now, RegionId, ServiceId};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_policy::PoolHealth;
-use pointsman_policy::{Allowance, Choice, Dial, Eligibility, Home, Tree, has_records};
+use pointsman_policy::{Allowance, Assignment, Choice, Dial, Eligibility, Tree, has_records};
 use pointsman_region::Fault;
 
 use super::service::Inputs;
 use super::verdicts::Verdicts;
-use super::{HomeCondition, RegionCondition, TrafficConditions};
+use super::{AssignmentCondition, RegionCondition, TrafficConditions};
 
 /// The present on a clock that is older than any wait.
 const NOW: Mono = Mono(Duration::from_secs(u32::MAX as u64));
@@ -120,12 +120,12 @@ impl<'a> Outlook<'a> {
     }
 
     /// Where a service would stay, because a dial to its policy's first choice would be refused.
-    pub fn stays_in(&self, id: ServiceId, trees: &[Tree]) -> Option<&'a Home> {
+    pub fn stays_in(&self, id: ServiceId, trees: &[Tree]) -> Option<&'a Assignment> {
         let regions = &self.config.regions;
         let service =
             Some(&self.config.services[id]).filter(|it| it.switched_by == SwitchedBy::Workflow)?;
-        let HomeCondition {
-            home,
+        let AssignmentCondition {
+            assignment,
             allowed,
             refused,
             shared,
@@ -133,14 +133,14 @@ impl<'a> Outlook<'a> {
         } = service
             .names
             .iter()
-            .find_map(|(name, _)| self.conditions.homes.get(&name.to_string()))?;
-        let to = Home::of(trees, regions);
+            .find_map(|(name, _)| self.conditions.assignments.get(&name.to_string()))?;
+        let to = Assignment::of(trees, regions);
         let is_refused = refused.as_ref() == Some(&to)
             || to
-                .gains(home)
+                .gains(assignment)
                 .any(|region| allowed.iter().all(|it| it != region));
-        (is_refused && shared.as_ref() != Some(&to) && home.is_usable(service, regions))
-            .then_some(home)
+        (is_refused && shared.as_ref() != Some(&to) && assignment.is_usable(service, regions))
+            .then_some(assignment)
     }
 
     /// What a service answers. `trees`: its policy for each class of clients.

@@ -93,7 +93,7 @@ impl Traffic {
         &self,
         config: &Config,
         audiences: &[Arc<Audience>],
-        senses: &HealthTracker,
+        health_tracker: &HealthTracker,
         target: &DrainTarget,
     ) -> Option<String> {
         if self.drains.contains_key(target) {
@@ -116,7 +116,7 @@ impl Traffic {
 
         let after = Verdicts::new(
             config,
-            |id| &senses.pools[id],
+            |id| &health_tracker.pools[id],
             self.drains.keys().chain([target]),
         );
         let short = config.pools.iter().filter(|(id, pool)| {
@@ -127,7 +127,7 @@ impl Traffic {
                 .filter(|it| it.is_ipv4() == address.is_ipv4());
             let is_last = family
                 .all(|it| it == address || self.drains.contains_key(&DrainTarget::of_address(it)));
-            let is_needed = is_last || !senses.pools[*id].failed.contains(&address);
+            let is_needed = is_last || !health_tracker.pools[*id].failed.contains(&address);
             pool.has(address) && is_needed && after.pool(*id).is_some_and(PoolVerdict::is_short)
         });
         let short: Vec<&str> = short.map(|(id, _)| &**config.pools.name(id)).collect();

@@ -49,7 +49,7 @@ impl Traffic {
     pub(super) fn update_eligibility(
         &mut self,
         config: &Config,
-        senses: &HealthTracker,
+        health_tracker: &HealthTracker,
         outside: &Outside,
     ) -> bool {
         let same = |old: &Named<RegionId, Eligibility>, new: &Named<RegionId, Eligibility>| {
@@ -57,12 +57,12 @@ impl Traffic {
         };
         let eligibility = config
             .regions
-            .map(|region, _| self.eligibility(config, senses, outside, region));
-        let verdicts = Verdicts::new(config, |id| &senses.pools[id], self.drains.keys());
+            .map(|region, _| self.eligibility(config, health_tracker, outside, region));
+        let verdicts = Verdicts::new(config, |id| &health_tracker.pools[id], self.drains.keys());
         self.touched |= self.verdicts != verdicts;
         let is_current = !self.touched
             && same(&self.eligibility, &eligibility)
-            && self.basis.health_revision == senses.revision()
+            && self.basis.health_revision == health_tracker.revision()
             && self.basis.quarantined_for == outside.quarantined_for
             && self.basis.nameless == outside.nameless;
 
@@ -71,7 +71,13 @@ impl Traffic {
             return false;
         }
 
-        let mut own = own_eligibility(config, senses, outside, &self.shortcomings, &eligibility);
+        let mut own = own_eligibility(
+            config,
+            health_tracker,
+            outside,
+            &self.shortcomings,
+            &eligibility,
+        );
         for (service, region) in verdicts.places(config) {
             let regions = own.entry(service).or_insert_with(|| eligibility.clone());
             verdicts.apply(config, service, region, &mut regions[region]);
@@ -92,7 +98,7 @@ impl Traffic {
         self.own_eligibility = own;
         self.verdicts = verdicts;
         self.basis = Basis {
-            health_revision: senses.revision(),
+            health_revision: health_tracker.revision(),
             quarantined_for: outside.quarantined_for.clone(),
             nameless: outside.nameless.clone(),
         };
@@ -105,13 +111,13 @@ impl Traffic {
 /// the region counts as unreachable for it.
 fn own_eligibility(
     config: &Config,
-    senses: &HealthTracker,
+    health_tracker: &HealthTracker,
     outside: &Outside,
     shortcomings: &Shortcomings,
     eligibility: &Named<RegionId, Eligibility>,
 ) -> BTreeMap<ServiceId, Named<RegionId, Eligibility>> {
     let mut own: BTreeMap<ServiceId, Named<RegionId, Eligibility>> = BTreeMap::new();
-    for (&(service, region), state) in &senses.places {
+    for (&(service, region), state) in &health_tracker.places {
         let eligibility = own.entry(service).or_insert_with(|| eligibility.clone());
         let eligibility = &mut eligibility[region];
 
@@ -127,7 +133,7 @@ fn own_eligibility(
         eligibility.unmeasured = (eligibility.unmeasured && !unchecked)
             || state.unknown_since().is_some()
             || !state.measured();
-        let span = senses.place_could_change_in(config, service, region);
+        let span = health_tracker.place_could_change_in(config, service, region);
         eligibility.could_change_in = eligibility
             .could_change_in
             .min(span.unwrap_or(Duration::MAX));
@@ -135,7 +141,7 @@ fn own_eligibility(
             let layers = std::iter::once(&config.regions[region].layers)
                 .chain(config.services[service].layers.get(&region));
             eligibility.fault = layers
-                .map(|layers| senses.fault(layers))
+                .map(|layers| health_tracker.fault(layers))
                 .max()
                 .unwrap_or_default();
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use pointsman_base::{Health, Mono, Named, Now, RegionId, ServiceId};
 use pointsman_config::{Config, Service, SwitchedBy};
 use pointsman_policy::{
-    Allowance, Choice, Dial, Eligibility, Failures, Grade, Home, Isolation, Membership, Note,
+    Allowance, Assignment, Choice, Dial, Eligibility, Failures, Grade, Isolation, Membership, Note,
     Outage, Placement, RegionReturn, Roster, RosterFacts, Scene, Serving, Steer, Tree, choose,
 };
 use pointsman_workflow::Departures;
@@ -19,7 +19,7 @@ pub(super) struct ServiceState {
     pub roster: Roster,
     pub dial: Option<Dial>,
     /// See [`Scene::stays_in`].
-    pub stays_in: Option<Home>,
+    pub stays_in: Option<Assignment>,
     pub chosen: Option<Choice>,
     /// Where its clients are. Once there is a choice, this is empty unless the next choice depends
     /// on it.
@@ -149,7 +149,7 @@ impl ServiceState {
             placement: memory
                 .placement
                 .iter()
-                .map(|(home, names)| (region(home), regions(names)))
+                .map(|(owner, names)| (region(owner), regions(names)))
                 .collect(),
             elsewhere: memory
                 .out
@@ -169,10 +169,10 @@ impl ServiceState {
 
         // What `reclassify` fills in lasts only until the next step, which would not remove it from
         // the store.
-        let homes = self
+        let placement = self
             .placement
             .iter()
-            .filter_map(|(home, at)| Some((name(home?), names(at))));
+            .filter_map(|(owner, at)| Some((name(owner?), names(at))));
         ServiceMemory {
             out: self
                 .out()
@@ -190,7 +190,7 @@ impl ServiceState {
                 .iter()
                 .map(|(region, last)| (name(region), last))
                 .collect(),
-            placement: homes.collect(),
+            placement: placement.collect(),
             ..ServiceMemory::default()
         }
     }
@@ -296,8 +296,8 @@ impl ServiceState {
         };
 
         // What `reclassify` has filled in was never stored.
-        let homes = |(home, _): &(Option<RegionId>, &[RegionId])| home.is_some();
-        let has_moved = !placement.iter().eq(self.placement.iter().filter(homes));
+        let has_owner = |(owner, _): &(Option<RegionId>, &[RegionId])| owner.is_some();
+        let has_moved = !placement.iter().eq(self.placement.iter().filter(has_owner));
         self.placement = placement;
         choice.addresses = verdicts.addresses(service, eligibility);
         (choice, has_changed || has_moved)

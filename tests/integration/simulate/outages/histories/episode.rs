@@ -121,7 +121,7 @@ impl Episode {
     pub fn distort(&self, it: &mut Installation<Modelled>) {
         match self.distortion {
             Some(Distortion::CutFromHost(site, host)) => {
-                drop(it.distortions.cut.insert((site, host)))
+                it.distortions.cut.insert((site, host));
             }
             Some(Distortion::CutFromRegion(site, region)) => cut(it, site, region),
             Some(Distortion::CutFromStore(site)) => it.sites[site].links = (false, false),

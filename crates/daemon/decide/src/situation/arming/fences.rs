@@ -185,9 +185,9 @@ impl Arming {
 
     /// Records which regions serve while role changes are disarmed: their later turns are certainly
     /// new.
-    pub(crate) fn record_serving_regions(&mut self, senses: &HealthTracker) {
+    pub(crate) fn record_serving_regions(&mut self, health_tracker: &HealthTracker) {
         if self.disarmed.is_some() {
-            let serving = senses
+            let serving = health_tracker
                 .regions
                 .iter()
                 .filter(|(_, state)| state.measured() && state.health().serves());

@@ -350,7 +350,9 @@ impl Situation<'_> {
             });
         }
 
-        if self.senses.groups[group].round.is_none() && self.writer_of(cluster) != Some(region) {
+        if self.health_tracker.groups[group].round.is_none()
+            && self.writer_of(cluster) != Some(region)
+        {
             return Some(format!(
                 "`{name}` in {here} may be a standby: no server has been asked yet since the \
                  daemon started"
@@ -394,7 +396,7 @@ impl Situation<'_> {
         let Some(group) = self.servers(cluster) else {
             return roles;
         };
-        let Some(round) = &self.senses.groups[group].round else {
+        let Some(round) = &self.health_tracker.groups[group].round else {
             return roles;
         };
 

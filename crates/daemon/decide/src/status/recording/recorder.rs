@@ -28,7 +28,7 @@ const FRAME_OCTETS: usize = 128;
 #[derive(Clone, Copy)]
 pub(crate) struct Sources<'a> {
     pub setup: &'a Arc<Setup>,
-    pub senses: &'a HealthTracker,
+    pub health_tracker: &'a HealthTracker,
     pub traffic: &'a Traffic,
     pub aliases: &'a Aliases,
     pub outside: &'a Outside,
@@ -109,7 +109,7 @@ impl Recorder {
             body.removed = self.renumber(from.setup, &mut redefined);
         }
 
-        self.note_places(from.senses);
+        self.note_places(from.health_tracker);
         body.site = self.changed_site(from);
         self.add_services(from, &redefined, &mut body);
         if body == Body::default() {
@@ -173,9 +173,10 @@ impl Recorder {
     }
 
     /// Services' own checks can change without changing an answer.
-    fn note_places(&mut self, senses: &HealthTracker) {
-        self.places.resize(senses.places.len(), None);
-        for (((service, _), state), recorded) in senses.places.iter().zip(&mut self.places) {
+    fn note_places(&mut self, health_tracker: &HealthTracker) {
+        self.places.resize(health_tracker.places.len(), None);
+        for (((service, _), state), recorded) in health_tracker.places.iter().zip(&mut self.places)
+        {
             if std::mem::replace(recorded, state.known_health()) != state.known_health() {
                 self.decided.insert(*service);
             }
@@ -185,7 +186,7 @@ impl Recorder {
     fn changed_site(&mut self, from: Sources<'_>) -> Option<Site> {
         let regions = &from.setup.config.regions;
         let regions = regions.ids().map(|id| {
-            let state = &from.senses.regions[id];
+            let state = &from.health_tracker.regions[id];
 
             // The text can change with every probe. The one that came with the flip is kept.
             let before = self
@@ -206,7 +207,7 @@ impl Recorder {
         });
         let site = Site {
             regions: regions.collect(),
-            blind: from.senses.self_check.blind().is_some(),
+            blind: from.health_tracker.self_check.blind().is_some(),
         };
         (self.site.as_ref() != Some(&site)).then(|| self.site.insert(site).clone())
     }
@@ -346,7 +347,7 @@ fn definition(from: Sources<'_>, id: ServiceId, maps: &mut Maps) -> Definition {
 fn decision(from: Sources<'_>, id: ServiceId) -> Decision {
     let Sources {
         setup,
-        senses,
+        health_tracker,
         traffic,
         outside,
         now,
@@ -363,7 +364,7 @@ fn decision(from: Sources<'_>, id: ServiceId) -> Decision {
         )
     });
     let own = service.layers.keys().filter_map(|region| {
-        let known = senses.places.get(&(id, *region))?.known()?;
+        let known = health_tracker.places.get(&(id, *region))?.known()?;
         (known.health != Health::Healthy).then(|| (region.position(), condition(known)))
     });
     let gone = service

@@ -84,7 +84,7 @@ pub(super) struct Facts<'a> {
 
 impl Facts<'_> {
     /// What prevents a normal announcement; `None` if nothing does.
-    pub(super) fn obstacle(&self) -> Option<Announcement> {
+    pub(super) fn blocker(&self) -> Option<Announcement> {
         if let Some(withdrawal) = self.process.withdrawal() {
             return Some(withdrawal);
         }
@@ -112,7 +112,7 @@ impl Facts<'_> {
     }
 }
 
-/// The advice for a site without an obstacle.
+/// The advice for a site without a blocker.
 pub(super) fn unobstructed(has_settled: bool) -> Announcement {
     Announcement::of(if has_settled {
         AdviceCause::Serving
@@ -168,7 +168,7 @@ mod tests {
             } else {
                 (is_drained || is_blind || is_alone || is_empty).then_some(Advice::LastResort)
             };
-            assert_eq!(facts.obstacle().map(|it| it.state), expected, "{facts:?}");
+            assert_eq!(facts.blocker().map(|it| it.state), expected, "{facts:?}");
         }
     }
 

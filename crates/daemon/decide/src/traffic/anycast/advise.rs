@@ -14,7 +14,7 @@ use super::state::{ANNOUNCED, Calm};
 use super::{Advice, AdviceCause};
 use crate::events::remark::Remark;
 use crate::events::text::moment;
-use crate::safety::refusal::{Objection, Obstacle};
+use crate::safety::refusal::{BlockerKind, OrderBlocker};
 use crate::situation::Situation;
 use crate::storage::Storage;
 use crate::traffic::anycast::Anycast;
@@ -79,7 +79,7 @@ impl Anycast {
             drain: drain.as_ref(),
             is_covered: is_resuming || config.sites.iter().filter(is_other).any(takes_queries),
             blind: situation
-                .senses
+                .health_tracker
                 .self_check
                 .blind()
                 .map(|blind| blind.description.as_str()),
@@ -90,21 +90,21 @@ impl Anycast {
                 situation.sites.and_then(Sites::cut_off)
             },
         };
-        let obstacle = facts.obstacle();
+        let blocker = facts.blocker();
         let since = match self.calm {
             Calm::No => Some(now.mono),
             Calm::Since(since) => Some(since),
             Calm::LongEnough => None,
         };
         self.calm = match since {
-            _ if obstacle.is_some() => Calm::No,
+            _ if blocker.is_some() => Calm::No,
             Some(since) if now.mono.since(since) < config.dns_options.announce_after => {
                 Calm::Since(since)
             }
             _ => Calm::LongEnough,
         };
         let has_settled = matches!(self.calm, Calm::LongEnough);
-        self.current = obstacle.unwrap_or_else(|| unobstructed(has_settled));
+        self.current = blocker.unwrap_or_else(|| unobstructed(has_settled));
     }
 
     /// The state of a site, or words after its name that say why it is not known.
@@ -229,7 +229,7 @@ impl Anycast {
         storage: &Storage,
         site: &str,
         now: Now,
-    ) -> Option<Objection> {
+    ) -> Option<OrderBlocker> {
         let mut states = Vec::new();
         for other in setup.config.sites.iter().filter(|other| *other != site) {
             let state = match self.cause_at(setup, storage, other) {
@@ -249,7 +249,7 @@ impl Anycast {
             states.join("; ")
         };
         let why = format!("{site} may be the last site that is announced: {states}");
-        Some(Objection::new(Obstacle::Guard(OrderGuard::Last), why))
+        Some(OrderBlocker::new(BlockerKind::Guard(OrderGuard::Last), why))
     }
 
     /// Checks an order to drain a site. Returns what to store, and the reply.
@@ -277,9 +277,7 @@ impl Anycast {
         let reason = match self.against_draining_site(situation.setup, situation.storage, site, now)
         {
             None if even_if_last => format!("{} ({})", order.reason, OrderGuard::Last.flag()),
-            objection => {
-                situation.pass(&order.what, Vec::from_iter(objection), &order.reason, now)?
-            }
+            blocker => situation.pass(&order.what, Vec::from_iter(blocker), &order.reason, now)?,
         };
 
         let drain = SiteOrder {

@@ -14,7 +14,7 @@ use pointsman_order::{
     EvacuationVerb, Goal, OVERRIDE_SPAN_MAX, Order, OrderKind, Refused, RefusedKind,
 };
 use pointsman_store_protocol::EVACUATIONS;
-use pointsman_workflow::{Ends, Mark, State};
+use pointsman_workflow::{Direction, Mark, State};
 use serde_json::Value;
 
 use crate::events::notice::{Notice, Output};
@@ -199,7 +199,7 @@ impl Evacuations {
             return Some(Due::End(order.map(|it| open.signed(it))));
         }
 
-        if planner.situation.obstacle_to_steps(open).is_some() {
+        if planner.situation.blocker_to_steps(open).is_some() {
             return None;
         }
 
@@ -373,10 +373,10 @@ impl Evacuations {
             it.site_without_evacuations()
                 .filter(|site| it.leader().as_deref() == Some(site))
         });
-        let obstacle = |it| {
-            older.and(situation.obstacle_to_evacuations()).or_else(|| {
+        let blocker = |it| {
+            older.and(situation.blocker_to_evacuations()).or_else(|| {
                 if situation.is_switched_off() {
-                    situation.obstacle_to_steps(it)
+                    situation.blocker_to_steps(it)
                 } else {
                     None
                 }
@@ -386,7 +386,7 @@ impl Evacuations {
         let mut views = Vec::from_iter(
             self.stored
                 .iter()
-                .map(|(_, it)| it.view(self.states(planner, it), obstacle(it))),
+                .map(|(_, it)| it.view(self.states(planner, it), blocker(it))),
         );
         views.sort_by_key(|it| it.started);
         views
@@ -474,11 +474,12 @@ impl Planner<'_> {
             _ => {}
         }
 
-        let ends = config
+        let direction = config
             .regions
             .id(&step.to)
             .zip(config.regions.id(&step.from));
-        let Some((workflow, (activate, deactivate))) = setup.fleet.position(&step.name).zip(ends)
+        let Some((workflow, (activate, deactivate))) =
+            setup.fleet.position(&step.name).zip(direction)
         else {
             return StepState::Failed(
                 "the workflow or one of its regions was removed from the configuration".to_owned(),
@@ -514,7 +515,7 @@ impl Planner<'_> {
             None if self
                 .promotions_for(
                     workflow,
-                    Ends {
+                    Direction {
                         activate,
                         deactivate,
                     },

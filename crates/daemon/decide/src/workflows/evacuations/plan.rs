@@ -136,7 +136,7 @@ impl Evacuations {
 
 impl Situation<'_> {
     /// Why the daemon cannot carry out any evacuation now.
-    pub fn obstacle_to_evacuations(&self) -> Option<String> {
+    pub fn blocker_to_evacuations(&self) -> Option<String> {
         let older = self.sites.and_then(|it| it.site_without_evacuations());
         let older = older.map(|site| {
             format!("{site} runs a release that cannot continue an evacuation: upgrade it")
@@ -150,8 +150,8 @@ impl Situation<'_> {
 
     fn check_evacuation(&self, evacuation: &Evacuation, now: Now) -> Result<(), Refused> {
         if let Some(why) = self
-            .obstacle_to_evacuations()
-            .or_else(|| self.obstacle_to_steps(evacuation))
+            .blocker_to_evacuations()
+            .or_else(|| self.blocker_to_steps(evacuation))
         {
             return Err(RefusedKind::Unavailable.because(why));
         }
@@ -163,7 +163,7 @@ impl Situation<'_> {
             ));
         }
 
-        // The moves may end the objections of the drain's guards, so those apply only at the end.
+        // The moves may end the blockers of the drain's guards, so those apply only at the end.
         let drain = if evacuation.goal == Goal::Return {
             None
         } else {
@@ -182,7 +182,7 @@ impl Situation<'_> {
     }
 
     /// Why no workflow of an evacuation can start now.
-    pub(super) fn obstacle_to_steps(&self, evacuation: &Evacuation) -> Option<String> {
+    pub(super) fn blocker_to_steps(&self, evacuation: &Evacuation) -> Option<String> {
         if evacuation.steps.iter().any(|it| it.shares.is_none()) {
             self.automation().because.into_iter().next()
         } else {

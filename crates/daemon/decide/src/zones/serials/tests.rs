@@ -114,9 +114,11 @@ impl Primary {
         }
 
         loop {
-            let aftermath = self.daemon.aftermath(self.now);
-            self.events.extend(aftermath.events);
-            let Some(write) = aftermath.write else { return };
+            let deferred_effects = self.daemon.deferred_effects(self.now);
+            self.events.extend(deferred_effects.events);
+            let Some(write) = deferred_effects.write else {
+                return;
+            };
             for (key, value) in write.state {
                 match value {
                     Some(value) => drop(self.store.insert(key, value)),

@@ -76,7 +76,7 @@ pub(super) fn failed(error: io::Error) -> Outcome {
 
 /// The faults of the agent's file that would stop a rejoin halfway. `programs` are listed with the
 /// keys that name them.
-pub(super) fn obstacles<P>(
+pub(super) fn blockers<P>(
     host: &DatabaseHost<P>,
     directory: Directory<'_, impl Layout>,
     programs: impl IntoIterator<Item = (&'static str, PathBuf)>,

@@ -16,7 +16,7 @@ use crate::database::task::Task;
 const PASSWORD_MAX: usize = 32;
 
 /// Why this server would refuse the configured login for replication; `None` if it would not.
-pub(super) async fn obstacle(node: &Node, task: Task<'_>) -> Option<String> {
+pub(super) async fn blocker(node: &Node, task: Task<'_>) -> Option<String> {
     let (_, password) = task.op.mysql.as_ref()?.replication.as_ref()?;
     match read_secret(password.as_ref()?, task.statement()).await {
         Err(failure) => Some(failure.description),

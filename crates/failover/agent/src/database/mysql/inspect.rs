@@ -73,7 +73,7 @@ pub(super) async fn defects(
     }
 
     if node.role() == ServerRole::Writer {
-        // A readiness test is about lasting obstacles.
+        // A readiness test is about lasting blockers.
         if depth == Depth::Defects {
             defects.extend(fence::long_write(node, task, &name).await?);
         }
@@ -192,7 +192,7 @@ async fn readiness(
         });
     }
 
-    if let Some(why) = super::follow::obstacle(node, task).await {
+    if let Some(why) = super::follow::blocker(node, task).await {
         let what = format!(
             "{name} could not follow a new writer with the password of `replication`: {why}"
         );
@@ -207,7 +207,7 @@ async fn readiness(
         defects.push(Defect::new(Concern::Note, what));
     }
 
-    defects.extend(super::role::obstacle(node, task).await?);
+    defects.extend(super::role::blocker(node, task).await?);
     if let Some(source) = node.state.source.clone()
         && node.role() == ServerRole::Replica
     {

@@ -232,7 +232,7 @@ impl Server for Node {
             GtidSet::mariadb
         };
         let odd = || {
-            MysqlFailure::from(Failure::rubbish(
+            MysqlFailure::from(Failure::malformed(
                 "the record of the promotion has no valid GTIDs",
             ))
         };

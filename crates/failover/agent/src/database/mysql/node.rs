@@ -58,7 +58,7 @@ impl Node {
         };
         if session.version_number() < least {
             return Err(
-                Failure::rubbish(format!("{} is older than {name}", target.address)).into(),
+                Failure::malformed(format!("{} is older than {name}", target.address)).into(),
             );
         }
 

@@ -40,7 +40,7 @@ pub(super) async fn read(
         }) if NOT_THERE.contains(&code) => return Ok(None),
         rows => rows?,
     };
-    let odd = || Failure::rubbish("the table pointsman.fence has an unexpected format");
+    let odd = || Failure::malformed("the table pointsman.fence has an unexpected format");
     rows.into_iter()
         .next()
         .map(|row| record(&row).ok_or_else(|| odd().into()))

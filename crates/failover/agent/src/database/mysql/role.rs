@@ -93,7 +93,7 @@ pub(super) async fn give_up(node: &mut Node, task: Task<'_>) {
 }
 
 /// What would keep a move from carrying the settings to or from this server.
-pub(super) async fn obstacle(
+pub(super) async fn blocker(
     node: &mut Node,
     task: Task<'_>,
 ) -> Result<Option<Defect>, MysqlFailure> {

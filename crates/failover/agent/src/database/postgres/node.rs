@@ -230,11 +230,12 @@ async fn read_facts(
 
     let place = &spec.target.address;
     if get::<i32>(&row, "version").is_some_and(|version| version < VERSION_MIN) {
-        return Err(Failure::rubbish(format!("{place} is older than PostgreSQL 12")).into());
+        return Err(Failure::malformed(format!("{place} is older than PostgreSQL 12")).into());
     }
 
-    facts(&row)
-        .ok_or_else(|| Failure::rubbish(format!("{place} does not answer like PostgreSQL")).into())
+    facts(&row).ok_or_else(|| {
+        Failure::malformed(format!("{place} does not answer like PostgreSQL")).into()
+    })
 }
 
 fn facts(row: &Row) -> Option<Facts> {

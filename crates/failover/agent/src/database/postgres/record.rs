@@ -44,7 +44,7 @@ pub(super) async fn read(
         rows => rows?,
     };
 
-    let odd = || Failure::rubbish("the table pointsman.fence has an unexpected format");
+    let odd = || Failure::malformed("the table pointsman.fence has an unexpected format");
     rows.first()
         .map(|row| record(row).ok_or_else(|| odd().into()))
         .transpose()

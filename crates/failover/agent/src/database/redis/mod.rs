@@ -266,7 +266,7 @@ impl Server for Node {
 
     async fn count(&mut self, _: Task<'_>, cut: &TookOver) -> Result<Counted, NoAnswer> {
         let odd = || {
-            no_answer(Failure::rubbish(
+            no_answer(Failure::malformed(
                 "the record of the promotion has no valid offsets",
             ))
         };

@@ -163,7 +163,7 @@ impl Node {
     }
 
     pub(super) fn unexpected(&self, command: &[&str]) -> Failure {
-        Failure::rubbish(format!(
+        Failure::malformed(format!(
             "{} does not answer {} like Redis",
             self.spec.target.address,
             command.join(" ")

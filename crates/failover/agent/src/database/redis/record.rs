@@ -39,7 +39,7 @@ pub(super) fn read(node: &Node) -> Result<Option<FenceRecord>, Failure> {
         since,
         notes,
     } = serde_json::from_str(text).map_err(|_| {
-        Failure::rubbish("the function library `pointsman` has an unexpected format")
+        Failure::malformed("the function library `pointsman` has an unexpected format")
     })?;
     Ok(Some(FenceRecord {
         token,

@@ -80,7 +80,7 @@ pub(crate) async fn ready(
         .iter()
         .filter(|spec| spec.region == task.op.region);
     let findings = join_all(own.map(|spec| async move {
-        let found = obstacle(task, spec).await.unwrap_or_else(|failure| {
+        let found = blocker(task, spec).await.unwrap_or_else(|failure| {
             Some(format!(
                 "{} cannot be inspected: {}",
                 task.op.name_of(spec),
@@ -92,7 +92,7 @@ pub(crate) async fn ready(
     findings.await.into_iter().flatten().collect()
 }
 
-async fn obstacle(task: Task<'_>, spec: &DatabaseNode) -> Result<Option<String>, Failure> {
+async fn blocker(task: Task<'_>, spec: &DatabaseNode) -> Result<Option<String>, Failure> {
     let mut node = Node::connect(task, spec, task.deadline.left() / 2).await?;
     let name = task.op.name_of(spec);
     if let Some(defect) = inspect::permissions(&mut node, task, &name).await? {

@@ -5,7 +5,7 @@ use pointsman_config::{Access, ClusterKind, Config, Endpoint, HostPort};
 use serde::{Deserialize, Serialize};
 
 use crate::agents::Op;
-use crate::agents::definition::{Directed, Objection, Operation, PlanContext, Recovery};
+use crate::agents::definition::{Conflict, Directed, Operation, PlanContext, Recovery};
 use crate::unplannable::Unplannable;
 
 pub(in crate::agents) fn hashed(config: &Config, cluster: ClusterId) -> serde_json::Value {
@@ -118,7 +118,7 @@ impl Directed for BootstrapOp {
         Vec::new()
     }
 
-    fn objection(&self, _plan: &PlanContext<'_>) -> Option<Objection> {
+    fn conflict(&self, _plan: &PlanContext<'_>) -> Option<Conflict> {
         None
     }
 }

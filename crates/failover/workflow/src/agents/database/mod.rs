@@ -20,7 +20,7 @@ use self::rejoin::LostCommits;
 use super::Spec;
 use super::definition::Definition;
 use super::reader::Reader;
-use crate::ends::Side;
+use crate::direction::Side;
 use crate::unplannable::Unplannable;
 
 pub(super) const AGENT: Definition = Definition {

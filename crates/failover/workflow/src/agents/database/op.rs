@@ -12,7 +12,7 @@ use pointsman_config::{
 use serde::{Deserialize, Serialize};
 
 use crate::agents::Op;
-use crate::agents::definition::{Directed, Objection, Operation, PlanContext, Recovery};
+use crate::agents::definition::{Conflict, Directed, Operation, PlanContext, Recovery};
 use crate::agents::remote::PlannedAgent;
 use crate::unplannable::Unplannable;
 use crate::{PromotionRequest, RequestState};
@@ -428,7 +428,7 @@ impl Directed for DatabaseOp {
         }
     }
 
-    fn objection(&self, plan: &PlanContext<'_>) -> Option<Objection> {
+    fn conflict(&self, plan: &PlanContext<'_>) -> Option<Conflict> {
         let PlanContext { from, to, .. } = *plan;
         let what = match self.role {
             DatabaseRole::Writer if self.region == from => {
@@ -446,7 +446,7 @@ impl Directed for DatabaseOp {
             DatabaseRole::Writer | DatabaseRole::Reader | DatabaseRole::Bootstrap => return None,
         };
 
-        Some(Objection { what, harms: true })
+        Some(Conflict { what, harms: true })
     }
 }
 

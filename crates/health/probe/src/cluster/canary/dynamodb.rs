@@ -182,7 +182,7 @@ fn judge_error(place: &str, answer: &Answer, what: &str) -> Result<CanaryFacts, 
         | "KMSAccessDeniedException" => Err(Failure::denied(description)),
         _ if matches!(status, 401 | 403 | 429) => Err(Failure::denied(description)),
         _ if answer.status.is_server_error() => Ok(CanaryFacts::Failed(description)),
-        _ => Err(Failure::rubbish(description)),
+        _ => Err(Failure::malformed(description)),
     }
 }
 
@@ -244,11 +244,11 @@ mod tests {
 
         assert_eq!(
             refused(400, "ResourceNotFoundException"),
-            Err(FailureClass::Rubbish)
+            Err(FailureClass::Malformed)
         );
         assert_eq!(
             refused(400, "ValidationException"),
-            Err(FailureClass::Rubbish)
+            Err(FailureClass::Malformed)
         );
     }
 }

@@ -107,7 +107,7 @@ mod tests {
     fn codes_tell_read_only_from_lost_from_unknown() {
         let refused = |code| {
             let failed = MysqlFailure {
-                failure: Failure::rubbish("db says: m"),
+                failure: Failure::malformed("db says: m"),
                 code: Some(code),
             };
             judge_error(failed, "the write").map_err(|failure| failure.class)
@@ -135,7 +135,7 @@ mod tests {
         }
 
         // The table or a column is missing: a configuration error.
-        assert_eq!(refused(1146), Err(FailureClass::Rubbish));
-        assert_eq!(refused(1054), Err(FailureClass::Rubbish));
+        assert_eq!(refused(1146), Err(FailureClass::Malformed));
+        assert_eq!(refused(1054), Err(FailureClass::Malformed));
     }
 }

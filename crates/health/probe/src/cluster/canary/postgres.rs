@@ -107,7 +107,7 @@ mod tests {
     #[test]
     fn codes_tell_read_only_from_lost_from_unknown() {
         let refused = |code: &str| {
-            let failure = Failure::rubbish("db says: m");
+            let failure = Failure::malformed("db says: m");
             let failed = SqlFailure {
                 failure,
                 state: Some(SqlState::from_code(code)),
@@ -132,7 +132,7 @@ mod tests {
 
         // The table, a column or the unique key is missing: a configuration error.
         for code in ["42P01", "42P10", "42703"] {
-            assert_eq!(refused(code), Err(FailureClass::Rubbish), "{code}");
+            assert_eq!(refused(code), Err(FailureClass::Malformed), "{code}");
         }
     }
 

@@ -157,12 +157,12 @@ fn judge(
             return match kind {
                 "READONLY" => Ok(CanaryFacts::ReadOnly(message)),
                 kind if FAILURES.contains(&kind) => Ok(CanaryFacts::Failed(message)),
-                _ => Err(Failure::rubbish(message)),
+                _ => Err(Failure::malformed(message)),
             };
         }
     }
 
-    let invalid_response = || Failure::rubbish(format!("{place} does not answer like Redis"));
+    let invalid_response = || Failure::malformed(format!("{place} does not answer like Redis"));
     let (Some(Reply::Text(set)), Some(get)) = (replies.first(), replies.last()) else {
         return Err(invalid_response());
     };
@@ -221,13 +221,13 @@ mod tests {
         ));
         assert_eq!(
             judged(1, &[text("OK"), text("5000")]),
-            Err(FailureClass::Rubbish)
+            Err(FailureClass::Malformed)
         );
         assert_eq!(
             judged(0, &[text("QUEUED"), text("5000")]),
-            Err(FailureClass::Rubbish)
+            Err(FailureClass::Malformed)
         );
-        assert_eq!(judged(0, &[]), Err(FailureClass::Rubbish));
+        assert_eq!(judged(0, &[]), Err(FailureClass::Malformed));
     }
 
     #[test]
@@ -258,8 +258,8 @@ mod tests {
 
         assert_eq!(
             judged("MOVED 3999 127.0.0.1:6381"),
-            Err(FailureClass::Rubbish)
+            Err(FailureClass::Malformed)
         );
-        assert_eq!(judged("ERR unknown command"), Err(FailureClass::Rubbish));
+        assert_eq!(judged("ERR unknown command"), Err(FailureClass::Malformed));
     }
 }

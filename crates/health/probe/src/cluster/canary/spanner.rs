@@ -215,7 +215,7 @@ impl Spanner<'_> {
             None => None,
             Some((_, _, token)) => {
                 let mut value = HeaderValue::from_str(&format!("Bearer {}", token.reveal()))
-                    .map_err(|_| Failure::rubbish("a token that cannot be sent in a header"))?;
+                    .map_err(|_| Failure::malformed("a token that cannot be sent in a header"))?;
                 value.set_sensitive(true);
                 Some((AUTHORIZATION, value))
             }
@@ -368,7 +368,7 @@ impl ApiError {
             }
             _ if matches!(http, 401 | 403 | 429) => Err(Failure::denied(description)),
             _ if http >= 500 => Ok(CanaryFacts::Failed(description)),
-            _ => Err(Failure::rubbish(description)),
+            _ => Err(Failure::malformed(description)),
         }
     }
 }
@@ -394,7 +394,7 @@ mod tests {
                 .map_err(|failure| failure.class)
         };
 
-        let told = |http: u16, status: &str| {
+        let reported = |http: u16, status: &str| {
             refused(
                 http,
                 format!(r#"{{"error":{{"code":{http},"message":"m","status":"{status}"}}}}"#),
@@ -406,7 +406,7 @@ mod tests {
             (500, "INTERNAL"),
         ] {
             let description = format!("s refuses the commit with {http} {status}: m");
-            assert_eq!(told(http, status), Ok(CanaryFacts::Failed(description)));
+            assert_eq!(reported(http, status), Ok(CanaryFacts::Failed(description)));
         }
 
         for (http, status) in [
@@ -415,7 +415,11 @@ mod tests {
             (429, "RESOURCE_EXHAUSTED"),
             (409, "ABORTED"),
         ] {
-            assert_eq!(told(http, status), Err(FailureClass::Denied), "{status}");
+            assert_eq!(
+                reported(http, status),
+                Err(FailureClass::Denied),
+                "{status}"
+            );
         }
 
         for (http, status) in [
@@ -423,7 +427,11 @@ mod tests {
             (404, "NOT_FOUND"),
             (400, "FAILED_PRECONDITION"),
         ] {
-            assert_eq!(told(http, status), Err(FailureClass::Rubbish), "{status}");
+            assert_eq!(
+                reported(http, status),
+                Err(FailureClass::Malformed),
+                "{status}"
+            );
         }
 
         assert!(matches!(

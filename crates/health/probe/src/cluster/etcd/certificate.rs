@@ -37,7 +37,7 @@ pub(super) async fn status(
         Err(error) => return Ok(Err(error)),
     };
     read_status(&message).map(Ok).ok_or_else(|| {
-        Failure::rubbish(format!(
+        Failure::malformed(format!(
             "{} does not answer like etcd: its status cannot be read",
             api.place()
         ))

@@ -159,9 +159,9 @@ mod tests {
 
         assert_eq!(
             class(400, "Client sent an HTTP request to an HTTPS server."),
-            FailureClass::Rubbish
+            FailureClass::Malformed
         );
-        assert_eq!(class(404, "404 page not found"), FailureClass::Rubbish);
-        assert_eq!(class(503, "no healthy upstream"), FailureClass::Rubbish);
+        assert_eq!(class(404, "404 page not found"), FailureClass::Malformed);
+        assert_eq!(class(503, "no healthy upstream"), FailureClass::Malformed);
     }
 }

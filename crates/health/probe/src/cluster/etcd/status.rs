@@ -85,7 +85,7 @@ pub(in crate::cluster) async fn facts(
 async fn facts_by_certificate(api: &Api<'_>, contact: &mut Contact) -> Result<RaftFacts, Failure> {
     match certificate::status(api, contact).await? {
         Ok(status) => Ok(facts_of(status)),
-        Err(error) if !error.about_credentials() => Err(Failure::rubbish(format!(
+        Err(error) if !error.about_credentials() => Err(Failure::malformed(format!(
             "{} says: {}",
             api.place(),
             error.message

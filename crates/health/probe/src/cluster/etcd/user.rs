@@ -202,5 +202,5 @@ async fn log_in(
 }
 
 fn invalid_response(api: &Api<'_>, what: &str) -> Failure {
-    Failure::rubbish(format!("{} does not answer like etcd: {what}", api.place()))
+    Failure::malformed(format!("{} does not answer like etcd: {what}", api.place()))
 }

@@ -140,17 +140,17 @@ impl<'a> TestedWorld<'a> {
             ));
         }
 
-        let mut obstacles = self
+        let mut blockers = self
             .tests
-            .and_then(|it| it.obstacles.get(&plan.workflow))
+            .and_then(|it| it.blockers.get(&plan.workflow))
             .into_iter()
             .flatten();
-        let obstacle = obstacles.find(|it| {
+        let blocker = blockers.find(|it| {
             (&it.from, &it.to, &it.stage) == (&plan.deactivate, &plan.activate, &call.stage)
         });
-        if let Some(obstacle) = obstacle.filter(|it| !it.is_ruled) {
+        if let Some(blocker) = blocker.filter(|it| !it.is_ruled) {
             // The test does not tell whether the real call would fail at once.
-            return Some((call.timeout, not_applied(&obstacle.what)));
+            return Some((call.timeout, not_applied(&blocker.what)));
         }
 
         let name = &stage.name;

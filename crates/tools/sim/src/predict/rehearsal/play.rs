@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Timestamp};
-use pointsman_decide::{Daemon, EvenIf, Hindrance, MemberState, Order, OrderKind, Setup};
+use pointsman_decide::{Daemon, EvenIf, MemberState, Order, OrderKind, Setup, TriggerBlocker};
 use pointsman_workflow::{Rehearsal, State, Survival};
 
 use super::super::members::REPLACED_AFTER;
@@ -54,7 +54,7 @@ impl<'a> Play<'a> {
             play.simulation.probe_everything(0);
             play.run_for(SECOND);
             if round >= WARM_UP_ROUNDS.start
-                && play.daemon().senses().first_round_over()
+                && play.daemon().health_tracker().first_round_over()
                 && play.mismatch().is_none()
             {
                 break;
@@ -109,15 +109,19 @@ impl<'a> Play<'a> {
     fn mismatch(&self) -> Option<String> {
         let daemon = self.daemon();
         let real = &self.evidence?.state.health;
-        daemon.senses().regions.iter().find_map(|(id, state)| {
-            let name = daemon.setup().config.regions.name(id);
-            let real = real
-                .get(&**name)
-                .filter(|real| real.serves() != state.health().serves())?;
-            Some(format!(
-                "{name} is {real}, which the simulation cannot reproduce"
-            ))
-        })
+        daemon
+            .health_tracker()
+            .regions
+            .iter()
+            .find_map(|(id, state)| {
+                let name = daemon.setup().config.regions.name(id);
+                let real = real
+                    .get(&**name)
+                    .filter(|real| real.serves() != state.health().serves())?;
+                Some(format!(
+                    "{name} is {real}, which the simulation cannot reproduce"
+                ))
+            })
     }
 
     fn run_for(&mut self, span: Duration) {
@@ -239,15 +243,15 @@ impl<'a> Play<'a> {
     fn answer_trigger(&mut self, course: &mut Course<'_>) {
         let daemon = &mut self.simulation.sites[0].daemon;
         let now = self.simulation.now;
-        let (why, by_design) = match daemon.triggers().hindrance(
+        let (why, by_design) = match daemon.triggers().blocker(
             daemon.situation(),
             course.scope.workflow,
             course.outage.region,
             now,
         ) {
-            Some(Hindrance::Cooldown(why)) => (why, true),
-            Some(Hindrance::Question(why)) => (why, false),
-            Some(Hindrance::Blocked(_)) | None => return,
+            Some(TriggerBlocker::Cooldown(why)) => (why, true),
+            Some(TriggerBlocker::Question(why)) => (why, false),
+            Some(TriggerBlocker::Blocked(_)) | None => return,
         };
 
         let setup = Arc::clone(daemon.setup());

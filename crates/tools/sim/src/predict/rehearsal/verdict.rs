@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pointsman_base::{Health, Mono, Now, RegionId, show_span};
 use pointsman_config::{HostPort, LayerChecks};
-use pointsman_decide::{Daemon, Hindrance};
+use pointsman_decide::{Daemon, TriggerBlocker};
 use pointsman_workflow::{ExecutionView, Moved, Rehearsal, StageState, State, Survival};
 
 use super::super::HORIZON;
@@ -254,7 +254,7 @@ impl<'a> Ending<'a> {
 
         let fails = |service, region| {
             self.daemon
-                .senses()
+                .health_tracker()
                 .places
                 .get(&(service, region))
                 .is_some_and(|it| it.health().is_bad())
@@ -318,13 +318,13 @@ impl<'a> Ending<'a> {
             );
         }
 
-        let blocked = match daemon.triggers().hindrance(
+        let blocked = match daemon.triggers().blocker(
             daemon.situation(),
             scope.workflow,
             outage.region,
             self.now,
         ) {
-            Some(Hindrance::Blocked(why)) => Some(why),
+            Some(TriggerBlocker::Blocked(why)) => Some(why),
             _ => course.refusal.clone(),
         };
 
@@ -332,7 +332,7 @@ impl<'a> Ending<'a> {
             // A rejected password shows as an unknown health, and only the test names it.
             let cause = self
                 .evidence
-                .and_then(|it| it.tests.obstacles.get(workflow)?.first());
+                .and_then(|it| it.tests.blockers.get(workflow)?.first());
             return result(
                 Survival::Fails,
                 why + &cause.map(|it| format!("; {}", it.what)).unwrap_or_default(),

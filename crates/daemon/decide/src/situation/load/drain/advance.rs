@@ -25,7 +25,7 @@ type Dials = BTreeMap<ExecutionId, BTreeSet<RegionId>>;
 /// What decides whether load should leave a region.
 pub(crate) struct DrainInputs<'a> {
     pub setup: &'a Setup,
-    pub senses: &'a HealthTracker,
+    pub health_tracker: &'a HealthTracker,
     pub traffic: &'a Traffic,
     pub engine: &'a Engine,
 }
@@ -80,7 +80,7 @@ impl Drains {
                 continue;
             };
 
-            let health = inputs.senses.regions[region].known_health();
+            let health = inputs.health_tracker.regions[region].known_health();
             let lasts = match &drain.cause {
                 DrainCause::Drained => inputs
                     .traffic
@@ -115,7 +115,7 @@ impl Drains {
     ) {
         let config = &inputs.setup.config;
         let name = config.regions.name(region);
-        let Some(known) = inputs.senses.regions[region]
+        let Some(known) = inputs.health_tracker.regions[region]
             .known()
             .filter(|known| known.health.is_bad())
         else {

@@ -146,7 +146,7 @@ impl Drain {
         // The load of a dead region drops to zero although its clients have gone nowhere. An
         // operator who drains a region asks only whether it is idle.
         let may_estimate = self.cause != DrainCause::Drained && health.is_some_and(Health::is_bad);
-        let own = if (may_estimate && health == Some(Health::Unreachable)) {
+        let own = if may_estimate && health == Some(Health::Unreachable) {
             None
         } else {
             own

@@ -29,7 +29,7 @@ pub(super) async fn check(
         "SELECT plugin_status FROM information_schema.plugins WHERE plugin_name = 'clone'";
     if node.value(task, PLUGIN).await? != "ACTIVE" {
         let fix = "write `plugin_load_add = mysql_clone.so` into its configuration, and restart it";
-        return Err(Failure::rubbish(format!("the clone plugin is not loaded: {fix}")).into());
+        return Err(Failure::malformed(format!("the clone plugin is not loaded: {fix}")).into());
     }
 
     log_in(

@@ -29,7 +29,7 @@ pub(crate) async fn perform(
 ) -> Outcome {
     let attempt = async {
         let (host, id) = local_server(agents, &op.database)?;
-        if let Some(why) = obstacles(&host).into_iter().next() {
+        if let Some(why) = blockers(&host).into_iter().next() {
             return Err(not_applied(why, RetryAdvice::Backoff));
         }
 
@@ -61,7 +61,7 @@ pub(crate) async fn ready(
         Ok(found) => found,
         Err(outcome) => return vec![ReadinessFinding::stops(text(outcome))],
     };
-    let mut found: Vec<ReadinessFinding> = obstacles(&host)
+    let mut found: Vec<ReadinessFinding> = blockers(&host)
         .into_iter()
         .map(ReadinessFinding::stops)
         .collect();
@@ -123,7 +123,7 @@ fn local_server(agents: &Agents, op: &DatabaseOp) -> CallResult<(Host, ServerId)
 }
 
 /// The faults of the agent's file that would stop a rejoin halfway.
-fn obstacles(host: &Host) -> Vec<String> {
+fn blockers(host: &Host) -> Vec<String> {
     let mut programs = vec![("program", host.product.program.clone())];
     if let CopyMethod::Backup { command, tools } = &host.product.copy {
         programs.extend(
@@ -134,5 +134,5 @@ fn obstacles(host: &Host) -> Vec<String> {
         programs.extend(backup::TOOLS.map(|name| ("tools", tools.join(name))));
     }
 
-    host::obstacles(host, Directory::of(host), programs)
+    host::blockers(host, Directory::of(host), programs)
 }

@@ -175,7 +175,7 @@ impl Attempt<'_> {
             return Err(not_applied(why, RetryAdvice::Backoff));
         }
 
-        if let Some(why) = follow::obstacle(node, task).await {
+        if let Some(why) = follow::blocker(node, task).await {
             return Err(stopped(
                 "the password of `replication` cannot be used",
                 &why,

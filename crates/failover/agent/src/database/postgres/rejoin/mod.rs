@@ -44,7 +44,7 @@ pub(crate) async fn perform(
         let (host, id) = local_server(agents, &op.database)?;
         let directory = Directory::of(&host);
         let host = &host;
-        if let Some(why) = obstacles(host, &op.database).into_iter().next() {
+        if let Some(why) = blockers(host, &op.database).into_iter().next() {
             return Err(not_applied(why, RetryAdvice::Backoff));
         }
 
@@ -84,7 +84,7 @@ pub(crate) async fn ready(
         Err(outcome) => return vec![ReadinessFinding::stops(outcome.kind_and_text().1)],
     };
     let host = &host;
-    let mut found: Vec<ReadinessFinding> = obstacles(host, &op.database)
+    let mut found: Vec<ReadinessFinding> = blockers(host, &op.database)
         .into_iter()
         .map(ReadinessFinding::stops)
         .collect();
@@ -187,7 +187,7 @@ pub(crate) async fn ready(
 }
 
 /// The faults of the agent's file that would stop a rejoin halfway.
-fn obstacles(host: &Host, op: &DatabaseOp) -> Vec<String> {
+fn blockers(host: &Host, op: &DatabaseOp) -> Vec<String> {
     if op.patroni.is_some() != host.stop.is_empty() {
         let fix = if op.patroni.is_some() {
             "runs the server: remove"
@@ -203,7 +203,7 @@ fn obstacles(host: &Host, op: &DatabaseOp) -> Vec<String> {
         .into_iter()
         .chain(op.patroni.as_ref().map(|_| "pg_ctl"));
     let tools = tools.map(|name| ("programs", host.product.programs.join(name)));
-    host::obstacles(host, Directory::of(host), tools)
+    host::blockers(host, Directory::of(host), tools)
 }
 
 /// Makes sure that the server with these settings is the one on this host.

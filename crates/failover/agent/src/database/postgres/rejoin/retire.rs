@@ -26,7 +26,7 @@ use super::attempt::start_as_standby;
 use super::directory::{self, Directory, at};
 use super::replace::{self, Connection};
 use super::tools::Source;
-use super::{Host, aside, control, facts, is_local, local_server, obstacles};
+use super::{Host, aside, blockers, control, facts, is_local, local_server};
 use crate::Agents;
 use crate::database::host;
 use crate::database::postgres::node::Node;
@@ -103,7 +103,7 @@ async fn lock(directory: Directory<'_>, until: Deadline) -> io::Result<File> {
 pub(crate) async fn serve(agents: &Agents, order: &HostOrder) -> Result<HostAnswer, HostFailure> {
     let op = &order.op;
     let (host, id) = local_server(agents, op).map_err(|outcome| failure(&text(&outcome), false))?;
-    if let Some(why) = obstacles(&host, op).into_iter().next() {
+    if let Some(why) = blockers(&host, op).into_iter().next() {
         return Err(failure(&why, false));
     }
 

@@ -245,7 +245,7 @@ impl<'a> Group<'a> {
 
     /// The cluster's master in a reply to `SENTINEL MASTERS`.
     fn watch(self, address: &HostPort, reply: &Reply) -> Result<Option<Watch>, Failure> {
-        let odd = || Failure::rubbish(format!("{address} does not answer like a Sentinel"));
+        let odd = || Failure::malformed(format!("{address} does not answer like a Sentinel"));
         let Reply::Array(masters) = reply else {
             return Err(odd());
         };

@@ -110,12 +110,12 @@ pub(super) async fn resume(node: &mut Node, task: Task<'_>) -> Option<String> {
     let monitoring = group.monitoring(&sentinels, node);
     let dispute = monitoring.dispute();
     let known = monitoring.connections_max();
-    let obstacle = match has_more_than(node, task, known).await {
+    let blocker = match has_more_than(node, task, known).await {
         Ok(true) => Some("other Sentinels monitor it".to_owned()),
         Ok(false) => dispute,
         Err(failure) => Some(failure.description),
     };
-    if let Some(why) = obstacle {
+    if let Some(why) = blocker {
         return Some(format!(
             "the Sentinels of {region} were not started for {name}, because {why}"
         ));

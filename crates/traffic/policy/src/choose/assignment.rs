@@ -14,9 +14,9 @@ const WHOLE: f64 = 10_000.0;
 /// The regions that get clients, by name, with their shares of the clients whose location is
 /// unknown. A region with share 0 gets only clients from certain locations.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Home(BTreeMap<String, u32>);
+pub struct Assignment(BTreeMap<String, u32>);
 
-impl Home {
+impl Assignment {
     /// The first choices of a policy. `trees`: the policy of each class of clients.
     pub fn of(trees: &[Tree], regions: &Named<RegionId, Region>) -> Self {
         let mut shares: BTreeMap<RegionId, u32> = trees
@@ -48,7 +48,7 @@ impl Home {
         self.0.keys().cloned().collect()
     }
 
-    /// The shares of a dial to this home.
+    /// The shares of a dial to this assignment.
     pub fn shares(&self) -> BTreeMap<String, u32> {
         self.0
             .clone()
@@ -57,7 +57,7 @@ impl Home {
             .collect()
     }
 
-    /// The regions that have more clients here than in an earlier home.
+    /// The regions that have more clients here than in an earlier assignment.
     pub fn gains<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = &'a str> {
         let gaining = self
             .0

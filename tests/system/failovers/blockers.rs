@@ -13,9 +13,9 @@ use crate::common::replicated::{
 use crate::common::{PATIENCE, until};
 
 #[track_caller]
-fn is_refused(world: &Replicated, obstacle: &str) {
+fn is_refused(world: &Replicated, blocker: &str) {
     let ready = world.ready(1);
-    assert!(names(&ready, obstacle), "{ready}");
+    assert!(names(&ready, blocker), "{ready}");
     world.start_move();
     let execution = world.settled();
     assert!(
@@ -23,25 +23,25 @@ fn is_refused(world: &Replicated, obstacle: &str) {
         "{execution:#}"
     );
     let shown = world.describe("show");
-    assert!(names(&shown, obstacle), "{shown}");
+    assert!(names(&shown, blocker), "{shown}");
     assert_eq!(world.answer(), "fra");
 }
 
 #[track_caller]
-fn postgres_refuses(world: &Replicated, [fra, ams]: [&Postgres; 2], obstacle: &str) {
+fn postgres_refuses(world: &Replicated, [fra, ams]: [&Postgres; 2], blocker: &str) {
     // A fence that was put up and taken down again would leave new versions of these rows.
     let roles = || fra.sql("SELECT rolname, xmin FROM pg_authid ORDER BY 1");
     let before = roles();
-    is_refused(world, obstacle);
+    is_refused(world, blocker);
     assert_eq!(roles(), before, "a role was changed");
     assert!(is_standby(ams));
     insert(fra, 1).unwrap();
 }
 
 #[track_caller]
-fn mariadb_refuses(world: &Replicated, [fra, ams]: [&Server; 2], obstacle: &str) {
+fn mariadb_refuses(world: &Replicated, [fra, ams]: [&Server; 2], blocker: &str) {
     fra.sql("SET GLOBAL log_output = 'TABLE', GLOBAL general_log = ON");
-    is_refused(world, obstacle);
+    is_refused(world, blocker);
     let fences = fra
         .sql("SELECT argument FROM mysql.general_log WHERE argument RLIKE 'read_only *= *(ON|1)'");
     assert_eq!(fences, "");
@@ -56,7 +56,7 @@ fn moves_now(world: &Replicated) {
     world.succeeds("ams");
 }
 
-fn a_privileged_role_is_an_obstacle_while_it_has_a_session(privilege: &str) {
+fn a_privileged_role_is_an_blocker_while_it_has_a_session(privilege: &str) {
     let [fra, ams] = postgres(&[]);
     fra.sql(&format!("ALTER ROLE app {privilege}"));
     let world = Replicated::postgres(&[&fra, &ams], Setup::default());
@@ -78,12 +78,12 @@ fn a_privileged_role_is_an_obstacle_while_it_has_a_session(privilege: &str) {
 #[test]
 #[ignore = "long"]
 fn a_replication_role_with_a_session() {
-    a_privileged_role_is_an_obstacle_while_it_has_a_session("REPLICATION");
+    a_privileged_role_is_an_blocker_while_it_has_a_session("REPLICATION");
 }
 
 #[test]
 fn a_superuser_with_a_session() {
-    a_privileged_role_is_an_obstacle_while_it_has_a_session("SUPERUSER");
+    a_privileged_role_is_an_blocker_while_it_has_a_session("SUPERUSER");
 }
 
 #[test]

@@ -24,7 +24,7 @@ use crate::workflows::evacuations::Evacuations;
 /// The incidents that are open, in this site's own store.
 const KEY: &str = "impediments";
 const NOTIFY_AFTER: Duration = Duration::from_secs(60);
-/// For impediments that clients suffer from. A site that has just started reaches etcd sooner.
+/// For blockers that clients suffer from. A site that has just started reaches etcd sooner.
 const NOTIFY_SOON_AFTER: Duration = Duration::from_secs(5);
 /// An agent that starts after its server can miss the first attempts.
 const HARMLESS_ATTEMPTS: u32 = 2;
@@ -32,7 +32,7 @@ const REVIEW_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Impediment {
+enum SiteBlocker {
     /// This site cannot write to its state directory.
     Disk,
     /// The health of this region, which a trigger would leave, is unknown.
@@ -65,17 +65,17 @@ enum State {
 
 /// What keeps this site from judging or acting.
 #[derive(Debug, Default)]
-pub(crate) struct Impediments {
-    present: BTreeMap<Impediment, State>,
+pub(crate) struct SiteBlockers {
+    present: BTreeMap<SiteBlocker, State>,
     next_review: Mono,
     first_review: Option<Mono>,
 }
 
-impl Impediments {
+impl SiteBlockers {
     pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
         let open = state
             .get(KEY)
-            .and_then(|it| Vec::<Impediment>::deserialize(it).ok())
+            .and_then(|it| Vec::<SiteBlocker>::deserialize(it).ok())
             .unwrap_or_default();
         Self {
             present: open.into_iter().map(|it| (it, State::Inherited)).collect(),
@@ -83,7 +83,7 @@ impl Impediments {
         }
     }
 
-    fn open(&self) -> BTreeSet<Impediment> {
+    fn open(&self) -> BTreeSet<SiteBlocker> {
         self.present
             .iter()
             .filter(|(_, it)| !matches!(it, State::Since(_)))
@@ -121,7 +121,7 @@ impl Impediments {
         let channels: BTreeMap<_, _> = faults
             .filter_map(|it| {
                 Some((
-                    Impediment::Channel(it.channel?),
+                    SiteBlocker::Channel(it.channel?),
                     format!("at {}, {}", it.site, it.why),
                 ))
             })
@@ -131,21 +131,25 @@ impl Impediments {
                     || matches!(earlier.get(it), Some(State::Notified | State::Inherited))
             })
             .collect();
-        for (impediment, why) in situation
-            .impediments(time)
+        for (site_blocker, why) in situation
+            .site_blockers(time)
             .into_iter()
             .chain(channels)
-            .chain(situation.sharing_impediments(triggers, evacuations, time))
+            .chain(situation.sharing_site_blockers(triggers, evacuations, time))
         {
-            let state = match earlier.remove(&impediment).unwrap_or(State::Since(now)) {
-                State::Since(since) if now.since(since) >= impediment.notify_after() => {
-                    notices.push(impediment.notice(site, &impediment.describe(site, &why), false));
+            let state = match earlier.remove(&site_blocker).unwrap_or(State::Since(now)) {
+                State::Since(since) if now.since(since) >= site_blocker.notify_after() => {
+                    notices.push(site_blocker.notice(
+                        site,
+                        &site_blocker.describe(site, &why),
+                        false,
+                    ));
                     State::Notified
                 }
                 State::Inherited => State::Notified,
                 state => state,
             };
-            self.present.insert(impediment, state);
+            self.present.insert(site_blocker, state);
         }
 
         let is_starting = now.since(*self.first_review.get_or_insert(now)) < NOTIFY_AFTER;
@@ -163,7 +167,7 @@ impl Impediments {
     }
 }
 
-impl Impediment {
+impl SiteBlocker {
     fn notify_after(&self) -> Duration {
         match self {
             Self::Outdated | Self::Stranded(_) | Self::Tied(_) | Self::ManyTied(_) => {
@@ -251,19 +255,19 @@ impl Impediment {
 }
 
 impl Situation<'_> {
-    fn impediments(&self, now: Now) -> Vec<(Impediment, String)> {
+    fn site_blockers(&self, now: Now) -> Vec<(SiteBlocker, String)> {
         let config = &self.setup.config;
         let disk = self.storage.disk_trouble();
-        let mut all = Vec::from_iter(disk.map(|why| (Impediment::Disk, why.to_owned())));
+        let mut all = Vec::from_iter(disk.map(|why| (SiteBlocker::Disk, why.to_owned())));
         all.extend(
             self.describe_doubted_dials()
-                .map(|why| (Impediment::Outdated, why)),
+                .map(|why| (SiteBlocker::Outdated, why)),
         );
 
         // One site's doubt is harmless while the others agree, and only the leader knows whether
         // they do.
         if self.storage.decides() && config.mode == Mode::Act {
-            for (region, own) in self.senses.regions.iter() {
+            for (region, own) in self.health_tracker.regions.iter() {
                 // A loss that this site sees is reported as a stalled failover.
                 if self.agreed(region).is_current()
                     || self
@@ -282,7 +286,7 @@ impl Situation<'_> {
                     self.agreed(region).why()
                 };
                 all.push((
-                    Impediment::Unjudged(config.regions.name(region).to_string()),
+                    SiteBlocker::Unjudged(config.regions.name(region).to_string()),
                     why.to_string(),
                 ));
             }
@@ -290,14 +294,14 @@ impl Situation<'_> {
             let heartbeats = config.groups.ids().filter_map(|id| {
                 let why = self.heartbeat_trouble(id)?;
                 Some((
-                    Impediment::Heartbeat(config.groups.name(id).to_string()),
+                    SiteBlocker::Heartbeat(config.groups.name(id).to_string()),
                     why,
                 ))
             });
             all.extend(heartbeats);
             all.extend(
                 self.awaited_promotion()
-                    .map(|why| (Impediment::Promotion, why)),
+                    .map(|why| (SiteBlocker::Promotion, why)),
             );
             all.extend(
                 self.engine
@@ -335,7 +339,7 @@ impl Situation<'_> {
         })
     }
 
-    fn failing_rejoin(&self, id: &ExecutionId, now: Now) -> Option<(Impediment, String)> {
+    fn failing_rejoin(&self, id: &ExecutionId, now: Now) -> Option<(SiteBlocker, String)> {
         self.engine.plan(id).filter(|plan| plan.only_rejoins())?;
 
         // A question has its own message.
@@ -351,7 +355,7 @@ impl Situation<'_> {
             "it has not rejoined in {} attempts. `pointsman workflow show {id}` says why.",
             stage.attempts
         );
-        Some((Impediment::Rejoin(view.workflow, view.activate), why))
+        Some((SiteBlocker::Rejoin(view.workflow, view.activate), why))
     }
 
     fn heartbeat_trouble(&self, group: GroupId) -> Option<String> {
@@ -359,8 +363,8 @@ impl Situation<'_> {
         config.clusters[config.groups[group].cluster]
             .kind
             .heartbeat()?;
-        self.obstacle_to_heartbeats().or_else(|| {
-            match &self.senses.groups[group].proof.as_ref()?.result {
+        self.blocker_to_heartbeats().or_else(|| {
+            match &self.health_tracker.groups[group].proof.as_ref()?.result {
                 LinearizableResult::Unmeasured(why) => Some(why.clone()),
                 _ => None,
             }

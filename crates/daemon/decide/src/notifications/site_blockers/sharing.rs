@@ -7,7 +7,7 @@ use pointsman_base::{ClusterId, Now, RegionId, listed};
 use pointsman_config::Mode;
 use pointsman_order::{EvacuationVerb, OrderKind, command};
 
-use super::Impediment;
+use super::SiteBlocker;
 use crate::triggers::Triggers;
 use crate::workflows::evacuations::Evacuations;
 use crate::{Setup, Situation};
@@ -17,12 +17,12 @@ use crate::{Setup, Situation};
 const SEPARATE_MAX: usize = 5;
 
 impl Situation<'_> {
-    pub(super) fn sharing_impediments(
+    pub(super) fn sharing_site_blockers(
         &self,
         triggers: &Triggers,
         evacuations: &Evacuations,
         now: Now,
-    ) -> BTreeMap<Impediment, String> {
+    ) -> BTreeMap<SiteBlocker, String> {
         let Setup {
             config, workflows, ..
         } = &**self.setup;
@@ -55,7 +55,7 @@ impl Situation<'_> {
                 names(stranded),
                 command(&order, "follow the writer", now.wall)
             );
-            all.insert(Impediment::Stranded(cluster.to_string()), message);
+            all.insert(SiteBlocker::Stranded(cluster.to_string()), message);
         }
 
         for ((cluster, id), failing) in self.tied_failures(now) {
@@ -81,12 +81,15 @@ impl Situation<'_> {
             if failing.len() <= SEPARATE_MAX {
                 all.extend(failing.iter().map(|at| {
                     (
-                        Impediment::Tied(workflows[*at].name.clone()),
+                        SiteBlocker::Tied(workflows[*at].name.clone()),
                         message(&[*at]),
                     )
                 }));
             } else {
-                all.extend([(Impediment::ManyTied(cluster.to_string()), message(&failing))]);
+                all.extend([(
+                    SiteBlocker::ManyTied(cluster.to_string()),
+                    message(&failing),
+                )]);
             }
         }
 

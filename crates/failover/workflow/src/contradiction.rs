@@ -1,0 +1,55 @@
+//! Finds stages that contradict the direction of a plan.
+//!
+//! A stage that names no region follows the move in either direction. A stage that names a region
+//! acts on that region in both directions, which is wrong in one of them.
+
+use pointsman_config::Config;
+
+use super::agents::definition::{Conflict, PlanContext};
+use super::{Op, Plan};
+
+/// A stage that contradicts the direction of its plan.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Contradiction {
+    /// Position of the stage in the plan.
+    pub stage: usize,
+    /// What the stage does wrong, for operators.
+    pub description: String,
+    /// Whether the stage may lose data, or send clients to a region that cannot serve them.
+    pub harms: bool,
+}
+
+impl Contradiction {
+    /// The hint that fixes any contradiction.
+    pub const HINT: &str =
+        "remove the region from the stage, so that the stage follows the direction of the move";
+}
+
+impl Plan {
+    /// Stages that work against the move: they promote the source region, demote the target region,
+    /// or send clients or capacity to the source region.
+    pub fn contradictions(&self, config: &Config) -> Vec<Contradiction> {
+        let all: Vec<&Op> = self.stages.iter().map(|stage| &stage.op).collect();
+        let each = self
+            .stages
+            .iter()
+            .enumerate()
+            .filter_map(|(position, stage)| {
+                let later = &all[position + 1..];
+                let plan = PlanContext {
+                    config,
+                    from: &self.deactivate,
+                    to: &self.activate,
+                    all: &all,
+                    later,
+                };
+                let Conflict { what, harms } = stage.op.operation().directed()?.conflict(&plan)?;
+                Some(Contradiction {
+                    stage: position,
+                    description: format!("`{}` {what}", stage.name),
+                    harms,
+                })
+            });
+        each.collect()
+    }
+}
