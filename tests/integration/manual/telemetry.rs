@@ -77,6 +77,7 @@ fn labels<'a>(metric: &str, source: &'a str) -> BTreeSet<&'a str> {
 /// The rows of the metrics that bypass the recorder, and write Prometheus's text format themselves.
 fn answer_metrics() -> Vec<[String; 4]> {
     let source = read("crates/daemon/control/src/telemetry/answers.rs");
+    let source = Vec::from_iter(source.split(" \\\n").map(str::trim_start)).join(" ");
     let constants = find_all(r#"const (\w+): &str = "(.*)";"#, &source);
     let text = constants
         .iter()
