@@ -5,6 +5,7 @@
     reason = "a test that cannot read the sources has failed"
 )]
 
+mod idioms;
 mod modules;
 
 use std::collections::{BTreeMap, BTreeSet};
