@@ -101,10 +101,16 @@ async fn make_stream(house: &House, port: u16, connect: &str, first: bool) {
                     return Ok::<_, pointsman_io::Failure>(());
                 }
                 assert!(!line.starts_with("-ERR"), "{line}");
+                if line.contains("\"error\"") {
+                    eprintln!("NATS has refused the stream: {line}");
+                }
             }
         };
 
-        asked.await.is_ok()
+        let outcome = asked.await;
+        outcome
+            .inspect_err(|why| eprintln!("no stream: {why:?}"))
+            .is_ok()
     })
     .await;
 }
