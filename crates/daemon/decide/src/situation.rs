@@ -15,16 +15,14 @@ use std::sync::Arc;
 
 use pointsman_base::{Mono, Now, RegionId, ScopeId, no_such};
 use pointsman_config::{Mode, SwitchedBy};
-use pointsman_order::{Off, Refused, RefusedKind};
-
 use pointsman_health_tracker::HealthTracker;
+use pointsman_order::{Off, Refused, RefusedKind};
 use pointsman_routing::{Outside, Setup, Traffic};
 use pointsman_sites::Sites;
 use pointsman_workflow::{By, Call, Engine, Gate, ObligationView};
 
 use self::arming::Arming;
-use self::load::Readings;
-use self::load::{Drains, LoadView};
+use self::load::{Drains, LoadView, Readings};
 use self::log_positions::Positions;
 use self::nodes::Nodes;
 use self::writers::Writers;
@@ -44,15 +42,18 @@ pub struct Situation<'a> {
     pub(crate) arming: &'a Arming,
     pub(crate) outside: &'a Outside,
     pub(crate) storage: &'a Storage,
+    /// The operator's order that has switched automation off.
     pub(crate) off: Option<&'a Off>,
+    /// `None` if this site shares no store with other sites.
     pub(crate) sites: Option<&'a Sites>,
     pub(crate) stopping: bool,
-    /// The scope for which regions are judged.
+    /// The scope whose checks give each region its health; `None` for the region's own checks.
     pub(crate) scope: Option<ScopeId>,
 }
 
 impl Situation<'_> {
-    /// Whether workflows may start and continue at this site.
+    /// Whether workflows may start and continue at this site. If several conditions prevent that,
+    /// the gate names the first one below.
     pub(super) fn gate(&self) -> Gate {
         if self.stopping {
             return Gate::AutomationOff(By {
@@ -73,19 +74,23 @@ impl Situation<'_> {
             return Gate::StoreFailing(why.to_owned());
         }
 
-        match (
-            self.setup.config.mode,
-            self.health_tracker.self_check.blind(),
-            self.off,
-        ) {
-            (Mode::Act, Some(blind), _) => Gate::Blind(blind.description.clone()),
-            (Mode::Act, None, Some(off)) => Gate::AutomationOff(By {
+        let mode = self.setup.config.mode;
+        if mode != Mode::Act {
+            return Gate::Mode(mode);
+        }
+
+        if let Some(blind) = self.health_tracker.self_check.blind() {
+            return Gate::Blind(blind.description.clone());
+        }
+
+        if let Some(off) = self.off {
+            return Gate::AutomationOff(By {
                 who: off.owner.clone(),
                 why: format!("{}, until {}", off.reason, off.expires),
-            }),
-            (Mode::Act, None, None) => Gate::Open,
-            (mode, ..) => Gate::Mode(mode),
+            });
         }
+
+        Gate::Open
     }
 
     /// Whether this site, or another one that it can reach, runs workflows.
@@ -94,6 +99,7 @@ impl Situation<'_> {
             .is_none_or(|sites| sites.leads() || sites.leader().is_some())
     }
 
+    /// Looks up the region that an order names, and refuses the order if there is none.
     pub(super) fn region(&self, name: &str) -> Result<RegionId, Refused> {
         let regions = &self.setup.config.regions;
         regions.id(name).ok_or_else(|| {
@@ -102,6 +108,8 @@ impl Situation<'_> {
         })
     }
 
+    /// What switches the service that an order names. Refuses the order if there is no such
+    /// service.
     pub(super) fn switched_by(&self, service: &str) -> Result<SwitchedBy, Refused> {
         let services = &self.setup.config.services;
         let found = services.get(service).ok_or_else(|| {
@@ -113,6 +121,13 @@ impl Situation<'_> {
     /// The load of a region; `None` if it has no `load`.
     pub fn load_view(&self, drains: &Drains, region: RegionId, now: Mono) -> Option<LoadView> {
         LoadView::of(&self.setup.config, region, self.readings, drains, now)
+    }
+
+    /// The value of a region's load; `None` if it is not configured, was never reported, or is
+    /// stale.
+    pub(crate) fn fresh_load(&self, region: RegionId, now: Mono) -> Option<f64> {
+        let reading = self.readings.fresh(&self.setup.config, region, now)?;
+        Some(reading.value)
     }
 
     /// Whether every region's health is known, even if only from an earlier process.
@@ -128,7 +143,7 @@ impl Situation<'_> {
         self.off.is_some()
     }
 
-    /// Whether a call is a wait that may be cancelled.
+    /// Whether a call is a wait whose result no longer matters, so that it may be cancelled.
     pub fn waits_in_vain(&self, call: &Call) -> bool {
         self.engine.waits_in_vain(call)
     }

@@ -1,65 +1,76 @@
 //! The guard against drains and drills that would overload a region. It applies only to regions
 //! with `load`.
 
-use std::collections::BTreeMap;
-
 use pointsman_base::{Mono, RegionId, listed};
 use pointsman_order::OrderGuard;
 use pointsman_policy::OverrideKind;
 use pointsman_workflow::{Op, Plan};
 
-use crate::safety::refusal::{BlockerKind, OrderBlocker};
+use crate::safety::refusal::OrderBlocker;
 use crate::situation::Situation;
 use crate::situation::load::show_load;
 use crate::steering::LossForecast;
 use crate::steering::flows::{Departure, Routes};
 
 impl Situation<'_> {
+    /// A blocker if draining a region would overload the regions that get its clients, or if a load
+    /// that is needed to rule that out is unknown.
     pub(crate) fn against_overload_by_drain(
         &self,
         region: RegionId,
         now: Mono,
     ) -> Option<OrderBlocker> {
         let config = &self.setup.config;
-        config.regions[region].load.as_ref()?;
-        if !self.traffic.answered(config).contains(region) || self.load(region, now) == Some(0.0) {
+        let has_load_to_move = config.regions[region].load.is_some()
+            && self.traffic.answered(config).contains(region)
+            && self.fresh_load(region, now) != Some(0.0);
+        if !has_load_to_move {
             return None;
         }
 
-        // The load of a region that was drained a moment ago has not arrived anywhere yet.
-        let is_draining = |id: RegionId| {
-            let is_drained = self
-                .traffic
-                .override_of(id)
-                .is_some_and(|order| order.kind == OverrideKind::Drain);
-            is_drained && self.load(id, now).is_some()
-        };
+        // The load of a region that was drained a moment ago has not arrived anywhere yet, so the
+        // forecast must move that load too.
+        let leaving: Vec<RegionId> = config
+            .regions
+            .ids()
+            .filter(|id| *id == region || self.is_drained_with_known_load(*id, now))
+            .collect();
+        let flows = Routes::new(self.setup, self.traffic, now).flows(&leaving, Departure::Drain);
+        let destinations = flows.get(&region)?.keys().copied();
 
-        let is_leaving = |id: &RegionId| *id == region || is_draining(*id);
-        let gone: Vec<RegionId> = config.regions.ids().filter(is_leaving).collect();
-        let flows = Routes::new(self.setup, self.traffic, now).flows(&gone, Departure::Drain);
-        let targets = flows
-            .get(&region)?
-            .keys()
-            .copied()
-            .filter(|id| config.regions[*id].load.is_some());
-        let targets: Vec<RegionId> = targets.collect();
-        let forecast = LossForecast::new(config, &flows, &|id| self.load(id, now));
+        let forecast = LossForecast::new(config, &flows, &|id| self.fresh_load(id, now));
         if forecast.overloads() {
             let lost = listed(&forecast.lost);
             let to = forecast.describe_destinations();
-            return Some(blocker(format!(
+            return Some(overload_blocker(format!(
                 "without {lost} there would be {to}: {}",
                 forecast.verdict()
             )));
         }
 
-        targets
-            .first()
-            .and_then(|_| self.against_unknown_load(targets.iter().copied().chain([region]), now))
+        // Only a destination with `load` can be overloaded.
+        let mut must_be_known: Vec<RegionId> = destinations
+            .filter(|id| config.regions[*id].load.is_some())
+            .collect();
+        if must_be_known.is_empty() {
+            return None;
+        }
+
+        must_be_known.push(region);
+        self.unknown_load_blocker(&must_be_known, now)
     }
 
-    /// `percent`: the percentage of all clients that the drill moves; `None` for a whole drill.
+    fn is_drained_with_known_load(&self, region: RegionId, now: Mono) -> bool {
+        let is_drained = self
+            .traffic
+            .override_of(region)
+            .is_some_and(|order| order.kind == OverrideKind::Drain);
+        is_drained && self.fresh_load(region, now).is_some()
+    }
+
+    /// A blocker if a drill could bring its target region above its capacity, or if the load of its
+    /// source or target is unknown. `percent` is the percentage of all clients that the drill
+    /// moves, or `None` for a whole drill.
     pub(crate) fn against_overload_by_drill(
         &self,
         plan: &Plan,
@@ -67,72 +78,88 @@ impl Situation<'_> {
         now: Mono,
     ) -> Option<OrderBlocker> {
         let regions = &self.setup.config.regions;
-        let measured = |name: &str| regions.id(name).filter(|id| regions[*id].load.is_some());
-        let from = measured(&plan.deactivate)?;
-        let to = measured(&plan.activate)?;
-        let Some((leaving, own)) = self.load(from, now).zip(self.load(to, now)) else {
-            return self.against_unknown_load([from, to].into_iter(), now);
+        let with_load = |name: &str| regions.id(name).filter(|id| regions[*id].load.is_some());
+        let source = with_load(&plan.deactivate)?;
+        let target = with_load(&plan.activate)?;
+        let (Some(source_load), Some(target_load)) =
+            (self.fresh_load(source, now), self.fresh_load(target, now))
+        else {
+            return self.unknown_load_blocker(&[source, target], now);
         };
 
-        let mut remaining: Option<&BTreeMap<String, u32>> = None;
-        let mut scale: u32 = 100;
-        for stage in &plan.stages {
-            match stage.op.inner() {
-                Op::Dial(dial) => remaining = Some(&dial.shares),
-                Op::Capacity(op) if op.region == plan.activate => scale = scale.max(op.percent),
-                _ => {}
-            }
-        }
+        let moved_fraction = match percent {
+            Some(percent) => f64::from(percent) / f64::from(percent + share_left_in_source(plan)),
+            None => 1.0,
+        };
+        let other_sources_load: f64 = self
+            .other_sources(plan)
+            .into_iter()
+            .filter_map(|id| self.fresh_load(id, now))
+            .sum();
+        let load = target_load + other_sources_load + source_load * moved_fraction;
+        let capacity =
+            f64::from(regions[target].capacity?) * f64::from(target_capacity_percent(plan)) / 100.0;
 
-        let remaining = remaining
-            .and_then(|shares| shares.get(&plan.deactivate))
-            .copied()
-            .unwrap_or_default();
-        let own = own
-            + self
-                .other_sources(plan)
-                .into_iter()
-                .filter_map(|id| self.load(id, now))
-                .sum::<f64>();
-        let fraction = percent.map_or(1.0, |percent| {
-            f64::from(percent) / f64::from(percent + remaining)
-        });
-        let load = own + leaving * fraction;
-        let capacity = f64::from(regions[to].capacity?) * f64::from(scale) / 100.0;
-        (load > capacity).then(|| {
+        if load > capacity {
             let load = show_load(load);
             let capacity = show_load(capacity);
-            blocker(format!(
+            return Some(overload_blocker(format!(
                 "the drill could bring {} to a load of {load}, above its capacity of {capacity}",
                 plan.activate
-            ))
-        })
+            )));
+        }
+
+        None
     }
 
-    fn against_unknown_load(
-        &self,
-        regions: impl Iterator<Item = RegionId>,
-        now: Mono,
-    ) -> Option<OrderBlocker> {
-        let unknown = regions.filter(|id| self.load(*id, now).is_none());
-        let unknown: Vec<&str> = unknown
-            .map(|id| &**self.setup.config.regions.name(id))
+    /// A blocker that names those of the regions whose load is unknown, if there are any.
+    fn unknown_load_blocker(&self, regions: &[RegionId], now: Mono) -> Option<OrderBlocker> {
+        let unknown: Vec<&str> = regions
+            .iter()
+            .filter(|id| self.fresh_load(**id, now).is_none())
+            .map(|id| &**self.setup.config.regions.name(*id))
             .collect();
-        (!unknown.is_empty()).then(|| {
-            blocker(format!(
-                "the load of {} is not known, so a region may be overloaded",
-                listed(&unknown)
-            ))
-        })
-    }
+        if unknown.is_empty() {
+            return None;
+        }
 
-    fn load(&self, region: RegionId, now: Mono) -> Option<f64> {
-        self.readings
-            .fresh(&self.setup.config, region, now)
-            .map(|reading| reading.value)
+        Some(overload_blocker(format!(
+            "the load of {} is not known, so a region may be overloaded",
+            listed(&unknown)
+        )))
     }
 }
 
-fn blocker(why: String) -> OrderBlocker {
-    OrderBlocker::new(BlockerKind::Guard(OrderGuard::Overloaded), why)
+/// The share that the plan's last dial leaves in the source region.
+fn share_left_in_source(plan: &Plan) -> u32 {
+    for stage in plan.stages.iter().rev() {
+        if let Op::Dial(dial) = stage.op.inner() {
+            return dial
+                .shares
+                .get(&plan.deactivate)
+                .copied()
+                .unwrap_or_default();
+        }
+    }
+
+    0
+}
+
+/// The size to which the plan scales its target region, in percent of its capacity and at least
+/// 100.
+fn target_capacity_percent(plan: &Plan) -> u32 {
+    let mut percent = 100;
+    for stage in &plan.stages {
+        if let Op::Capacity(op) = stage.op.inner()
+            && op.region == plan.activate
+        {
+            percent = op.percent.max(percent);
+        }
+    }
+
+    percent
+}
+
+fn overload_blocker(why: String) -> OrderBlocker {
+    OrderBlocker::guard(OrderGuard::Overloaded, why)
 }

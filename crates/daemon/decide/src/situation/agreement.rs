@@ -45,6 +45,7 @@ impl<'a> Situation<'a> {
         }
     }
 
+    /// The situation in which each region has the health that `scope` has there.
     pub(crate) fn in_scope(self, scope: Option<ScopeId>) -> Self {
         Self { scope, ..self }
     }
@@ -52,23 +53,17 @@ impl<'a> Situation<'a> {
     /// The situation in which regions have the health that a workflow's triggers follow.
     #[must_use]
     pub fn for_triggers_of(self, workflow: &str) -> Self {
-        self.in_scope(
-            self.setup
-                .fleet
-                .get(workflow)
-                .and_then(|it| it.trigger_scope()),
-        )
+        let member = self.setup.fleet.get(workflow);
+        self.in_scope(member.and_then(|member| member.trigger_scope()))
     }
 
-    /// The situation in which regions are judged as a workflow's targets. Its services have a more
-    /// lenient rule.
+    /// The situation in which regions are judged as a workflow's targets. The scope has only the
+    /// workflow's databases. Its services are judged by a more lenient rule
+    /// ([`pointsman_failover::service_against_move`]), so that one broken service does not keep the
+    /// others in a lost region.
     pub(crate) fn for_targets_of(self, workflow: &str) -> Self {
-        self.in_scope(
-            self.setup
-                .fleet
-                .get(workflow)
-                .and_then(|it| it.database_scope),
-        )
+        let member = self.setup.fleet.get(workflow);
+        self.in_scope(member.and_then(|member| member.database_scope))
     }
 
     /// The health of a region by this site's own checks.
@@ -84,32 +79,34 @@ impl<'a> Situation<'a> {
 
     /// The health of a region that starts workflows and ends their executions.
     pub fn agreed(&self, region: RegionId) -> Agreed<'a> {
-        match self.sites {
-            Some(sites) => sites.agreed(self.scope, region),
-            None => Agreed::by_only_site(
-                self.seen_here(region),
-                self.health_tracker
-                    .wavers(&self.setup.config, self.scope, region),
-            ),
+        if let Some(sites) = self.sites {
+            return sites.agreed(self.scope, region);
         }
+
+        let wavers = self
+            .health_tracker
+            .wavers(&self.setup.config, self.scope, region);
+        Agreed::by_only_site(self.seen_here(region), wavers)
     }
 
     /// Why the configured sites can never agree on the loss of a region; `None` if they can.
     pub(crate) fn too_few_voting_sites(&self, region: RegionId) -> Option<String> {
         let config = &self.setup.config;
-        (self.sites.is_some() && spare_sites(config, region).is_none()).then(|| {
-            let outside = config
-                .sites
-                .iter()
-                .filter(|site| config.site_regions.get(*site) != Some(&region));
-            let name = config.regions.name(region);
-            let needed = config.evidence;
-            format!(
-                "{needed} sites must agree that {name} is lost, but only {} are outside that \
-                 region",
-                outside.count()
-            )
-        })
+        if self.sites.is_none() || spare_sites(config, region).is_some() {
+            return None;
+        }
+
+        let name = config.regions.name(region);
+        let needed = config.evidence;
+        let sites_outside = config
+            .sites
+            .iter()
+            .filter(|site| config.site_regions.get(*site) != Some(&region))
+            .count();
+        Some(format!(
+            "{needed} sites must agree that {name} is lost, but only {sites_outside} are outside \
+             that region"
+        ))
     }
 
     /// Whether a region has failed for this service. A region that is only drained still serves the
@@ -117,7 +114,8 @@ impl<'a> Situation<'a> {
     pub(crate) fn is_lost(&self, service: ServiceId, region: RegionId) -> bool {
         self.agreement()
             .fitness_for(service, region)
-            .is_some_and(|place| place.known.is_some_and(|known| known.is_bad()))
+            .and_then(|eligibility| eligibility.known)
+            .is_some_and(Health::is_bad)
     }
 }
 
@@ -139,76 +137,90 @@ impl<'a> Agreement<'a> {
         }
     }
 
+    /// The health on which the sites agree; `None` if this site must judge the region alone.
     pub(crate) fn consensus(self, region: RegionId) -> Option<Consensus<'a>> {
         self.sites?.consensus(self.config, self.scope, region)
     }
 
-    /// The last known health of a region.
-    pub(crate) fn health(self, region: RegionId) -> Health {
-        let health = self.consensus(region).map(|consensus| consensus.health);
-        health
-            .or(self
-                .health_tracker
-                .state_in(self.scope, region)
-                .known_health())
-            .unwrap_or(Health::Unknown)
+    /// The state of a region by this site's own checks.
+    fn local_state(self, region: RegionId) -> &'a RegionState {
+        self.health_tracker.state_in(self.scope, region)
     }
 
+    /// The last known health of a region.
+    pub(crate) fn health(self, region: RegionId) -> Health {
+        match self.consensus(region) {
+            Some(consensus) => consensus.health,
+            None => self
+                .local_state(region)
+                .known_health()
+                .unwrap_or(Health::Unknown),
+        }
+    }
+
+    /// The reason for [`Self::health`].
     pub(crate) fn why(self, region: RegionId) -> Why {
-        self.consensus(region).map_or_else(
-            || self.health_tracker.state_in(self.scope, region).why(),
-            |it| it.why.clone(),
-        )
+        match self.consensus(region) {
+            Some(consensus) => consensus.why.clone(),
+            None => self.local_state(region).why(),
+        }
     }
 
     /// Whether this site sees a region failing, while most sites see it serving.
     pub fn outvotes_this_site(self, region: RegionId) -> bool {
-        self.health_tracker
-            .state_in(self.scope, region)
+        let fails_here = self
+            .local_state(region)
             .known_health()
-            .is_some_and(Health::is_bad)
+            .is_some_and(Health::is_bad);
+        fails_here
             && self
                 .consensus(region)
-                .is_some_and(|it| it.health.serves() && !it.is_tied)
+                .is_some_and(|consensus| consensus.health.serves() && !consensus.is_tied)
     }
 
-    /// What decides whether a region may take over.
+    /// The health and the operators' orders that decide whether a region may take over. The scope's
+    /// health replaces the region's, and the sites' consensus replaces both.
     pub(crate) fn fitness(self, region: RegionId) -> Option<Eligibility> {
-        let mut own = *self.traffic.eligibility_of(region)?;
+        let mut eligibility = *self.traffic.eligibility_of(region)?;
+
         if let Some(scope) = self.scope {
             let state = self.health_tracker.scopes.get(scope, region);
-            own.known = state.known_health();
-            own.unmeasured = !state.measured() || state.unknown_since().is_some();
-            own.quarantined |= self.config.scopes.all[scope]
+            let owes_fence = self.config.scopes.all[scope]
                 .databases
                 .iter()
-                .any(|it| self.outside.unfenced.contains(&(*it, region)));
+                .any(|cluster| self.outside.unfenced.contains(&(*cluster, region)));
+            eligibility.known = state.known_health();
+            eligibility.unmeasured = is_unmeasured(state);
+            eligibility.quarantined |= owes_fence;
         }
 
-        Some(self.consensus(region).map_or(own, |it| Eligibility {
-            known: Some(it.health),
-            unmeasured: false,
-            ..own
-        }))
+        if let Some(consensus) = self.consensus(region) {
+            eligibility.known = Some(consensus.health);
+            eligibility.unmeasured = false;
+        }
+
+        Some(eligibility)
     }
 
-    /// The same for one service. Its own checks count as this site sees them.
+    /// What decides whether a region may take over one service. Its health is the worse of the
+    /// sites' consensus on the region and this site's results for the service's own checks.
     pub fn fitness_for(self, service: ServiceId, region: RegionId) -> Option<Eligibility> {
-        let own = *self.traffic.place_of(service, region)?;
-        let has_address = !self.outside.nameless.contains(&(service, region));
-        let Some(Consensus { health, .. }) = self.consensus(region) else {
-            return Some(own);
+        let local = *self.traffic.place_of(service, region)?;
+        let Some(consensus) = self.consensus(region) else {
+            return Some(local);
         };
-        if !has_address {
-            return Some(own);
+
+        // A healthy region cannot serve a service that has no address there.
+        if self.outside.nameless.contains(&(service, region)) {
+            return Some(local);
         }
 
         let place = self.health_tracker.places.get(&(service, region));
+        let service_health = place.and_then(RegionState::known_health);
         Some(Eligibility {
-            known: Some(health).max(place.and_then(|place| place.known_health())),
-            unmeasured: place
-                .is_some_and(|place| !place.measured() || place.unknown_since().is_some()),
-            ..own
+            known: Some(consensus.health).max(service_health),
+            unmeasured: place.is_some_and(is_unmeasured),
+            ..local
         })
     }
 
@@ -217,4 +229,9 @@ impl<'a> Agreement<'a> {
         self.sites?
             .disagreement(self.config, self.scope, self.config.regions.id(region)?)
     }
+}
+
+/// Whether this process has not measured a region yet, or cannot measure it now.
+fn is_unmeasured(state: &RegionState) -> bool {
+    !state.measured() || state.unknown_since().is_some()
 }

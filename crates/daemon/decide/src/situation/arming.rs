@@ -11,6 +11,7 @@
 //! database would refuse them. Executions and obligations that it records as open may have been
 //! completed, or reverted, long ago.
 
+mod adoption;
 mod fences;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,16 +24,18 @@ use serde_json::Value;
 /// Whether the state directory allows role changes.
 #[derive(Debug, Default)]
 pub struct Arming {
+    /// `None` while the state directory allows role changes.
     disarmed: Option<Disarmed>,
     /// The databases' fencing tokens are being read; until then no role is changed.
-    reading: bool,
+    is_reading: bool,
     /// See [`StateKey::Unverified`].
     unverified: Option<Unverified>,
     /// Regions that were seen to serve since role changes were disarmed. Their next flip is known
     /// to be new.
-    served: BTreeSet<RegionId>,
+    seen_serving: BTreeSet<RegionId>,
     /// The index of the newest journal record when this process started.
-    head: u64,
+    head_at_start: u64,
+    /// How far adoptions have raised the fencing tokens.
     ahead: Ahead,
     /// When this process created the state directory; `None` if it was there already.
     new_since: Option<Timestamp>,
@@ -42,17 +45,19 @@ pub struct Arming {
 }
 
 impl Arming {
+    /// Resumes from the stored state. `head` is the index of the newest journal record.
     pub(crate) fn new(state: &BTreeMap<String, Value>, head: u64) -> Self {
         let disarmed = state
             .get(&StateKey::Disarmed.to_string())
             .and_then(|value| serde_json::from_value(value.clone()).ok());
-        let unverified = state.get(&StateKey::Unverified.to_string());
-        let unverified =
-            unverified.map(|value| Unverified::deserialize(value).unwrap_or(Unverified::Copy));
+        let unverified = state
+            .get(&StateKey::Unverified.to_string())
+            .map(|value| Unverified::deserialize(value).unwrap_or(Unverified::Copy));
+
         Self {
             disarmed,
             unverified,
-            head,
+            head_at_start: head,
             ahead: Ahead::read(state),
             ..Self::default()
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::{ClusterId, Mono, Now, RegionId, ServiceId};
-use pointsman_cluster::{Facts, NodeView};
+use pointsman_cluster::DatabaseFacts;
 use pointsman_config::{Layer, LayerChecks, Trigger};
 use pointsman_failover::{
     Case, FailoverProgress, MoveDecision, NeededPromotion, Repair, ServiceHealth, TargetFailure,
@@ -16,117 +16,139 @@ use pointsman_workflow::{
 };
 
 use crate::situation::Situation;
+use crate::situation::nodes::facts;
+
+/// A promotion would end the errors of the application, and there is no doubt that the writer is
+/// lost.
+const CERTAIN_REPAIR: Repair = Repair::Application(None);
 
 impl<'a> Situation<'a> {
-    /// Whether the region has had a health that the trigger waits for during a whole hold-down.
+    /// Whether a trigger that leaves its region has seen that region in one of its `turns` states
+    /// for the whole hold-down, and the newest results still confirm that state.
     pub(crate) fn has_outlasted(&self, trigger: &Trigger, now: Now) -> bool {
         let agreed = self.agreed(trigger.region);
-        let known = if trigger.leaves() && agreed.is_current() && !agreed.wavers() {
-            agreed.known()
-        } else {
-            None
+        if !trigger.leaves() || !agreed.is_current() || agreed.wavers() {
+            return false;
+        }
+        let Some(known) = agreed.known() else {
+            return false;
         };
-        known.is_some_and(|it| {
-            it.armed
-                && trigger.turns.contains(&it.health)
-                && now.wall.duration_since(it.since).unsigned_abs() >= trigger.hold
-        })
+
+        let lasted = now.wall.duration_since(known.since).unsigned_abs();
+        known.armed && trigger.turns.contains(&known.health) && lasted >= trigger.hold
     }
 
-    /// Decides again for the executions that have changed nothing yet. Returns those that must end,
-    /// with the reason.
+    /// Decides again for the triggered executions that have changed nothing yet. Returns the
+    /// numbers of those that must end, each with the reason.
     pub(crate) fn reconsider(&self, now: Now) -> BTreeMap<u64, String> {
-        let ended = self
-            .engine
-            .provisional()
-            .filter_map(|(number, cause, plan)| {
-                let Cause::Flip { region, health, .. } = cause else {
-                    return None;
-                };
+        let mut to_end = BTreeMap::new();
+        for (number, cause, plan) in self.engine.provisional() {
+            if let Some(why) = self.reason_to_stay(cause, plan, now) {
+                to_end.insert(number, why);
+            }
+        }
 
-                // Thousands of executions may wait while their region stays down.
-                let (scope, region) = self
-                    .setup
-                    .config
-                    .read_health_key(&plan.health_key(region))?;
-                let scoped = Some(self.in_scope(scope))
-                    .filter(|it| it.agreed(region).last_health().serves())?;
-                let mut own = self.setup.config.workflows
-                    [self.setup.fleet.position(&plan.workflow)?]
-                .when
-                .iter();
-                let trigger = own.find(|it| it.region == region && it.turns.contains(health))?;
-                let progress = FailoverProgress::Started {
-                    trigger,
-                    has_writer_elsewhere: self.has_writer_elsewhere(plan),
-                };
-                match scoped.decide(region, progress, now) {
-                    MoveDecision::Stay(why) => Some((number, why.to_string())),
-                    MoveDecision::Wait(_) | MoveDecision::Ask(_) | MoveDecision::Move => None,
-                }
-            });
-        ended.collect()
+        to_end
     }
 
+    /// Why a failover that a flip has started is no longer needed; `None` if it should continue.
+    fn reason_to_stay(&self, cause: &Cause, plan: &Plan, now: Now) -> Option<String> {
+        let Cause::Flip { region, health, .. } = cause else {
+            return None;
+        };
+
+        let config = &self.setup.config;
+        let (scope, region) = config.read_health_key(&plan.health_key(region))?;
+        let scoped = self.in_scope(scope);
+
+        // Thousands of executions may wait while their region stays down, so that case returns
+        // before the more costly steps.
+        if !scoped.agreed(region).last_health().serves() {
+            return None;
+        }
+
+        let workflow = &config.workflows[self.setup.fleet.position(&plan.workflow)?];
+        let trigger = workflow
+            .when
+            .iter()
+            .find(|trigger| trigger.region == region && trigger.turns.contains(health))?;
+        let progress = FailoverProgress::Started {
+            trigger,
+            has_writer_elsewhere: self.has_writer_elsewhere(plan),
+        };
+
+        match scoped.decide(region, progress, now) {
+            MoveDecision::Stay(why) => Some(why.to_string()),
+            MoveDecision::Wait(_) | MoveDecision::Ask(_) | MoveDecision::Move => None,
+        }
+    }
+
+    /// Whether a database that the plan moves, or that its services use, has its writer outside the
+    /// plan's source region.
     fn has_writer_elsewhere(&self, plan: &Plan) -> bool {
         let config = &self.setup.config;
         let moved = plan.clusters().filter_map(|name| config.clusters.id(name));
         let used = plan
             .dialled()
             .filter_map(|name| config.services.id(name))
-            .flat_map(|id| self.clusters_of(id));
-        let mut writers = moved
+            .flat_map(|service| self.clusters_of(service));
+
+        moved
             .chain(used)
-            .filter_map(|cluster| self.writer_of(cluster));
-        writers.any(|region| **config.regions.name(region) != plan.deactivate)
+            .filter_map(|cluster| self.writer_of(cluster))
+            .any(|region| **config.regions.name(region) != plan.deactivate)
     }
 
     /// The region whose writer a call must not fence if it finds that writer working.
     pub(crate) fn lost_writer(&self, call: &Call, now: Mono) -> Option<String> {
+        let cluster = &call.op.database()?.cluster;
+
+        // A writer in a crash loop is fenced even if it works at the moment; see `is_crashing`.
+        if self.is_crashing(cluster) {
+            return None;
+        }
+
         let lost_at = |region: &str| {
             let known = self.agreed(self.setup.config.regions.id(region)?).known()?;
             known.health.is_bad().then_some(known.since)
         };
-        let cluster = Some(&call.op.database()?.cluster).filter(|it| !self.is_crashing(it))?;
         self.engine
             .lost_writer(call, self.nodes.of(cluster)?, &lost_at, now)
     }
 
+    /// Whether a cluster's writer cannot commit, or is in a region that serves; `None` if neither
+    /// is known.
     pub(crate) fn writer_health(&self, cluster: &str) -> Option<WriterHealth> {
-        let id = self.setup.config.clusters.id(cluster)?;
-        let views = &self.health_tracker.groups[self.servers(id)?]
-            .round
-            .as_ref()?
-            .views;
-        if views.iter().any(
-            |view| matches!(view, NodeView::Answered(Facts::Database(it)) if it.cannot_commit()),
-        ) {
-            Some(WriterHealth::CannotCommit)
-        } else {
-            self.agreement()
-                .health(self.writer_of(id)?)
-                .serves()
-                .then_some(WriterHealth::Serves)
+        let cluster = self.setup.config.clusters.id(cluster)?;
+        let group = self.servers(cluster)?;
+        let round = self.health_tracker.groups[group].round.as_ref()?;
+
+        let mut servers = round.views.iter().filter_map(facts);
+        if servers.any(DatabaseFacts::cannot_commit) {
+            return Some(WriterHealth::CannotCommit);
         }
+
+        let region_health = self.agreement().health(self.writer_of(cluster)?);
+        region_health.serves().then_some(WriterHealth::Serves)
     }
 
-    /// Whether the writer is in a crash loop. Its return then ends no outage, and is the chance to
-    /// lose nothing.
+    /// Whether a cluster's writer is in a crash loop. When such a writer comes back, the outage is
+    /// not over. It is the best moment to fail over, because a writer that is up can be left
+    /// without losing commits.
     pub(crate) fn is_crashing(&self, cluster: &str) -> bool {
-        let group = self
-            .setup
-            .config
-            .clusters
-            .id(cluster)
-            .and_then(|id| self.servers(id));
+        let cluster = self.setup.config.clusters.id(cluster);
+        let group = cluster.and_then(|cluster| self.servers(cluster));
         group.is_some_and(|group| self.health_tracker.groups[group].has_crashing_writer())
     }
 
     /// Whether a region fails only because a writer is certainly lost.
     pub(crate) fn lacks_only_writer(&self, region: RegionId) -> bool {
-        self.agreement().health(region).is_bad()
-            && self.repair(region, &self.promotions(self.setup.config.clusters.ids()))
-                == Some(Repair::Application(None))
+        if !self.agreement().health(region).is_bad() {
+            return false;
+        }
+
+        let all_promotions = self.promotions(self.setup.config.clusters.ids());
+        self.repair(region, &all_promotions) == Some(CERTAIN_REPAIR)
     }
 
     /// The databases whose lost writer explains the errors of a region's application, by this
@@ -138,17 +160,22 @@ impl<'a> Situation<'a> {
             return Vec::new();
         }
 
-        let failure = self.failure(config.layers_in(None, region), state, None);
-        let all = self.promotions(config.clusters.ids()).into_iter();
-        let lacked = all.filter(|it| {
-            it.loss.is_some() && failure.repair(config, &[*it]) == Some(Repair::Application(None))
-        });
-        lacked
+        let failure = self.target_failure(config.layers_in(None, region), state, None);
+        let explains_errors = |promotion: &NeededPromotion| {
+            promotion.loss.is_some()
+                && failure.repair(config, &[*promotion]) == Some(CERTAIN_REPAIR)
+        };
+
+        self.promotions(config.clusters.ids())
+            .into_iter()
+            .filter(explains_errors)
             .take(LISTED_MAX)
-            .map(|it| config.clusters.name(it.cluster).to_string())
+            .map(|promotion| config.clusters.name(promotion.cluster).to_string())
             .collect()
     }
 
+    /// Asks the crate `failover` whether to stay, wait, ask or move, given a region's agreed
+    /// health.
     pub(crate) fn decide(
         &self,
         region: RegionId,
@@ -174,116 +201,134 @@ impl<'a> Situation<'a> {
                 cluster,
                 role: DatabaseRole::Writer,
                 region,
-            } => [Side::Activated, Side::Region(target)]
-                .contains(&region)
-                .then_some(cluster),
+            } if region == Side::Activated || region == Side::Region(target) => Some(cluster),
             _ => None,
         });
         self.repair(target, &self.promotions(promoted))
     }
 
+    /// What these promotions would repair in a target region; `None` if they do not explain its
+    /// failure.
     pub(crate) fn repair(
         &self,
         target: RegionId,
         promotions: &[NeededPromotion],
     ) -> Option<Repair> {
         let config = &self.setup.config;
-        let is_promoted = |name: &str| {
+        let is_promoted = |cluster: &str| {
             promotions
                 .iter()
-                .any(|it| **config.clusters.name(it.cluster) == *name)
+                .any(|promotion| **config.clusters.name(promotion.cluster) == *cluster)
         };
-        if self.sites.is_some_and(|sites| {
-            sites.agree_on_lacked_writer(config, self.scope, target, &is_promoted)
-        }) {
-            return Some(Repair::Application(None));
+        if let Some(sites) = self.sites
+            && sites.agree_on_lacked_writer(config, self.scope, target, &is_promoted)
+        {
+            return Some(CERTAIN_REPAIR);
         }
 
-        let agreed = self
+        let agreed_reason = self
             .agreement()
             .consensus(target)
-            .filter(|it| it.health.is_bad())
-            .map(|it| it.why);
-        self.failure(
-            config.layers_in(self.scope, target),
-            self.seen_here(target),
-            agreed,
-        )
-        .repair(config, promotions)
+            .filter(|consensus| consensus.health.is_bad())
+            .map(|consensus| consensus.why);
+        let layers = config.layers_in(self.scope, target);
+        let failure = self.target_failure(layers, self.seen_here(target), agreed_reason);
+        failure.repair(config, promotions)
     }
 
-    fn failure(
+    fn target_failure(
         &self,
         layers: Vec<(&'a Layer, &'a LayerChecks)>,
         state: &RegionState,
-        agreed: Option<&'a Why>,
+        agreed_reason: Option<&'a Why>,
     ) -> TargetFailure<'a> {
         let since = state
             .known()
             .filter(|known| known.health.is_bad())
             .map(|known| known.since);
+
         TargetFailure {
             layers,
             checks: &self.health_tracker.checks,
             since,
-            agreed,
+            agreed: agreed_reason,
         }
     }
 
+    /// For each of these clusters: whether, when and how it has lost its writer.
     pub(crate) fn promotions(
         &self,
         clusters: impl Iterator<Item = ClusterId>,
     ) -> Vec<NeededPromotion> {
-        let config = &self.setup.config;
-        let loss = |cluster| {
-            self.health_tracker.checks[config.database_check(cluster, self.writer_of(cluster)?)?]
-                .loss()
-        };
-        let promotion = |cluster| {
-            let seen = self.nodes.of(config.clusters.name(cluster));
-            let lost_at = seen.and_then(|it| it.nobody_since);
-            let is_stuck =
-                seen.is_some_and(|it| it.nodes.values().any(|node| node.role == NodeRole::Stuck));
-            NeededPromotion {
-                cluster,
-                lost_at,
-                is_stuck,
-                loss: lost_at.and_then(|_| loss(cluster)),
-            }
-        };
-
-        clusters.map(promotion).collect()
+        clusters
+            .map(|cluster| self.needed_promotion(cluster))
+            .collect()
     }
 
+    fn needed_promotion(&self, cluster: ClusterId) -> NeededPromotion {
+        let config = &self.setup.config;
+        let database = self.nodes.of(config.clusters.name(cluster));
+        let lost_at = database.and_then(|database| database.nobody_since);
+        let is_stuck = database
+            .into_iter()
+            .flat_map(|database| database.nodes.values())
+            .any(|node| node.role == NodeRole::Stuck);
+
+        let loss = if lost_at.is_some()
+            && let Some(writer_region) = self.writer_of(cluster)
+            && let Some(check) = config.database_check(cluster, writer_region)
+        {
+            self.health_tracker.checks[check].loss()
+        } else {
+            None
+        };
+
+        NeededPromotion {
+            cluster,
+            lost_at,
+            is_stuck,
+            loss,
+        }
+    }
+
+    /// Whether a service works in the source of a move, and whether it would work in the target.
     pub(crate) fn service_health(
         &self,
         service: ServiceId,
         direction: Direction,
         promotions: &[NeededPromotion],
     ) -> ServiceHealth<'a> {
-        let config = &self.setup.config;
-        let failure_in_target = || {
-            let place = self
-                .health_tracker
-                .places
-                .get(&(service, direction.activate))
-                .filter(|it| it.health().is_bad())?;
-            let layers = config.services[service].layers.get(&direction.activate)?;
-            let is_forced = self
-                .traffic
-                .eligibility_of(direction.activate)
-                .is_some_and(|it| it.forced);
-            (!is_forced
-                && !self
-                    .failure(layers.iter().collect(), place, None)
-                    .may_end_with(config, promotions))
-            .then(|| place.why())
-        };
-
         ServiceHealth {
-            name: config.services.name(service),
+            name: self.setup.config.services.name(service),
             works_in_source: !self.is_lost(service, direction.deactivate),
-            failure_in_target: failure_in_target(),
+            failure_in_target: self.service_failure(service, direction.activate, promotions),
         }
+    }
+
+    /// Why a service's own checks fail in a region. `None` if they do not fail, if an operator has
+    /// forced the region, or if the promotions may end the failure.
+    fn service_failure(
+        &self,
+        service: ServiceId,
+        region: RegionId,
+        promotions: &[NeededPromotion],
+    ) -> Option<Why> {
+        let config = &self.setup.config;
+        let place = self.health_tracker.places.get(&(service, region))?;
+        let is_forced = self
+            .traffic
+            .eligibility_of(region)
+            .is_some_and(|eligibility| eligibility.forced);
+        if !place.health().is_bad() || is_forced {
+            return None;
+        }
+
+        let layers = config.services[service].layers.get(&region)?;
+        let failure = self.target_failure(layers.iter().collect(), place, None);
+        if failure.may_end_with(config, promotions) {
+            return None;
+        }
+
+        Some(place.why())
     }
 }

@@ -16,10 +16,10 @@ use serde_json::Value;
 use crate::storage::Storage;
 
 /// The shortest time between two writes of one changed position.
-const KEPT_EVERY: Duration = Duration::from_secs(10);
-/// The same while the writer is lost. After a crash, the time since the last write counts as
-/// unobserved, and too much of it makes a failover ask.
-const LOST_KEPT_EVERY: Duration = Duration::from_secs(1);
+const STORE_INTERVAL: Duration = Duration::from_secs(10);
+/// Replaces [`STORE_INTERVAL`] while the writer is lost. If the daemon crashes, the time since its
+/// last write counts as unobserved, and too much unobserved time makes a failover ask an operator.
+const LOST_STORE_INTERVAL: Duration = Duration::from_secs(1);
 /// Prefix of the state keys; the cluster's name follows.
 const KEY: &str = "position/";
 
@@ -27,11 +27,32 @@ const KEY: &str = "position/";
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Positions {
     known: BTreeMap<String, Known>,
-    /// What this process has stored or queued, and when.
-    kept: BTreeMap<String, (Known, Mono)>,
+    stored: BTreeMap<String, LastStored>,
 }
 
-/// Earlier releases read this as a [`WriterLog`].
+/// What this process has last stored or queued for a cluster.
+#[derive(Clone, Debug)]
+struct LastStored {
+    known: Known,
+    at: Mono,
+}
+
+impl LastStored {
+    /// Whether `current` must be stored now. A change of the branches is stored at once, and other
+    /// changes wait for the interval unless `flush` is set.
+    fn is_outdated(&self, current: &Known, flush: bool, now: Mono) -> bool {
+        let is_urgent = flush || self.known.rewinds.branches() != current.rewinds.branches();
+        let interval = if current.log.is_unconfirmed() {
+            LOST_STORE_INTERVAL
+        } else {
+            STORE_INTERVAL
+        };
+
+        (is_urgent || now.since(self.at) >= interval) && self.known != *current
+    }
+}
+
+/// What is known of one cluster's writer. Earlier releases read this as a [`WriterLog`].
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 struct Known {
     #[serde(flatten)]
@@ -50,105 +71,100 @@ fn addresses(group: &Group) -> Vec<String> {
         .collect()
 }
 
-/// The configured addresses of the servers of each database that spans regions.
-pub fn database_servers(config: &Config) -> BTreeMap<String, Vec<String>> {
-    let groups = config
-        .groups
-        .iter()
-        .map(|(_, group)| group)
-        .filter(|group| {
-            group.inside.is_none()
-                && matches!(
-                    config.clusters[group.cluster].kind.profile().family,
-                    SystemFamily::Database
-                )
-        });
-    groups
-        .map(|group| {
-            (
-                config.clusters.name(group.cluster).to_string(),
-                addresses(group),
-            )
-        })
-        .collect()
+fn is_database(config: &Config, group: &Group) -> bool {
+    let family = config.clusters[group.cluster].kind.profile().family;
+    matches!(family, SystemFamily::Database)
 }
 
-/// Redis begins a new stream whenever it starts, so its offsets are never ambiguous.
+/// The configured addresses of the servers of each database that spans regions.
+pub fn database_servers(config: &Config) -> BTreeMap<String, Vec<String>> {
+    let mut servers = BTreeMap::new();
+    for group in config.groups.values() {
+        if group.inside.is_none() && is_database(config, group) {
+            let cluster = config.clusters.name(group.cluster);
+            servers.insert(cluster.to_string(), addresses(group));
+        }
+    }
+
+    servers
+}
+
+/// Whether a log position can stand for different data after a rewind. This excludes Redis, which
+/// begins a new stream whenever it starts, so its offsets are never ambiguous.
 fn reuses_positions(config: &Config, cluster: &str) -> bool {
-    config
-        .clusters
-        .get(cluster)
-        .is_some_and(|it| matches!(it.kind, ClusterKind::Postgres(_) | ClusterKind::Mysql(_)))
+    config.clusters.get(cluster).is_some_and(|cluster| {
+        matches!(
+            cluster.kind,
+            ClusterKind::Postgres(_) | ClusterKind::Mysql(_)
+        )
+    })
 }
 
 impl Positions {
     /// Starts from what an earlier process has stored.
     pub fn restored(setup: &Setup, state: &BTreeMap<String, Value>) -> Self {
-        let current = database_servers(&setup.config);
-        let known = state.iter().filter_map(|(key, value)| {
-            let name = key.strip_prefix(KEY)?;
-            let mut known = Known::deserialize(value).ok()?;
+        let current_servers = database_servers(&setup.config);
+        let mut positions = Self::default();
+        for (key, value) in state {
+            let Some(cluster) = key.strip_prefix(KEY) else {
+                continue;
+            };
+            let Ok(mut known) = Known::deserialize(value) else {
+                continue;
+            };
             known.log.resume_watch();
 
-            // An earlier release has stored positions in the configuration that it served.
-            if let Some(servers) = setup.former_servers.get(name).or(current.get(name))
-                && !known.log.has_addresses()
+            // An earlier release stored positions without addresses. They refer to the list of
+            // servers in the configuration that it served, which may have been edited since.
+            let former_servers = setup.former_servers.get(cluster);
+            if !known.log.has_addresses()
+                && let Some(servers) = former_servers.or(current_servers.get(cluster))
             {
                 known.log.arrange(servers);
-                if known.log.was_rewound() && reuses_positions(&setup.config, name) {
+                if known.log.was_rewound() && reuses_positions(&setup.config, cluster) {
                     known.rewinds.assume(servers);
                 }
             }
 
-            Some((name.to_owned(), known))
-        });
-        Self {
-            known: known.collect(),
-            kept: BTreeMap::new(),
+            positions.known.insert(cluster.to_owned(), known);
         }
+
+        positions
     }
 
-    /// Processes one round of a group.
+    /// Records the log positions from one round of probes, if its group is a database.
     pub fn round(&mut self, config: &Config, round: &Round, now: Now) {
         let group = &config.groups[round.group];
-        if !matches!(
-            config.clusters[group.cluster].kind.profile().family,
-            SystemFamily::Database
-        ) {
+        if !is_database(config, group) {
             return;
         }
 
-        let name: &str = config.clusters.name(group.cluster);
+        let cluster: &str = config.clusters.name(group.cluster);
         let servers = addresses(group);
-        let arranged = |mut log: WriterLog| {
-            log.arrange(&servers);
-            log
-        };
-        let (log, mut rewinds, mut durability) = match self.known.remove(name) {
-            Some(Known {
-                log,
-                rewinds,
-                durability,
-            }) => (Some(arranged(log)), rewinds, durability),
-            None => Default::default(),
+        let (previous_log, mut rewinds, mut durability) = match self.known.remove(cluster) {
+            Some(mut known) => {
+                known.log.arrange(&servers);
+                (Some(known.log), known.rewinds, known.durability)
+            }
+            None => (None, Rewinds::default(), Durability::default()),
         };
 
-        let Some(log) = WriterLog::hear(log, round, now).map(arranged) else {
+        let Some(mut log) = WriterLog::hear(previous_log, round, now) else {
             return;
         };
-        if group.inside.is_none() && reuses_positions(config, name) {
+        log.arrange(&servers);
+
+        if group.inside.is_none() && reuses_positions(config, cluster) {
             rewinds.hear(&servers, round, now.wall);
             durability.hear(round);
         }
 
-        self.known.insert(
-            name.to_owned(),
-            Known {
-                log,
-                rewinds,
-                durability,
-            },
-        );
+        let known = Known {
+            log,
+            rewinds,
+            durability,
+        };
+        self.known.insert(cluster.to_owned(), known);
     }
 
     /// The history of the log position of a cluster's writer.
@@ -156,9 +172,11 @@ impl Positions {
         self.known.get(cluster).map(|known| &known.log)
     }
 
-    /// `None` if all logs of the cluster can be compared.
+    /// The branches into which rewinds have split a cluster's servers; `None` if all their logs can
+    /// be compared.
     pub fn branches(&self, cluster: &str) -> Option<&Branches> {
-        Some(self.known.get(cluster)?.rewinds.branches()).filter(|branches| !branches.is_empty())
+        let branches = self.known.get(cluster)?.rewinds.branches();
+        (!branches.is_empty()).then_some(branches)
     }
 
     pub fn rewinds_mut(&mut self, cluster: &str) -> Option<&mut Rewinds> {
@@ -170,51 +188,50 @@ impl Positions {
         self.known.get(cluster)?.durability.wanted()
     }
 
-    /// Stores what is due; `all`: everything that has changed.
-    pub fn keep(&mut self, all: bool, now: Now, storage: &mut Storage) {
+    /// Stores the changes that are due. With `flush`, it stores all changes at once.
+    pub fn keep(&mut self, flush: bool, now: Now, storage: &mut Storage) {
         for (name, known) in &self.known {
-            let is_due = self.kept.get(name).is_none_or(|(kept, at)| {
-                let is_urgent = all || kept.rewinds.branches() != known.rewinds.branches();
-                let every = if known.log.is_unconfirmed() {
-                    LOST_KEPT_EVERY
-                } else {
-                    KEPT_EVERY
-                };
-                (is_urgent || now.mono.since(*at) >= every) && kept != known
-            });
-            if is_due {
+            let last_stored = self.stored.get(name);
+            if last_stored.is_none_or(|stored| stored.is_outdated(known, flush, now.mono)) {
                 storage.put_local(format!("{KEY}{name}"), known);
-                self.kept.insert(name.clone(), (known.clone(), now.mono));
+                let stored = LastStored {
+                    known: known.clone(),
+                    at: now.mono,
+                };
+                self.stored.insert(name.clone(), stored);
             }
         }
     }
 
-    /// Adds the known positions to a plan, for a site that continues the execution and has older
-    /// positions.
+    /// Adds the known positions to a plan. Another site may continue the execution, and its own
+    /// positions may be older.
     pub fn informed(&self, mut plan: Plan) -> Plan {
-        plan.databases_mut()
-            .for_each(|database| self.inform(database));
+        for op in plan.databases_mut() {
+            self.inform(op);
+        }
+
         plan
     }
 
-    /// Adds the writer's newest position to an operation. It may be far beyond the position at the
-    /// start of the execution.
+    /// Adds the writer's newest position to an operation. That position may be far beyond the one
+    /// that was planned at the start of the execution.
     pub fn inform(&self, op: &mut DatabaseOp) {
-        let Some(own) = self.of(&op.cluster) else {
+        let Some(observed) = self.of(&op.cluster) else {
             return;
         };
 
         let servers = op.addresses();
-        let mut logs = [own, op.writer_log.as_deref().unwrap_or(own)].map(WriterLog::clone);
-        logs.iter_mut().for_each(|log| log.arrange(&servers));
-        let mut log = logs[0].or_further(&logs[1]);
-        let candidate = if op.role == DatabaseRole::Writer {
-            op.candidate()
-        } else {
-            None
-        };
-        if candidate
-            .is_some_and(|node| self.has_diverged(&op.cluster, &node.target.address.to_string()))
+        let mut planned = op.writer_log.as_deref().unwrap_or(observed).clone();
+        let mut observed = observed.clone();
+        observed.arrange(&servers);
+        planned.arrange(&servers);
+        let mut log = observed.or_further(&planned);
+
+        // The position of a diverged server says nothing about how many commits it lacks. Marking
+        // the log as rewound makes the loss unknown even to an agent that does not know branches.
+        if op.role == DatabaseRole::Writer
+            && let Some(candidate) = op.candidate()
+            && self.has_diverged(&op.cluster, &candidate.target.address.to_string())
         {
             log.set_rewound();
         }
@@ -232,14 +249,15 @@ impl Positions {
             .is_some_and(|branches| branches.differ(server, writer))
     }
 
-    /// Completes the operation of a call or a readiness test.
+    /// Adds the cluster's branches, semi-synchronous settings and timeout to the operation of a
+    /// call or a readiness test.
     pub fn add_context(&self, config: &Config, op: &mut DatabaseOp) {
         op.context.branches = self.branches(&op.cluster).cloned().unwrap_or_default();
         op.context.semi_sync = self.semi_sync(&op.cluster).cloned();
         op.context.timeout = config
             .clusters
             .get(&op.cluster)
-            .map(|it| it.schedule.timeout)
+            .map(|cluster| cluster.schedule.timeout)
             .unwrap_or_default();
     }
 }
@@ -254,7 +272,7 @@ impl Positions {
         };
         Self {
             known: [(cluster.to_owned(), known)].into(),
-            kept: BTreeMap::new(),
+            stored: BTreeMap::new(),
         }
     }
 }

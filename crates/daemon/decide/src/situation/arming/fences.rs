@@ -4,64 +4,60 @@ use std::cmp::Ordering;
 
 use pointsman_base::{Now, RegionId, Timestamp, Token};
 use pointsman_health_tracker::HealthTracker;
-use pointsman_order::{Order, Refused, RefusedKind};
 use pointsman_store_protocol::StateKey;
-use pointsman_workflow::{By, Engine, Fence, NodeMemory, OrderVerb, Subject};
+use pointsman_workflow::{Engine, Fence, NodeMemory};
 
-use super::{Ahead, Arming, Disarmed, Unverified};
+use super::{Arming, Disarmed, Unverified};
 use crate::storage::Storage;
 
 /// The command that arms role changes again, by adopting the fencing tokens of the databases.
-const ADOPT: &str = "pointsman store adopt --reason \"…\"";
+const ADOPT_COMMAND: &str = "pointsman store adopt --reason \"…\"";
 
 impl Arming {
+    /// Whether a region was seen to serve since role changes were disarmed.
     pub(crate) fn has_seen_serving(&self, region: RegionId) -> bool {
-        self.served.contains(&region)
+        self.seen_serving.contains(&region)
     }
 
+    /// Suspends role changes until [`Self::fences_read`] gets the fencing tokens of the databases.
     pub(crate) fn begin_reading_fences(
         &mut self,
         engine: &mut Engine,
         storage: &mut Storage,
-        new: bool,
+        is_state_new: bool,
         now: Now,
     ) {
         // Only the leader site changes roles, and it knows what earlier leaders have done.
-        if !storage.decides() || (storage.storeless().is_some() && !storage.is_shared()) {
+        let has_no_store = storage.storeless().is_some() && !storage.is_shared();
+        if !storage.decides() || has_no_store {
             return;
         }
 
-        self.reading = true;
-        if new {
+        self.is_reading = true;
+        if is_state_new {
             self.new_since = Some(now.wall);
             self.forgot_dials = true;
             let why =
                 "the state directory is new, and the databases have not been asked yet".to_owned();
-            self.disarm(
-                storage,
-                Disarmed {
-                    since: now.wall,
-                    behind: false,
-                    why,
-                    began_empty: false,
-                },
-            );
+            self.disarm_until_databases_answer(storage, why, now);
         }
 
         self.sync_engine_arming(engine);
     }
 
+    /// Whether the caller should read the fencing tokens of the databases.
     pub(crate) fn wants_fences(&self, storage: &Storage) -> bool {
-        if !storage.decides() {
-            return false;
-        }
-        self.reading
-            || self
-                .disarmed
-                .as_ref()
-                .is_some_and(|disarmed| !disarmed.behind)
+        storage.decides() && (self.is_reading || self.is_new_state_unchecked())
     }
 
+    /// Whether the state is new, and not all databases have confirmed yet that they have no token.
+    fn is_new_state_unchecked(&self) -> bool {
+        self.disarmed
+            .as_ref()
+            .is_some_and(|disarmed| !disarmed.behind)
+    }
+
+    /// Arms or disarms role changes by the fence records that were read from the databases.
     pub(crate) fn fences_read(
         &mut self,
         engine: &mut Engine,
@@ -73,51 +69,44 @@ impl Arming {
             return;
         }
 
-        self.reading = false;
+        let is_state_new = self.is_new_state_unchecked();
         let began_empty = self.unverified == Some(Unverified::Empty)
-            || self.disarmed.as_ref().is_some_and(|it| it.began_empty);
+            || self
+                .disarmed
+                .as_ref()
+                .is_some_and(|disarmed| disarmed.began_empty);
+        self.is_reading = false;
         self.mark_verified(storage);
-        let is_new = self
-            .disarmed
-            .as_ref()
-            .is_some_and(|disarmed| !disarmed.behind);
-        let ahead = found.iter().filter(|memory| match &memory.says {
-            Ok(Some(fence)) => is_new || began_empty || self.is_ahead(storage, fence),
-            _ => false,
-        });
-        let ahead: Vec<String> = ahead.map(describe_memory).collect();
-        let silent: Vec<String> = found
-            .iter()
-            .filter(|memory| memory.says.is_err())
-            .map(describe_memory)
-            .collect();
-        let since = now.wall;
+
+        // A state that is new or began empty does not know any token that a database has.
+        let mut ahead = Vec::new();
+        let mut unreadable = Vec::new();
+        for memory in found {
+            match &memory.says {
+                Ok(Some(fence)) if is_state_new || began_empty || self.is_ahead(storage, fence) => {
+                    ahead.push(describe_memory(memory));
+                }
+                Ok(_) => {}
+                Err(_) => unreadable.push(describe_memory(memory)),
+            }
+        }
+
         if !ahead.is_empty() {
             let why = format!(
                 "the databases remember more than the state directory: {}",
                 ahead.join("; ")
             );
-            self.disarm(
-                storage,
-                Disarmed {
-                    since,
-                    behind: true,
-                    why,
-                    began_empty,
-                },
-            );
-        } else if is_new && !silent.is_empty() {
-            let why = format!("the state directory is new, and {}", silent.join("; "));
-            self.disarm(
-                storage,
-                Disarmed {
-                    since,
-                    behind: false,
-                    why,
-                    began_empty: false,
-                },
-            );
-        } else if is_new {
+            let disarmed = Disarmed {
+                since: now.wall,
+                behind: true,
+                why,
+                began_empty,
+            };
+            self.disarm(storage, disarmed);
+        } else if is_state_new && !unreadable.is_empty() {
+            let why = format!("the state directory is new, and {}", unreadable.join("; "));
+            self.disarm_until_databases_answer(storage, why, now);
+        } else if is_state_new {
             self.disarmed = None;
             storage.remember(StateKey::Disarmed, None::<&()>);
         }
@@ -125,30 +114,43 @@ impl Arming {
         self.sync_engine_arming(engine);
     }
 
-    fn mark_verified(&mut self, storage: &mut Storage) {
+    pub(super) fn mark_verified(&mut self, storage: &mut Storage) {
         if self.unverified.take().is_some() {
             storage.remember(StateKey::Unverified, None::<&()>);
         }
     }
 
-    /// Whether a database has a token that this state does not know, so that its role was changed
-    /// by a process whose records are lost.
-    fn is_ahead(&self, storage: &Storage, fence: &Fence) -> bool {
-        let Arming { head, ahead, .. } = self;
+    /// Whether a database has a token that this state does not know. Its role was then changed by a
+    /// process whose records are lost.
+    pub(super) fn is_ahead(&self, storage: &Storage, fence: &Fence) -> bool {
         let Token { epoch, index } = fence.token;
         match epoch.cmp(&storage.epoch()) {
             Ordering::Greater => true,
-            // Tokens of this process's own records are known.
-            Ordering::Equal => !(*head < index && index <= storage.head()),
-            Ordering::Less => epoch > ahead.adopted && index > *head,
+            Ordering::Equal => {
+                let is_from_this_process = self.head_at_start < index && index <= storage.head();
+                !is_from_this_process
+            }
+            // The token of an earlier process is known if it was adopted, or if the journal reached
+            // its index at the start.
+            Ordering::Less => epoch > self.ahead.adopted && index > self.head_at_start,
         }
     }
 
+    /// Disarms a new state. It is armed automatically once all databases answer without a token.
+    fn disarm_until_databases_answer(&mut self, storage: &mut Storage, why: String, now: Now) {
+        let disarmed = Disarmed {
+            since: now.wall,
+            behind: false,
+            why,
+            began_empty: false,
+        };
+        self.disarm(storage, disarmed);
+    }
+
+    /// Disarms role changes. If the reason is unchanged, the stored record and its time stay.
     fn disarm(&mut self, storage: &mut Storage, disarmed: Disarmed) {
-        if self
-            .disarmed
-            .as_ref()
-            .is_some_and(|known| known.why == disarmed.why)
+        if let Some(current) = &self.disarmed
+            && current.why == disarmed.why
         {
             return;
         }
@@ -161,13 +163,13 @@ impl Arming {
     /// while the databases are being read.
     pub fn disarmed(&self) -> Option<String> {
         // While the databases are being read, the reason may be gone in a moment.
-        let disarmed = self.disarmed.as_ref()?;
-        if self.reading {
+        if self.is_reading {
             return None;
         }
 
+        let disarmed = self.disarmed.as_ref()?;
         Some(format!(
-            "role changes are disarmed: {}. This takes over what they remember: {ADOPT}",
+            "role changes are disarmed: {}. This takes over what they remember: {ADOPT_COMMAND}",
             disarmed.why
         ))
     }
@@ -177,154 +179,49 @@ impl Arming {
         self.new_since
     }
 
+    /// Passes to the engine whether it may change roles, and why not.
     pub(crate) fn sync_engine_arming(&self, engine: &mut Engine) {
-        let reading = || "the fencing tokens of the databases are being read".to_owned();
-        let why = self.disarmed().or_else(|| self.reading.then(reading));
-        engine.disarm(why);
+        let blocker = if self.is_reading {
+            Some("the fencing tokens of the databases are being read".to_owned())
+        } else {
+            self.disarmed()
+        };
+        engine.disarm(blocker);
     }
 
-    /// Records which regions serve while role changes are disarmed: their later turns are certainly
-    /// new.
+    /// Records which regions serve while role changes are disarmed. A later flip of such a region
+    /// is certainly new, and not left over from the outdated state.
     pub(crate) fn record_serving_regions(&mut self, health_tracker: &HealthTracker) {
-        if self.disarmed.is_some() {
-            let serving = health_tracker
-                .regions
-                .iter()
-                .filter(|(_, state)| state.measured() && state.health().serves());
-            self.served.extend(serving.map(|(id, _)| id));
-        }
-    }
-
-    /// Requests another read of the databases. One has refused a token, so it may have a newer one
-    /// than at startup.
-    pub(crate) fn reread_fences(&mut self, engine: &mut Engine) {
-        self.reading = true;
-        self.sync_engine_arming(engine);
-    }
-
-    /// Cancels executions that were open in the restored state, and drops obligations to fence a
-    /// region that has become the writer since. Returns what was done, for the operator.
-    pub(crate) fn cancel_outdated(
-        &self,
-        engine: &mut Engine,
-        found: &[NodeMemory],
-        order: &Order,
-    ) -> Vec<String> {
-        let why = format!(
-            "the state directory was behind the databases; {}",
-            order.reason
-        );
-        let by = By {
-            who: order.owner.clone(),
-            why,
-        };
-        let mut lines = Vec::new();
-        let head = self.head;
-        for execution in engine
-            .open()
-            .into_iter()
-            .filter(|id| id.number().is_some_and(|id| id <= head))
-        {
-            lines.push(format!(
-                "{execution} is cancelled: it was open in the outdated state directory"
-            ));
-            // An execution that is ending refuses the order, which is fine.
-            let _ = engine.order(Subject::Execution(execution), OrderVerb::Cancel, by.clone());
+        if self.disarmed.is_none() {
+            return;
         }
 
-        let writer = |cluster: &str| {
-            let own = found.iter().filter(|memory| memory.cluster == cluster);
-            let fences = own.filter_map(|memory| memory.says.as_ref().ok()?.as_ref());
-            fences.max_by_key(|fence| fence.token)?.writer.clone()
-        };
-        for (id, cluster, region) in engine.owed_fences() {
-            if writer(&cluster).as_ref() == Some(&region) {
-                lines.push(format!(
-                    "obligation {id} is dropped: {region} has become the writer of `{cluster}` \
-                     since"
-                ));
-                let _ = engine.order(Subject::Obligation(id), OrderVerb::Applied, by.clone());
+        for (region, state) in health_tracker.regions.iter() {
+            if state.measured() && state.health().serves() {
+                self.seen_serving.insert(region);
             }
         }
-
-        lines
     }
 
-    /// Continues above the databases' tokens. Returns whether the state was behind them, and the
-    /// lines of the reply.
-    pub(crate) fn begin_adoption(
-        &mut self,
-        engine: &mut Engine,
-        storage: &mut Storage,
-        found: &[NodeMemory],
-    ) -> Result<(bool, Vec<String>), Refused> {
-        let newest = found
-            .iter()
-            .filter_map(|memory| memory.says.as_ref().ok()?.as_ref());
-        let highest = newest
-            .map(|fence| fence.token.epoch)
-            .max()
-            .unwrap_or_default();
-        let behind = self
-            .disarmed
-            .as_ref()
-            .is_some_and(|disarmed| disarmed.behind);
-        let is_ahead = |memory: &NodeMemory| matches!(&memory.says, Ok(Some(fence)) if self.is_ahead(storage, fence));
-        if self.disarmed.is_none() && !found.iter().any(is_ahead) {
-            return Err(RefusedKind::Conflict.because(
-                "role changes are armed already: no database has a fencing token that this daemon \
-                 does not know",
-            ));
-        }
-
-        let mut ahead = Ahead {
-            adopted: highest,
-            ..self.ahead
-        };
-        if highest >= storage.epoch() {
-            ahead.by += highest + 1 - storage.epoch();
-            storage.adopt_epoch(highest);
-            engine.raise(storage.epoch());
-        }
-
-        self.mark_verified(storage);
-        storage.remember(StateKey::Ahead, Some(&ahead));
-        storage.remember(StateKey::Disarmed, None::<&()>);
-        let mut lines = vec![format!(
-            "role changes are armed; fencing tokens continue at epoch {}",
-            storage.epoch()
-        )];
-        lines.extend(found.iter().map(describe_memory));
-        self.ahead = ahead;
-        Ok((behind, lines))
-    }
-
-    /// Ends an adoption.
-    pub(crate) fn arm(&mut self) {
-        let Self {
-            head,
-            new_since,
-            forgot_dials,
-            ahead,
-            ..
-        } = *self;
-        *self = Self {
-            head,
-            new_since,
-            forgot_dials,
-            ahead,
-            ..Self::default()
-        };
+    /// Requests another read of the databases. A database has refused a token, so it may have a
+    /// newer token than it had at startup.
+    pub(crate) fn reread_fences(&mut self, engine: &mut Engine) {
+        self.is_reading = true;
+        self.sync_engine_arming(engine);
     }
 }
 
-fn describe_memory(memory: &NodeMemory) -> String {
+/// The fence record of a server; `None` if it has none, or could not be read.
+pub(super) fn recorded_fence(memory: &NodeMemory) -> Option<&Fence> {
+    memory.says.as_ref().ok()?.as_ref()
+}
+
+/// Describes the fence record of a server for operators.
+pub(super) fn describe_memory(memory: &NodeMemory) -> String {
     let NodeMemory {
-        cluster,
-        region,
-        says,
+        cluster, region, ..
     } = memory;
-    match says {
+    match &memory.says {
         Ok(None) => format!("`{cluster}` in {region} remembers nobody"),
         Ok(Some(Fence {
             token,
@@ -332,13 +229,13 @@ fn describe_memory(memory: &NodeMemory) -> String {
             writer,
             since,
         })) => {
-            let what = match writer {
+            let action = match writer {
                 Some(writer) => format!("made {writer} the writer"),
                 None => "fenced a writer".to_owned(),
             };
             let since = since.strftime("%Y-%m-%dT%H:%M:%SZ");
             format!(
-                "`{cluster}` in {region} remembers {by}, which {what} at {since} with token \
+                "`{cluster}` in {region} remembers {by}, which {action} at {since} with token \
                  {token}"
             )
         }

@@ -7,6 +7,7 @@ pub fn show_load(load: f64) -> String {
         .into_iter()
         .filter(|bound| load < *bound)
         .count();
+
     let text = format!("{load:.decimals$}");
     if text.contains('.') {
         text.trim_end_matches('0').trim_end_matches('.').to_owned()

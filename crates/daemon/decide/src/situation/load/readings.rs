@@ -8,7 +8,7 @@ use pointsman_check::{LoadSample, Reading};
 use pointsman_config::Config;
 
 /// About how long a loss takes to be detected. The load may have fallen during that time.
-const DETECTION: Duration = Duration::from_secs(30);
+const DETECTION_TIME: Duration = Duration::from_secs(30);
 
 /// The newest load of each region, by the region's name.
 #[derive(Clone, Default, Debug)]
@@ -16,15 +16,30 @@ pub struct Readings(BTreeMap<String, Reported>);
 
 #[derive(Clone, Default, Debug)]
 struct Reported {
-    /// The newest reading, with the age that it had when it arrived, and the time of its arrival.
-    newest: Option<(Reading, Mono)>,
-    /// Two earlier readings like `newest`, the older one first. They arrived at least [`DETECTION`]
-    /// apart.
-    earlier: [Option<(Reading, Mono)>; 2],
+    newest: Option<Received>,
+    /// Two earlier readings, the older one first. They arrived at least [`DETECTION_TIME`] apart.
+    earlier: [Option<Received>; 2],
     /// Since when this process expects the region's load.
-    expected: Option<Mono>,
+    expected_since: Option<Mono>,
     /// Why the newest sample had no reading.
     error: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Received {
+    /// The reading, with the age that it had when it arrived.
+    reading: Reading,
+    arrived: Mono,
+}
+
+impl Received {
+    /// The reading with the age that it has at `now`.
+    fn aged(&self, now: Mono) -> Reading {
+        Reading {
+            age: self.reading.age.saturating_add(now.since(self.arrived)),
+            ..self.reading
+        }
+    }
 }
 
 impl Readings {
@@ -37,22 +52,21 @@ impl Readings {
 
     /// The newest reading of a region, however old it is.
     pub(super) fn newest(&self, region: &str, now: Mono) -> Option<Reading> {
-        let (reading, arrived) = self.0.get(region)?.newest?;
-        Some(Reading {
-            age: reading.age.saturating_add(now.since(arrived)),
-            ..reading
-        })
+        Some(self.0.get(region)?.newest?.aged(now))
     }
 
-    /// The load that a region had before a loss that was detected just now.
+    /// The load that a region had before a loss that was detected just now. This is the highest
+    /// recent reading, because the load may have fallen before the detection.
     pub(crate) fn before_loss(&self, config: &Config, region: RegionId, now: Mono) -> Option<f64> {
         let stale_after = config.regions[region].load.as_ref()?.stale_after;
         let reported = self.0.get(&**config.regions.name(region))?;
+
         let readings = reported.earlier.iter().chain([&reported.newest]).flatten();
-        let recent = readings.filter(|(reading, arrived)| {
-            reading.age.saturating_add(now.since(*arrived)) <= stale_after + 2 * DETECTION
-        });
-        recent.map(|(reading, _)| reading.value).reduce(f64::max)
+        readings
+            .map(|received| received.aged(now))
+            .filter(|reading| reading.age <= stale_after + 2 * DETECTION_TIME)
+            .map(|reading| reading.value)
+            .reduce(f64::max)
     }
 
     /// Why the newest sample of a region had no reading.
@@ -64,22 +78,18 @@ impl Readings {
     pub(super) fn expected_for(&self, region: &str, now: Mono) -> Duration {
         self.0
             .get(region)
-            .and_then(|reported| reported.expected)
+            .and_then(|reported| reported.expected_since)
             .map_or(Duration::ZERO, |since| now.since(since))
     }
 
-    /// Starts to expect the load of the regions that have got `load` since the last call.
-    pub(super) fn expect(&mut self, config: &Config, now: Mono) {
-        for (region, _) in config
-            .regions
-            .iter()
-            .filter(|(_, region)| region.load.is_some())
-        {
-            self.0
-                .entry(config.regions.name(region).to_string())
-                .or_default()
-                .expected
-                .get_or_insert(now);
+    /// Starts to expect the load of the regions that were given `load` since the last call.
+    pub(super) fn start_expecting(&mut self, config: &Config, now: Mono) {
+        for (id, region) in config.regions.iter() {
+            if region.load.is_some() {
+                let name = config.regions.name(id).to_string();
+                let reported = self.0.entry(name).or_default();
+                reported.expected_since.get_or_insert(now);
+            }
         }
     }
 
@@ -89,19 +99,25 @@ impl Readings {
             return;
         }
 
-        let reported = self
-            .0
-            .entry(config.regions.name(sample.region).to_string())
-            .or_default();
-        match sample.result.and_then(Reading::checked) {
-            Ok(reading) => {
-                reported.newest = Some((reading, now));
-                reported.error = None;
-                if reported.earlier[1].is_none_or(|(_, arrived)| now.since(arrived) >= DETECTION) {
-                    reported.earlier = [reported.earlier[1], reported.newest];
-                }
+        let name = config.regions.name(sample.region).to_string();
+        let reported = self.0.entry(name).or_default();
+        let reading = match sample.result.and_then(Reading::checked) {
+            Ok(reading) => reading,
+            Err(error) => {
+                reported.error = Some(error);
+                return;
             }
-            Err(why) => reported.error = Some(why),
+        };
+
+        reported.newest = Some(Received {
+            reading,
+            arrived: now,
+        });
+        reported.error = None;
+
+        let [_, previous] = reported.earlier;
+        if previous.is_none_or(|previous| now.since(previous.arrived) >= DETECTION_TIME) {
+            reported.earlier = [previous, reported.newest];
         }
     }
 

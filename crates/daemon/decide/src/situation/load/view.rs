@@ -79,32 +79,35 @@ impl LoadView {
             .fresh(config, region, now)
             .map(|reading| reading.value);
         let newest = readings.newest(name, now);
+
+        let state = match value {
+            Some(_) => LoadState::Fresh,
+            None if readings.expected_for(name, now) <= load.stale_after => LoadState::Waiting,
+            None => LoadState::Stale,
+        };
+        let last_known = match value {
+            Some(_) => None,
+            None => newest.map(|reading| reading.value),
+        };
+
         Some(Self {
             source: load.source.as_str().to_owned(),
-            state: match value {
-                Some(_) => LoadState::Fresh,
-                None if readings.expected_for(name, now) <= load.stale_after => LoadState::Waiting,
-                None => LoadState::Stale,
-            },
+            state,
             value,
             capacity,
             utilisation: value.map(|value| value / f64::from(capacity)),
             target: load.target,
-            last_known: if value.is_none() {
-                newest.map(|reading| reading.value)
-            } else {
-                None
-            },
+            last_known,
             age: newest.map(|reading| reading.age.as_secs_f64()),
             stale_after: load.stale_after.as_secs_f64(),
             error: readings.error(name).map(str::to_owned),
-            drain: drains.shown(name).cloned(),
+            drain: drains.for_status(name).cloned(),
         })
     }
 
     /// The age of the newest measurement, for people.
     pub fn show_age(&self) -> Option<String> {
-        self.age.map(|age| rounded_span(span(age.floor())))
+        self.age.map(|age| rounded_span(duration_of(age.floor())))
     }
 
     /// The load and its age, or why the load is unknown; then the last error.
@@ -119,7 +122,7 @@ impl LoadView {
             }
             (None, Some(last)) => {
                 let last = show_load(last);
-                let limit = show_span(span(self.stale_after));
+                let limit = show_span(duration_of(self.stale_after));
                 format!("the last load, {last}, is {age} old (`stale_after` is {limit})")
             }
             (None, None) => "no load has arrived yet".to_owned(),
@@ -132,6 +135,6 @@ impl LoadView {
     }
 }
 
-fn span(seconds: f64) -> Duration {
+fn duration_of(seconds: f64) -> Duration {
     Duration::try_from_secs_f64(seconds).unwrap_or_default()
 }

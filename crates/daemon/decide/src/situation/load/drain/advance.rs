@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pointsman_base::{Health, Now, RegionId, Timestamp};
+use pointsman_config::Config;
 use pointsman_health_tracker::HealthTracker;
-use pointsman_policy::OverrideKind;
+use pointsman_policy::{Override, OverrideKind};
 use pointsman_routing::{Setup, Traffic};
 use pointsman_workflow::{Engine, ExecutionId, ExecutionView};
 
@@ -14,10 +15,11 @@ use crate::situation::load::{Drains, Readings};
 use crate::storage::Storage;
 
 /// If a site learns of a cause later than this, the load that it sees is not the load at the start.
-const LATE: Duration = Duration::from_secs(60);
-/// A drain that follows an execution within this time, as in `region drain --move`, keeps its
-/// baseline. Otherwise the baseline would be only the clients that are slowest to leave.
-const SAME_MOVE: Duration = Duration::from_secs(30 * 60);
+const BASELINE_DELAY_MAX: Duration = Duration::from_secs(60);
+/// A drain that follows an execution within this time, as in `region drain --move`, keeps the
+/// execution's baseline. Otherwise the baseline would be only the clients that are slowest to
+/// leave.
+const SAME_MOVE_WINDOW: Duration = Duration::from_secs(30 * 60);
 
 /// The regions to which each execution's dials send clients.
 type Dials = BTreeMap<ExecutionId, BTreeSet<RegionId>>;
@@ -30,11 +32,30 @@ pub(crate) struct DrainInputs<'a> {
     pub engine: &'a Engine,
 }
 
+impl DrainInputs<'_> {
+    /// The operator's order that drains a region, if there is one.
+    fn drain_order(&self, region: RegionId) -> Option<&Override> {
+        self.traffic
+            .override_of(region)
+            .filter(|order| order.kind == OverrideKind::Drain)
+    }
+
+    /// The source region of an execution that is running or has only just ended. A dial stays in
+    /// force for months after its execution, and is too old to be measured then.
+    fn source_of_recent(&self, execution: &ExecutionId, now: Now) -> Option<String> {
+        let view = self.engine.execution(&execution.0, now)?;
+        let is_recent = view
+            .ended
+            .is_none_or(|ended| is_within(BASELINE_DELAY_MAX, ended, now));
+        (view.id == *execution && is_recent).then_some(view.deactivate)
+    }
+}
+
 impl Drains {
     /// How load has left the region that an execution moves away from; `None` if that was not
     /// measured.
     pub fn drain_of(&self, execution: &ExecutionView) -> Option<Drain> {
-        self.of(execution).cloned()
+        self.for_execution(execution).cloned()
     }
 
     /// Brings the measurements up to date with the last conclusion.
@@ -55,55 +76,59 @@ impl Drains {
             return;
         }
 
-        readings.expect(config, now.mono);
-        let fresh = |id: &RegionId| {
-            Some((
-                &**config.regions.name(*id),
-                readings.fresh(config, *id, now.mono)?,
-            ))
-        };
-        let loads: Loads<'_> = measured.iter().filter_map(fresh).collect();
+        readings.start_expecting(config, now.mono);
+        let mut loads = Loads::new();
+        for &region in &measured {
+            if let Some(reading) = readings.fresh(config, region, now.mono) {
+                loads.insert(config.regions.name(region), reading);
+            }
+        }
         let dials = dials_of_executions(inputs.setup, inputs.traffic);
+
         for region in measured {
             self.begin_for_loss(inputs, readings, storage, region, &loads, now);
             self.begin_for_drain(inputs, storage, region, &loads, now);
         }
-
         self.begin_for_dials(inputs, storage, &dials, &loads, now);
+
+        self.advance_or_close(inputs, &dials, &loads, now);
+        self.store_changes(now.mono, storage);
+    }
+
+    /// Advances the measurements whose cause lasts, and closes the others.
+    fn advance_or_close(
+        &mut self,
+        inputs: &DrainInputs<'_>,
+        dials: &Dials,
+        loads: &Loads<'_>,
+        now: Now,
+    ) {
         for drain in self.current_mut() {
-            let region = config
-                .regions
-                .id(&drain.region)
-                .filter(|id| config.regions[*id].load.is_some());
-            let Some(region) = region else {
+            let Some(region) = region_with_load(&inputs.setup.config, &drain.region) else {
                 drain.close(DrainEnd::Unconfigured, now.wall);
                 continue;
             };
 
             let health = inputs.health_tracker.regions[region].known_health();
-            let lasts = match &drain.cause {
-                DrainCause::Drained => inputs
-                    .traffic
-                    .override_of(region)
-                    .is_some_and(|it| it.kind == OverrideKind::Drain),
+            let cause_lasts = match &drain.cause {
+                DrainCause::Drained => inputs.drain_order(region).is_some(),
                 DrainCause::Lost => health.is_some_and(Health::is_bad),
-                DrainCause::Dialled(execution) => moves_away(&dials, execution, region),
+                DrainCause::Dialled(execution) => moves_away(dials, execution, region),
             };
 
-            if lasts {
-                drain.advance(&loads, health, now.wall);
+            if cause_lasts {
+                drain.advance(loads, health, now.wall);
             } else {
                 drain.close(DrainEnd::CauseEnded, now.wall);
             }
         }
-
-        self.keep(now.mono, storage);
     }
 
     fn is_measuring(&self, region: &str, cause: &DrainCause) -> bool {
         self.current(region).any(|drain| drain.cause == *cause)
     }
 
+    /// Begins a measurement if a region is lost, and that loss has none yet.
     fn begin_for_loss(
         &mut self,
         inputs: &DrainInputs<'_>,
@@ -115,27 +140,23 @@ impl Drains {
     ) {
         let config = &inputs.setup.config;
         let name = config.regions.name(region);
-        let Some(known) = inputs.health_tracker.regions[region]
-            .known()
-            .filter(|known| known.health.is_bad())
-        else {
+        let Some(known) = inputs.health_tracker.regions[region].known() else {
             return;
         };
-
-        if !self.is_measuring(name, &DrainCause::Lost) {
-            let baseline = readings.before_loss(config, region, now.mono);
-            let baseline = if is_within(LATE, known.since, now) {
-                baseline
-            } else {
-                None
-            };
-            self.add(
-                Drain::begin(name, DrainCause::Lost, known.since, baseline, loads),
-                storage,
-            );
+        if !known.health.is_bad() || self.is_measuring(name, &DrainCause::Lost) {
+            return;
         }
+
+        let baseline = if is_within(BASELINE_DELAY_MAX, known.since, now) {
+            readings.before_loss(config, region, now.mono)
+        } else {
+            None
+        };
+        let drain = Drain::begin(name, DrainCause::Lost, known.since, baseline, loads);
+        self.add(drain, storage);
     }
 
+    /// Begins a measurement if an operator has drained a region, and that drain has none yet.
     fn begin_for_drain(
         &mut self,
         inputs: &DrainInputs<'_>,
@@ -145,40 +166,33 @@ impl Drains {
         now: Now,
     ) {
         let name: &str = inputs.setup.config.regions.name(region);
-        let Some(order) = inputs
-            .traffic
-            .override_of(region)
-            .filter(|it| it.kind == OverrideKind::Drain)
-        else {
+        let Some(order) = inputs.drain_order(region) else {
             return;
         };
-
         if self.is_measuring(name, &DrainCause::Drained) {
             return;
         }
 
-        let dials = self.current(name).filter(|drain| {
-            matches!(drain.cause, DrainCause::Dialled(_)) && is_within(SAME_MOVE, drain.began, now)
-        });
-        let own = loads.get(name).map(|load| load.value);
-        let highest = dials
-            .filter_map(|drain| drain.baseline)
-            .chain(own)
-            .reduce(f64::max);
+        let baselines_of_same_move = self
+            .current(name)
+            .filter(|drain| matches!(drain.cause, DrainCause::Dialled(_)))
+            .filter(|drain| is_within(SAME_MOVE_WINDOW, drain.began, now))
+            .filter_map(|drain| drain.baseline);
+        let current_load = loads.get(name).map(|load| load.value);
+        let baseline = baselines_of_same_move.chain(current_load).reduce(f64::max);
 
-        // The order's own time is that of another site's clock, so it counts only if the difference
-        // is large.
-        let (began, baseline) = if is_within(LATE, order.since, now) {
-            (now.wall, highest)
+        // The order's time may come from another site's clock, so it counts as the start only if it
+        // is long ago.
+        let drain = if is_within(BASELINE_DELAY_MAX, order.since, now) {
+            Drain::begin(name, DrainCause::Drained, now.wall, baseline, loads)
         } else {
-            (order.since, None)
+            Drain::begin(name, DrainCause::Drained, order.since, None, loads)
         };
-        self.add(
-            Drain::begin(name, DrainCause::Drained, began, baseline, loads),
-            storage,
-        );
+        self.add(drain, storage);
     }
 
+    /// Begins a measurement for each execution whose dials have started to move clients out of its
+    /// source region.
     fn begin_for_dials(
         &mut self,
         inputs: &DrainInputs<'_>,
@@ -190,71 +204,67 @@ impl Drains {
         let config = &inputs.setup.config;
         self.dialling
             .retain(|execution, _| dials.contains_key(execution));
+
         for execution in dials.keys() {
             if !self.dialling.contains_key(execution) {
-                // A dial stays in force for months after its execution.
-                let view = inputs
-                    .engine
-                    .execution(&execution.0, now)
-                    .filter(|view| view.id == *execution);
-                let recent =
-                    view.filter(|view| view.ended.is_none_or(|ended| is_within(LATE, ended, now)));
-                self.dialling
-                    .insert(execution.clone(), recent.map(|view| view.deactivate));
+                let source = inputs.source_of_recent(execution, now);
+                self.dialling.insert(execution.clone(), source);
             }
-
-            let has_left = |name: &mut String| {
-                let region = config
-                    .regions
-                    .id(name)
-                    .filter(|id| config.regions[*id].load.is_some());
-                region.is_some_and(|region| moves_away(dials, execution, region))
-            };
-
-            let waiting = self.dialling.get_mut(execution);
-            let Some(name) = waiting.and_then(|source| source.take_if(has_left)) else {
+            let Some(unmeasured_source) = self.dialling.get_mut(execution) else {
                 continue;
             };
 
-            let cause = DrainCause::Dialled(execution.clone());
+            let is_being_left = |source: &mut String| {
+                region_with_load(config, source)
+                    .is_some_and(|region| moves_away(dials, execution, region))
+            };
+            let Some(source) = unmeasured_source.take_if(is_being_left) else {
+                continue;
+            };
 
             // After a loss, only the measurement of the loss knows the load that the region had.
-            if !self.is_measuring(&name, &cause) && !self.is_measuring(&name, &DrainCause::Lost) {
-                let baseline = loads.get(name.as_str()).map(|load| load.value);
-                self.add(
-                    Drain::begin(&name, cause, now.wall, baseline, loads),
-                    storage,
-                );
+            let cause = DrainCause::Dialled(execution.clone());
+            if self.is_measuring(&source, &cause) || self.is_measuring(&source, &DrainCause::Lost) {
+                continue;
             }
+
+            let baseline = loads.get(source.as_str()).map(|load| load.value);
+            let drain = Drain::begin(&source, cause, now.wall, baseline, loads);
+            self.add(drain, storage);
         }
     }
+}
+
+/// The region of this name, if it has `load` in the configuration.
+fn region_with_load(config: &Config, name: &str) -> Option<RegionId> {
+    let region = config.regions.id(name)?;
+    config.regions[region].load.is_some().then_some(region)
 }
 
 fn dials_of_executions(setup: &Setup, traffic: &Traffic) -> Dials {
     let config = &setup.config;
     let mut dials = Dials::new();
-    for dial in config
-        .services
-        .ids()
-        .filter_map(|service| traffic.dial(service))
-    {
-        // A stage signs its dial as `EXECUTION/STAGE`.
-        let execution = dial
-            .by
-            .split_once('/')
-            .map(|(execution, _)| ExecutionId(execution.to_owned()));
-        let Some(execution) = execution.filter(|id| id.number().is_some()) else {
-            continue;
-        };
-
-        let targets = dial.shares.iter().filter(|(_, share)| **share > 0);
-        dials
-            .entry(execution)
-            .or_default()
-            .extend(targets.filter_map(|(name, _)| config.regions.id(name)));
+    for service in config.services.ids() {
+        if let Some(dial) = traffic.dial(service)
+            && let Some(execution) = execution_of_author(&dial.by)
+        {
+            let targets = dial
+                .shares
+                .iter()
+                .filter(|(_, share)| **share > 0)
+                .filter_map(|(name, _)| config.regions.id(name));
+            dials.entry(execution).or_default().extend(targets);
+        }
     }
 
     dials
+}
+
+/// The execution that has set a dial. A stage records itself as the author `EXECUTION/STAGE`.
+fn execution_of_author(author: &str) -> Option<ExecutionId> {
+    let (execution, _stage) = author.split_once('/')?;
+    let execution = ExecutionId(execution.to_owned());
+    execution.number().is_some().then_some(execution)
 }
 
 /// Whether an execution's dials send any clients to another region than this one.

@@ -1,4 +1,4 @@
-//! All measurements of a site, and their place in its own store.
+//! All measurements of a site, which it keeps in its local store.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,47 +13,71 @@ use crate::storage::Storage;
 
 /// Prefix of the state keys, which earlier releases ignore. The measurement's number follows.
 const KEY: &str = "drain/";
-/// Most measurements that are kept.
+/// The maximum number of measurements that a site keeps.
 const DRAINS_MAX: usize = 200;
 /// The shortest time between two writes of a measurement in which only the newest result has
 /// changed.
-const KEPT_EVERY: Duration = Duration::from_secs(30);
+const STORE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Running and recent measurements.
 #[derive(Debug, Default)]
 pub struct Drains {
     /// By number, so the oldest comes first.
     all: BTreeMap<u64, Entry>,
-    /// The executions that have a dial in force. The value is the region that one leaves, until
-    /// that is measured.
+    /// The executions that have a dial in force. The value is the execution's source region until
+    /// its measurement begins, and `None` if there is nothing left to begin.
     pub(super) dialling: BTreeMap<ExecutionId, Option<String>>,
 }
 
 #[derive(Debug)]
 struct Entry {
     drain: Drain,
-    /// What was last handed to the store, and when.
-    kept: Option<(Drain, Mono)>,
+    stored: Option<LastStored>,
+}
+
+/// The version of a measurement that was last handed to the store.
+#[derive(Debug)]
+struct LastStored {
+    drain: Drain,
+    at: Mono,
+}
+
+impl Entry {
+    /// Whether the measurement must be stored now. Its baseline, its milestones and its end are
+    /// stored at once, and other changes after [`STORE_INTERVAL`].
+    fn needs_storing(&self, now: Mono) -> bool {
+        let Some(stored) = &self.stored else {
+            return true;
+        };
+
+        let old = &stored.drain;
+        let new = &self.drain;
+        let is_urgent = old.baseline != new.baseline
+            || old.reached.len() != new.reached.len()
+            || old.ended != new.ended
+            || old.cause_ended != new.cause_ended;
+        is_urgent || (now.since(stored.at) >= STORE_INTERVAL && old != new)
+    }
 }
 
 impl Drains {
     /// Resumes from the measurements that an earlier process has stored.
     pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
-        let all = state.iter().filter_map(|(key, value)| {
-            let number = key.strip_prefix(KEY)?.parse().ok()?;
-            let drain = Drain::deserialize(value).ok()?;
-            Some((
-                number,
-                Entry {
-                    kept: Some((drain.clone(), Mono::default())),
-                    drain,
-                },
-            ))
-        });
-        Self {
-            all: all.collect(),
-            dialling: BTreeMap::new(),
+        let mut drains = Self::default();
+        for (key, value) in state {
+            if let Some(number) = key.strip_prefix(KEY)
+                && let Ok(number) = number.parse()
+                && let Ok(drain) = Drain::deserialize(value)
+            {
+                let stored = Some(LastStored {
+                    drain: drain.clone(),
+                    at: Mono::default(),
+                });
+                drains.all.insert(number, Entry { drain, stored });
+            }
         }
+
+        drains
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -66,6 +90,7 @@ impl Drains {
             .filter(move |drain| drain.region == region && drain.cause_ended.is_none())
     }
 
+    /// The measurements of all regions whose cause lasts.
     pub(super) fn current_mut(&mut self) -> impl Iterator<Item = &mut Drain> {
         self.all
             .values_mut()
@@ -77,87 +102,93 @@ impl Drains {
         self.all.values().rev().map(|entry| &entry.drain)
     }
 
-    /// The measurement that a region's status shows: that of its drain, its loss, or the newest
-    /// dial.
-    pub(crate) fn shown(&self, region: &str) -> Option<&Drain> {
-        let by = |cause: DrainCause| self.current(region).find(|drain| drain.cause == cause);
-        let running = || self.current(region).find(|drain| drain.ended.is_none());
-        by(DrainCause::Drained)
-            .or_else(|| by(DrainCause::Lost))
-            .or_else(running)
+    /// The measurement that a region's status shows: that of its drain, else that of its loss, else
+    /// the newest running one of a dial.
+    pub(crate) fn for_status(&self, region: &str) -> Option<&Drain> {
+        let caused_by = |cause: DrainCause| self.current(region).find(|drain| drain.cause == cause);
+        caused_by(DrainCause::Drained)
+            .or_else(|| caused_by(DrainCause::Lost))
+            .or_else(|| self.current(region).find(|drain| drain.ended.is_none()))
     }
 
-    /// The measurement of an execution's dial, or else that of the loss of the region which it
-    /// leaves.
-    pub(super) fn of(&self, execution: &ExecutionView) -> Option<&Drain> {
-        let mut all = self
+    /// The measurement of an execution's dial, or else that of a loss of its source region during
+    /// the execution.
+    pub(super) fn for_execution(&self, execution: &ExecutionView) -> Option<&Drain> {
+        let mut of_source = self
             .newest_first()
             .filter(|drain| drain.region == execution.deactivate);
-        let is_own =
-            |drain: &&Drain| matches!(&drain.cause, DrainCause::Dialled(id) if *id == execution.id);
-        let is_loss = |drain: &&Drain| {
-            drain.cause == DrainCause::Lost
-                && execution.ended.is_none_or(|ended| drain.began <= ended)
-                && drain
-                    .cause_ended
-                    .is_none_or(|ended| ended >= execution.started)
-        };
 
-        all.clone().find(is_own).or_else(|| all.find(is_loss))
+        let of_dial = of_source
+            .clone()
+            .find(|drain| matches!(&drain.cause, DrainCause::Dialled(id) if *id == execution.id));
+        if of_dial.is_some() {
+            return of_dial;
+        }
+
+        of_source.find(|drain| {
+            let began_in_time = execution.ended.is_none_or(|ended| drain.began <= ended);
+            let lasted = drain
+                .cause_ended
+                .is_none_or(|ended| ended >= execution.started);
+            drain.cause == DrainCause::Lost && began_in_time && lasted
+        })
     }
 
-    /// Adds a measurement. At the limit, it replaces the oldest one that is over. If none is over,
-    /// a dial is not measured; drains and losses are bounded by the number of regions.
+    /// Adds a measurement. At [`DRAINS_MAX`], it replaces the oldest one that is over. If none is
+    /// over, a dial is not measured. Drains and losses still are, because the number of regions
+    /// limits them.
     pub(super) fn add(&mut self, drain: Drain, storage: &mut Storage) {
-        let is_dial = |drain: &Drain| matches!(drain.cause, DrainCause::Dialled(_));
         let number = self
             .all
             .last_key_value()
             .map_or(0, |(number, _)| number.saturating_add(1));
+
         if self.all.len() >= DRAINS_MAX {
-            let is_over =
-                |old: &Drain| old.cause_ended.is_some() || (is_dial(old) && old.ended.is_some());
-            match self
-                .all
-                .iter()
-                .find(|(_, entry)| is_over(&entry.drain))
-                .map(|(number, _)| *number)
-            {
-                Some(oldest) => {
-                    self.all.remove(&oldest);
-                    storage.remove_local(format!("{KEY}{oldest}"));
-                }
-                None if is_dial(&drain) => return,
-                None => {}
+            if let Some(oldest) = self.oldest_finished() {
+                self.all.remove(&oldest);
+                storage.remove_local(format!("{KEY}{oldest}"));
+            } else if is_dial(&drain) {
+                return;
             }
         }
 
-        self.all.insert(number, Entry { drain, kept: None });
+        self.all.insert(
+            number,
+            Entry {
+                drain,
+                stored: None,
+            },
+        );
+    }
+
+    /// The number of the oldest measurement whose cause has ended, or that has measured a dial to
+    /// the end.
+    fn oldest_finished(&self) -> Option<u64> {
+        let (number, _) = self.all.iter().find(|(_, Entry { drain, .. })| {
+            drain.cause_ended.is_some() || (is_dial(drain) && drain.ended.is_some())
+        })?;
+        Some(*number)
     }
 
     /// Stores the measurements that have changed.
-    pub(super) fn keep(&mut self, now: Mono, storage: &mut Storage) {
-        let essence = |drain: &Drain| {
-            (
-                drain.baseline,
-                drain.reached.len(),
-                drain.ended,
-                drain.cause_ended,
-            )
-        };
-        for (number, Entry { drain, kept }) in &mut self.all {
-            let is_due = kept.as_ref().is_none_or(|(kept, at)| {
-                essence(kept) != essence(drain) || (now.since(*at) >= KEPT_EVERY && kept != drain)
-            });
-            if is_due {
-                storage.put_local(format!("{KEY}{number}"), drain);
-                *kept = Some((drain.clone(), now));
+    pub(super) fn store_changes(&mut self, now: Mono, storage: &mut Storage) {
+        for (number, entry) in &mut self.all {
+            if entry.needs_storing(now) {
+                storage.put_local(format!("{KEY}{number}"), &entry.drain);
+                entry.stored = Some(LastStored {
+                    drain: entry.drain.clone(),
+                    at: now,
+                });
             }
         }
     }
 }
 
+fn is_dial(drain: &Drain) -> bool {
+    matches!(drain.cause, DrainCause::Dialled(_))
+}
+
 /// The measurement for an execution, from the stored state of a daemon that does not run.
 pub fn stored_drain(state: &BTreeMap<String, Value>, execution: &ExecutionView) -> Option<Drain> {
-    Drains::restored(state).of(execution).cloned()
+    Drains::restored(state).for_execution(execution).cloned()
 }

@@ -36,7 +36,7 @@ pub struct Drain {
     /// The load of the other regions at the start.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub others: BTreeMap<String, f64>,
-    /// When 50, 90 and 99 % had left, as far as they have.
+    /// When 50, 90 and 99 % of the load had left. Milestones that were not reached are missing.
     pub reached: Vec<Progress>,
     /// The newest result; `None` before the first one.
     pub newest: Option<Progress>,
@@ -107,7 +107,12 @@ impl Drain {
         baseline: Option<f64>,
         loads: &Loads<'_>,
     ) -> Self {
-        let others = loads.iter().filter(|(other, _)| **other != region);
+        let others = loads
+            .iter()
+            .filter(|(other, _)| **other != region)
+            .map(|(other, reading)| ((*other).to_owned(), reading.value))
+            .collect();
+
         Self {
             region: region.to_owned(),
             cause,
@@ -115,9 +120,7 @@ impl Drain {
             cause_ended: None,
             baseline,
             baseline_delay: None,
-            others: others
-                .map(|(other, reading)| ((*other).to_owned(), reading.value))
-                .collect(),
+            others,
             reached: Vec::new(),
             newest: None,
             estimated: false,
@@ -130,53 +133,39 @@ impl Drain {
     /// baseline.
     pub fn percent_left_at(&self, load: f64) -> Option<f64> {
         let baseline = self.baseline?;
-        Some(if baseline > 0.0 {
+        let percent_left = if baseline > 0.0 {
             percent(baseline - load, baseline)
         } else if load > 0.0 {
             0.0
         } else {
             100.0
-        })
+        };
+        Some(percent_left)
     }
 
-    /// Uses the current loads. `health`: the last known health of the region.
+    /// Updates the measurement from the current loads. `health` is the region's last known health.
     pub(super) fn advance(&mut self, loads: &Loads<'_>, health: Option<Health>, now: Timestamp) {
-        let own = loads.get(self.region.as_str()).copied();
-
-        // The load of a dead region drops to zero although its clients have gone nowhere. An
-        // operator who drains a region asks only whether it is idle.
+        // The load of a dead region drops to zero although its clients have gone nowhere, so the
+        // progress is estimated from the other regions. A drain is never estimated, because its
+        // operator only wants to know whether the region is idle.
         let may_estimate = self.cause != DrainCause::Drained && health.is_some_and(Health::is_bad);
-        let own = if may_estimate && health == Some(Health::Unreachable) {
+        let reading = if may_estimate && health == Some(Health::Unreachable) {
             None
         } else {
-            own
+            loads.get(self.region.as_str()).copied()
         };
 
-        // `region drain --wait` needs a baseline even after the time limit.
-        let wants_baseline = match self.cause {
-            DrainCause::Drained => true,
-            DrainCause::Dialled(_) => self.ended.is_none(),
-            DrainCause::Lost => false,
-        };
-        if let (None, Some(reading), true) = (self.baseline, own, wants_baseline) {
-            self.baseline = Some(reading.value);
-            self.baseline_delay = self
-                .seconds_to(reading.age, now)
-                .filter(|delay| *delay > 0.0);
+        if let Some(reading) = reading {
+            self.fill_missing_baseline(reading, now);
         }
-
         if self.ended.is_some() {
             return;
         }
 
-        if self
-            .seconds_to(Duration::ZERO, now)
-            .is_some_and(|seconds| seconds > SPAN_MAX.as_secs_f64())
-        {
-            return self.end(
-                DrainEnd::TimeLimit,
-                self.began.checked_add(SPAN_MAX).unwrap_or(now),
-            );
+        let elapsed = self.seconds_to(Duration::ZERO, now);
+        if elapsed.is_some_and(|seconds| seconds > SPAN_MAX.as_secs_f64()) {
+            let deadline = self.began.checked_add(SPAN_MAX).unwrap_or(now);
+            return self.end(DrainEnd::TimeLimit, deadline);
         }
 
         let baseline = match self.baseline {
@@ -185,45 +174,59 @@ impl Drain {
             None if self.cause == DrainCause::Lost => return self.end(DrainEnd::NoBaseline, now),
             None => return,
         };
-        let left = own.map(|own| Reading {
-            value: baseline - own.value,
-            ..own
-        });
-        let left = left.or_else(|| {
-            if may_estimate {
-                self.gain_of_others(loads)
-            } else {
-                None
-            }
-        });
-        self.unknown = left.is_none();
-        let Some(left) = left else { return };
+
+        let moved_load = match reading {
+            Some(reading) => Some(Reading {
+                value: baseline - reading.value,
+                ..reading
+            }),
+            None if may_estimate => self.gain_of_others(loads),
+            None => None,
+        };
+        self.unknown = moved_load.is_none();
 
         // A sample from before the start says nothing about the drain.
-        let Some(seconds) = self
-            .seconds_to(left.age, now)
-            .filter(|seconds| *seconds > 0.0)
-        else {
-            return;
-        };
-
-        self.estimated |= own.is_none();
-        self.record(
-            Progress {
-                percent: percent(left.value, baseline),
-                seconds,
-            },
-            now,
-        );
+        if let Some(moved_load) = moved_load
+            && let Some(seconds) = self.seconds_to(moved_load.age, now)
+            && seconds > 0.0
+        {
+            self.estimated |= reading.is_none();
+            let percent = percent(moved_load.value, baseline);
+            self.record(Progress { percent, seconds }, now);
+        }
     }
 
+    /// Takes the first reading as the baseline, if the load was unknown at the start.
+    fn fill_missing_baseline(&mut self, reading: Reading, now: Timestamp) {
+        let accepts_late_baseline = match self.cause {
+            // `region drain --wait` needs a baseline even after the time limit.
+            DrainCause::Drained => true,
+            DrainCause::Dialled(_) => self.ended.is_none(),
+            DrainCause::Lost => false,
+        };
+
+        if self.baseline.is_none() && accepts_late_baseline {
+            self.baseline = Some(reading.value);
+            self.baseline_delay = self
+                .seconds_to(reading.age, now)
+                .filter(|delay| *delay > 0.0);
+        }
+    }
+
+    /// Records a result and the milestones that it reaches. The last milestone ends the
+    /// measurement.
     fn record(&mut self, progress: Progress, now: Timestamp) {
-        let open = MILESTONES.into_iter().skip(self.reached.len());
-        let passed = open.take_while(|milestone| progress.percent >= *milestone);
-        self.reached.extend(passed.map(|percent| Progress {
-            percent,
-            ..progress
-        }));
+        let newly_reached = MILESTONES
+            .into_iter()
+            .skip(self.reached.len())
+            .take_while(|milestone| progress.percent >= *milestone);
+        for percent in newly_reached {
+            self.reached.push(Progress {
+                percent,
+                ..progress
+            });
+        }
+
         self.newest = Some(progress);
         if self.reached.len() >= MILESTONES.len() {
             self.end(DrainEnd::Complete, now);
@@ -231,16 +234,18 @@ impl Drain {
     }
 
     /// The load that the other regions have gained, with the age of the newest sample; `None` if
-    /// one is unknown.
+    /// there is no other region, or the load of any of them is unknown.
     fn gain_of_others(&self, loads: &Loads<'_>) -> Option<Reading> {
-        let gains = self.others.iter().map(|(other, before)| {
-            loads.get(other.as_str()).map(|reading| Reading {
-                value: reading.value - before,
+        let mut gains = Vec::new();
+        for (region, load_at_start) in &self.others {
+            let reading = loads.get(region.as_str())?;
+            gains.push(Reading {
+                value: reading.value - load_at_start,
                 ..*reading
-            })
-        });
-        let gains = gains.collect::<Option<Vec<_>>>()?.into_iter();
-        gains.reduce(|sum, gain| Reading {
+            });
+        }
+
+        gains.into_iter().reduce(|sum, gain| Reading {
             value: sum.value + gain.value,
             age: sum.age.min(gain.age),
         })
@@ -261,6 +266,7 @@ impl Drain {
         self.end(why, now);
     }
 
+    /// Ends the measurement, unless it has ended already.
     fn end(&mut self, why: DrainEnd, at: Timestamp) {
         self.ended.get_or_insert(Ended { at, why });
     }

@@ -18,17 +18,18 @@ impl Drain {
             "90 % of the load left",
             "99 % of the load left",
         ];
-        let times = self
-            .reached
-            .iter()
-            .map(|step| format!("after {}", span(step.seconds)));
-        let mut figures = vec![("load at the start", self.start())];
-        figures.extend(labels.into_iter().zip(times));
-        figures.extend(self.rest().map(|rest| ("load that left", rest)));
-        figures.extend(
-            self.estimated
-                .then(|| ("these shares are", ESTIMATED.to_owned())),
-        );
+
+        let mut figures = vec![("load at the start", self.describe_start())];
+        for (label, milestone) in labels.into_iter().zip(&self.reached) {
+            figures.push((label, format!("after {}", show_seconds(milestone.seconds))));
+        }
+        if let Some(result) = self.describe_incomplete_result() {
+            figures.push(("load that left", result));
+        }
+        if self.estimated {
+            figures.push(("these shares are", ESTIMATED.to_owned()));
+        }
+
         figures
     }
 
@@ -37,12 +38,12 @@ impl Drain {
     pub fn milestones(&self) -> String {
         self.reached
             .iter()
-            .map(|step| progress(*step))
+            .map(|milestone| show_progress(*milestone))
             .collect::<Vec<_>>()
             .join(", ")
     }
 
-    fn start(&self) -> String {
+    fn describe_start(&self) -> String {
         let region = &self.region;
         let at = self.began.strftime("%H:%M:%S UTC");
         let when = match &self.cause {
@@ -59,15 +60,16 @@ impl Drain {
             (Some(load), Some(delay)) => {
                 format!(
                     "unknown {when}, so {load} counts, measured {} later",
-                    span(delay)
+                    show_seconds(delay)
                 )
             }
         }
     }
 
     /// How far the measurement has come; `None` if it is complete, or there is nothing to measure.
-    fn rest(&self) -> Option<String> {
+    fn describe_incomplete_result(&self) -> Option<String> {
         self.baseline?;
+
         let state = match (self.ended.map(|ended| ended.why), &self.cause) {
             (Some(DrainEnd::Complete | DrainEnd::NoLoad | DrainEnd::NoBaseline), _) => return None,
             (None, _) => "still measuring",
@@ -79,8 +81,8 @@ impl Drain {
         };
 
         let result = match (self.newest, self.unknown) {
-            (Some(newest), false) => progress(newest),
-            (Some(newest), true) => format!("{}, unknown since", progress(newest)),
+            (Some(newest), false) => show_progress(newest),
+            (Some(newest), true) => format!("{}, unknown since", show_progress(newest)),
             (None, false) => "no sample since the start".to_owned(),
             (None, true) => "unknown for lack of fresh load".to_owned(),
         };
@@ -91,12 +93,14 @@ impl Drain {
 /// The whole measurement in one line.
 impl fmt::Display for Drain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the load was {}", self.start())?;
-        let results = Some(self.milestones())
-            .filter(|text| !text.is_empty())
-            .into_iter()
-            .chain(self.rest());
-        let results: Vec<_> = results.collect();
+        write!(f, "the load was {}", self.describe_start())?;
+
+        let mut results = Vec::new();
+        if !self.reached.is_empty() {
+            results.push(self.milestones());
+        }
+        results.extend(self.describe_incomplete_result());
+
         if !results.is_empty() {
             write!(f, "; moved away: {}", results.join(", "))?;
         }
@@ -109,10 +113,10 @@ impl fmt::Display for Drain {
 }
 
 /// Rounds down, so that 89.9 % never reads as 90 %.
-fn progress(Progress { percent, seconds }: Progress) -> String {
-    format!("{} % after {}", percent.floor(), span(seconds))
+fn show_progress(Progress { percent, seconds }: Progress) -> String {
+    format!("{} % after {}", percent.floor(), show_seconds(seconds))
 }
 
-fn span(seconds: f64) -> String {
+fn show_seconds(seconds: f64) -> String {
     rounded_span(Duration::try_from_secs_f64(seconds).unwrap_or_default())
 }

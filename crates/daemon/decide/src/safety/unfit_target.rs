@@ -1,0 +1,147 @@
+//! The guards against sending clients to a region that cannot serve them.
+
+use pointsman_base::{ClusterId, Now, RegionId, ServiceId};
+use pointsman_failover::{NeededPromotion, unfit};
+use pointsman_order::OrderGuard;
+use pointsman_workflow::ObligationView;
+
+use crate::safety::refusal::{BlockerKind, OrderBlocker};
+use crate::situation::Situation;
+
+impl Situation<'_> {
+    /// The blockers to sending a region more clients of a service that a workflow switches.
+    pub(crate) fn against_gain(
+        &self,
+        service: ServiceId,
+        region: RegionId,
+        now: Now,
+    ) -> Vec<OrderBlocker> {
+        let unfit = self
+            .unfit_blocker(region, Some(service), &[], now)
+            .or_else(|| self.short_pool_blocker(service, region));
+
+        let mut blockers = Vec::from_iter(unfit);
+        for cluster in self.clusters_of(service) {
+            blockers.extend(self.standby_blocker(cluster, region));
+        }
+
+        blockers
+    }
+
+    /// Whether this process has measured everything that [`Self::against_gain`] reads: the region,
+    /// the service's own checks there, and the service's databases.
+    pub(crate) fn has_measured(&self, service: ServiceId, region: RegionId) -> bool {
+        let health = self.health_tracker;
+        let has_no_checks = self.setup.config.regions[region].layers.is_empty();
+        let is_region_measured = health.regions[region].measured() || has_no_checks;
+
+        let place = health.places.get(&(service, region));
+        let is_place_measured = place.is_none_or(|place| place.measured());
+
+        let mut database_groups = self
+            .clusters_of(service)
+            .into_iter()
+            .filter_map(|cluster| self.servers(cluster));
+
+        is_region_measured
+            && is_place_measured
+            && database_groups.all(|group| health.groups[group].round.is_some())
+    }
+
+    /// A blocker if a region is not fit to take over. With `service`, the region is judged for that
+    /// service. A failure that `promotions` will repair does not count.
+    pub(super) fn unfit_blocker(
+        &self,
+        region: RegionId,
+        service: Option<ServiceId>,
+        promotions: &[NeededPromotion],
+        now: Now,
+    ) -> Option<OrderBlocker> {
+        let eligibility = match service {
+            Some(service) => self.agreement().fitness_for(service, region)?,
+            None => self.agreement().fitness(region)?,
+        };
+        let unfitness = unfit(self.setup.config.regions.name(region), &eligibility)?;
+
+        if let Some(blocker) = self.quarantine_blocker(region, service, promotions, now) {
+            return Some(blocker);
+        }
+
+        // A promotion can repair a region's health, but it does not end an operator's drain or
+        // hold.
+        let details = if (eligibility.drained || eligibility.held)
+            && let Some(order) = self.traffic.override_of(region)
+        {
+            order.to_string()
+        } else if self.repair(region, promotions).is_some() {
+            return None;
+        } else {
+            self.unfit_health_reason(region, service)
+        };
+
+        let why = format!("{unfitness} ({details})");
+        Some(OrderBlocker::guard(OrderGuard::Unfit, why))
+    }
+
+    /// A blocker if an open obligation keeps the service or the promoted databases out of a region.
+    fn quarantine_blocker(
+        &self,
+        region: RegionId,
+        service: Option<ServiceId>,
+        promotions: &[NeededPromotion],
+        now: Now,
+    ) -> Option<OrderBlocker> {
+        let config = &self.setup.config;
+        let name = config.regions.name(region);
+        let service = service.map(|id| &**config.services.name(id));
+        let clusters: Vec<&str> = promotions
+            .iter()
+            .map(|promotion| &**config.clusters.name(promotion.cluster))
+            .collect();
+
+        let ObligationView { id, what, .. } = self
+            .engine
+            .barring_obligation(name, service, &clusters, now)?;
+        let why = format!("{name} is quarantined until this obligation is met: {what}");
+        Some(OrderBlocker::new(BlockerKind::Owed(id), why))
+    }
+
+    /// The reason from the service's own checks if they fail in the region, and otherwise the
+    /// reason for the region's health.
+    fn unfit_health_reason(&self, region: RegionId, service: Option<ServiceId>) -> String {
+        if let Some(service) = service
+            && let Some(place) = self.health_tracker.places.get(&(service, region))
+            && !place.health().serves()
+        {
+            return place.why().to_string();
+        }
+
+        self.agreement().why(region).to_string()
+    }
+
+    /// A blocker if the service's pool in a region is below its minimum. This guard does not apply
+    /// to plans, because the servers of a standby region may fail until the plan has promoted or
+    /// scaled that region.
+    fn short_pool_blocker(&self, service: ServiceId, region: RegionId) -> Option<OrderBlocker> {
+        let config = &self.setup.config;
+        let pool = config.services[service].pools.get(&region)?.id;
+        if !self.traffic.pool(pool)?.is_short() {
+            return None;
+        }
+
+        let pool = config.pools.name(pool);
+        let region = config.regions.name(region);
+        let why = format!("the pool {pool} in {region} has fewer usable addresses than `at_least`");
+        Some(OrderBlocker::guard(OrderGuard::Unfit, why))
+    }
+
+    /// A blocker if the cluster's server in a region accepts no writes.
+    pub(super) fn standby_blocker(
+        &self,
+        cluster: ClusterId,
+        region: RegionId,
+    ) -> Option<OrderBlocker> {
+        let why = self.takes_no_writes(cluster, region)?;
+        Some(OrderBlocker::guard(OrderGuard::Standby, why))
+    }
+}
