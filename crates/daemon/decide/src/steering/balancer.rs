@@ -27,20 +27,36 @@ pub struct Balancer {
     /// The loads that were anticipated since the last round, and are not measured yet.
     pub(super) expected: BTreeMap<RegionId, f64>,
     pub(super) next_round: Option<Mono>,
-    /// Its loads are simulated, and do not react to keeps.
-    pub(super) has_no_rounds: bool,
-    /// What this site tells the others.
+    /// The loads are simulated and do not react to keeps, so there are no regular rounds.
+    pub(super) is_simulated: bool,
+    /// The pools and keeps that this site reports to the other sites.
     pub(super) reports: Vec<PoolReport>,
     /// For each region whose keep is a copy: the site that steers it.
-    pub(super) sources: BTreeMap<String, String>,
-    /// The time of the last conclusion, for plans, which are made without a time.
-    pub(super) concluded: Mono,
-    /// Finding these visits every service, so they are kept for as long as the number of `Traffic`
-    /// stays the same.
-    pub(super) pools: Option<(u64, Vec<BTreeSet<RegionId>>)>,
-    pub(super) losses: (u64, OnceLock<Vec<BTreeMap<RegionId, Flows>>>),
+    pub(super) steering_sites: BTreeMap<String, String>,
+    /// The time of the last conclusion. Plans use it, because they are made without a time.
+    pub(super) concluded_at: Mono,
+    pub(super) cached_pools: Option<CachedPools>,
+    pub(super) cached_losses: CachedLosses,
 }
 
+/// The pools of regions. Finding them visits every service, so they are cached.
+#[derive(Clone, Debug)]
+pub(super) struct CachedPools {
+    /// The value of `Traffic::layout` for which the pools are valid.
+    pub(super) layout: u64,
+    pub(super) pools: Vec<BTreeSet<RegionId>>,
+}
+
+/// Where load would go after the loss of each region that has `load`. Finding that visits every
+/// service, so it is done on the first request and cached.
+#[derive(Clone, Debug, Default)]
+pub(super) struct CachedLosses {
+    /// The value of `Traffic::revision` for which the flows are valid.
+    pub(super) revision: u64,
+    pub(super) flows: OnceLock<Vec<BTreeMap<RegionId, Flows>>>,
+}
+
+/// The part of the state that survives a restart.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Stored {
@@ -50,7 +66,7 @@ pub(super) struct Stored {
     pub(super) before_outage: Option<BeforeOutage>,
 }
 
-/// What to return to if an outage is forgiven.
+/// The keeps to restore if an outage is forgiven.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct BeforeOutage {
     pub(super) spill: Spill,
@@ -59,8 +75,8 @@ pub(super) struct BeforeOutage {
 }
 
 impl Balancer {
-    /// A value that cannot be read is dropped, because the controller finds the keeps again within
-    /// minutes.
+    /// Resumes from the stored state. A value that cannot be read is dropped, because the
+    /// controller finds the keeps again within minutes.
     pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
         let stored = state
             .get(KEY)
@@ -71,10 +87,11 @@ impl Balancer {
         }
     }
 
-    /// For a simulation: it anticipates losses, but neither corrects keeps nor copies them.
+    /// The balancer for a simulation. It anticipates losses, but neither corrects keeps nor copies
+    /// them.
     pub(crate) fn without_rounds(self) -> Self {
         Self {
-            has_no_rounds: true,
+            is_simulated: true,
             ..self
         }
     }
@@ -90,7 +107,10 @@ impl Balancer {
 
     /// Forgets what refers to regions and services by number.
     pub(crate) fn reconfigured(&mut self) {
-        (self.pools, self.losses, self.answered, self.expected) = Default::default();
+        self.cached_pools = None;
+        self.cached_losses = CachedLosses::default();
+        self.answered = IdSet::default();
+        self.expected.clear();
     }
 
     pub(super) fn spill(&self) -> &Spill {
@@ -99,8 +119,7 @@ impl Balancer {
 
     /// The allowance of each region; empty if all of them keep all of their clients.
     pub(crate) fn allowances(&self, config: &Config) -> Vec<Allowance> {
-        self.stored
-            .spill
-            .allowances(&config.regions.names().collect::<Vec<_>>())
+        let regions: Vec<&str> = config.regions.names().collect();
+        self.stored.spill.allowances(&regions)
     }
 }

@@ -24,53 +24,60 @@ pub(super) struct BeforeLoss(BTreeMap<String, Loads>);
 /// The highest loads of the working regions, in the previous period and in this one.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Peaks {
-    periods: [Loads; 2],
+    previous: Loads,
+    current: Loads,
+    /// The start of the current period.
     began: Mono,
 }
 
 impl Peaks {
-    pub(super) fn note(&mut self, region: &str, load: f64, now: Mono) {
-        self.advance(now);
-        let peak = self.periods[1].entry(region.to_owned()).or_default();
+    pub(super) fn record(&mut self, region: &str, load: f64, now: Mono) {
+        self.start_period_if_due(now);
+        let peak = self.current.entry(region.to_owned()).or_default();
         *peak = peak.max(load);
     }
 
-    fn advance(&mut self, now: Mono) {
-        let passed = now.since(self.began);
-        if passed >= PERIOD {
-            let last = std::mem::take(&mut self.periods[1]);
-            self.periods[0] = if passed < 2 * PERIOD {
-                last
-            } else {
-                Loads::new()
-            };
-            self.began = now;
+    fn start_period_if_due(&mut self, now: Mono) {
+        let elapsed = now.since(self.began);
+        if elapsed < PERIOD {
+            return;
         }
+
+        self.previous = std::mem::take(&mut self.current);
+        if elapsed >= 2 * PERIOD {
+            self.previous.clear();
+        }
+        self.began = now;
     }
 
-    fn all(&mut self, now: Mono) -> Loads {
-        self.advance(now);
-        let [mut peaks, newer] = self.periods.clone();
-        for (region, load) in newer {
-            let peak = peaks.entry(region).or_default();
-            *peak = peak.max(load);
+    /// The highest load of each region in both periods.
+    fn highest(&mut self, now: Mono) -> Loads {
+        self.start_period_if_due(now);
+
+        let mut peaks = self.previous.clone();
+        for (region, load) in &self.current {
+            let peak = peaks.entry(region.clone()).or_default();
+            *peak = peak.max(*load);
         }
+
         peaks
     }
 }
 
 impl BeforeLoss {
-    /// `out`: the regions that are out of service now.
-    pub(super) fn update(&mut self, out: &[&str], peaks: &mut Peaks, now: Mono) {
-        self.0.retain(|region, _| out.contains(&region.as_str()));
-        for region in out {
+    /// Saves the peaks for each region that has just gone out of service, and forgets the regions
+    /// that have returned.
+    pub(super) fn update(&mut self, out_of_service: &[&str], peaks: &mut Peaks, now: Mono) {
+        self.0
+            .retain(|region, _| out_of_service.contains(&region.as_str()));
+        for region in out_of_service {
             self.0
                 .entry((*region).to_owned())
-                .or_insert_with(|| peaks.all(now));
+                .or_insert_with(|| peaks.highest(now));
         }
     }
 
-    /// `None` if the region is in service.
+    /// The peaks of all regions when this one went out of service; `None` if it is in service.
     pub(super) fn of(&self, region: &str) -> Option<&Loads> {
         self.0.get(region)
     }

@@ -17,34 +17,36 @@ impl Balancer {
     /// spill.
     pub fn steering_views(&self, setup: &Setup, traffic: &Traffic) -> Vec<SteeringView> {
         let config = &setup.config;
-        let steered = config
+        let mut steered = config
             .services
             .iter()
-            .filter(|(_, service)| service.steering.moves_clients());
-        let mut steered = steered.map(|(id, _)| traffic.steer(config, id)).peekable();
+            .filter(|(_, service)| service.steering.moves_clients())
+            .map(|(id, _)| traffic.steer(config, id))
+            .peekable();
         if steered.peek().is_none() {
             return Vec::new();
         }
 
-        let views = config.regions.names().map(|region| SteeringView {
-            keep: self.spill().keep(region).fraction(),
-            frozen: self.spill().is_frozen(region),
-            ramps: 0,
-            readmissions: 0,
-        });
-        let mut views: Vec<SteeringView> = views.collect();
+        let mut views: Vec<SteeringView> = config
+            .regions
+            .names()
+            .map(|region| SteeringView {
+                keep: self.spill().keep(region).fraction(),
+                frozen: self.spill().is_frozen(region),
+                ramps: 0,
+                readmissions: 0,
+            })
+            .collect();
+
         for steer in steered {
-            for (region, _) in steer
-                .returns
-                .iter()
-                .filter(|(id, _)| steer.returns.portion(*id) < Portion::ALL)
-            {
-                views[region.position()].ramps += 1;
+            for (region, _) in steer.returns.iter() {
+                if steer.returns.portion(region) < Portion::ALL {
+                    views[region.position()].ramps += 1;
+                }
             }
-            steer
-                .readmitted
-                .iter()
-                .for_each(|region| views[region.position()].readmissions += 1);
+            for region in steer.readmitted {
+                views[region.position()].readmissions += 1;
+            }
         }
 
         views
@@ -63,27 +65,27 @@ impl Balancer {
         let config = &setup.config;
         let service = &config.services[id];
         let steer = traffic.steer(config, id);
-        let outcomes = traffic
+
+        // Ramp and spill apply only to clients whose regions the policy chooses without a dial.
+        let follows_policy = traffic
             .choice(id)
             .into_iter()
-            .flat_map(|choice| &choice.outcomes);
-        let mut rules = outcomes.map(|outcome| outcome.rule);
-        if !service.steering.moves_clients()
-            || !rules.any(|rule| matches!(rule, Rule::Policy { dialled: false, .. }))
-        {
+            .flat_map(|choice| &choice.outcomes)
+            .any(|outcome| matches!(outcome.rule, Rule::Policy { dialled: false, .. }));
+        if !service.steering.moves_clients() || !follows_policy {
             return;
         }
 
         for (region, reason) in service.regions.iter().zip(reasons) {
             if let Some(end) = steer.returns.ramp_ends(*region, &service.steering) {
-                let left = rounded_up_span(
-                    Duration::try_from(end.duration_since(now.wall)).unwrap_or_default(),
-                );
+                let left = Duration::try_from(end.duration_since(now.wall)).unwrap_or_default();
+                let left = rounded_up_span(left);
                 let portion = steer.returns.portion(*region);
                 reason.description += &format!(
                     "; it has {portion} of its clients back, and gets all of them in {left}"
                 );
             }
+
             if service.steering.spill {
                 let keep = steer.keep(*region);
                 let keeps = if keep < Portion::ALL {
@@ -99,6 +101,8 @@ impl Balancer {
         }
     }
 
+    /// Describes a region's load and target, and names the site that sets its keep if that is
+    /// another site.
     pub(super) fn describe_load(
         &self,
         setup: &Setup,
@@ -108,20 +112,18 @@ impl Balancer {
     ) -> String {
         let config = &setup.config;
         let settings = &config.regions[region];
-        let load = match (
-            readings.fresh(config, region, now),
-            settings.capacity,
-            &settings.load,
-        ) {
-            (Some(reading), Some(capacity), Some(load)) => {
-                let value = show_load(reading.value);
-                let target = show_load(load.target * f64::from(capacity));
-                format!("its load is {value} of {capacity}, with a target of {target}")
-            }
-            _ => "its load is not known".to_owned(),
+        let load = if let Some(reading) = readings.fresh(config, region, now)
+            && let Some(capacity) = settings.capacity
+            && let Some(load) = &settings.load
+        {
+            let value = show_load(reading.value);
+            let target = show_load(load.target * f64::from(capacity));
+            format!("its load is {value} of {capacity}, with a target of {target}")
+        } else {
+            "its load is not known".to_owned()
         };
 
-        match self.sources.get(&**config.regions.name(region)) {
+        match self.steering_sites.get(&**config.regions.name(region)) {
             Some(site) => format!("{load}; the site {site} sets its keep"),
             None => load,
         }
@@ -136,12 +138,14 @@ impl Situation<'_> {
             return None;
         };
 
+        // Each part covers the ranks from the end of the previous part up to its own end.
         let rank = rank_of(client);
         let position = parts.iter().position(|(end, _)| rank < end.ranks())?;
         let start = position
             .checked_sub(1)
-            .map_or(0, |before| parts[before].0.ranks());
+            .map_or(0, |previous| parts[previous].0.ranks());
         let (end, pick) = &parts[position];
+
         let regions: Vec<_> = pick
             .regions()
             .into_iter()

@@ -7,7 +7,7 @@ use pointsman_base::{RegionId, listed};
 use pointsman_config::Config;
 use serde::{Deserialize, Serialize};
 
-use super::flows::{Flow, Flows};
+use super::flows::Flows;
 use crate::situation::load::show_load;
 
 /// The largest part of a region's load that spill can move.
@@ -51,91 +51,141 @@ pub struct Range {
     pub high: f64,
 }
 
+/// Calculates the loads of the remaining regions after a loss.
+struct Projection<'a> {
+    config: &'a Config,
+    /// The flows out of each lost region.
+    flows: &'a BTreeMap<RegionId, Flows>,
+    /// The current load of a region, if it is known.
+    current_load: &'a dyn Fn(RegionId) -> Option<f64>,
+    /// The load of all lost regions together; `None` if any of them is unknown.
+    lost_load: Option<f64>,
+}
+
+impl Projection<'_> {
+    fn capacity(&self, region: RegionId) -> Option<f64> {
+        self.config.regions[region].capacity.map(f64::from)
+    }
+
+    /// The sum of the flows into a region, each multiplied by the `weight` of its source; `None` if
+    /// such a weight is unknown.
+    fn inflow(&self, to: RegionId, weight: &dyn Fn(RegionId) -> Option<f64>) -> Option<Range> {
+        let mut sum = Range::default();
+        for (from, flows) in self.flows {
+            if let Some(flow) = flows.get(&to) {
+                let weight = weight(*from)?;
+                sum.low += weight * flow.low;
+                sum.high += weight * flow.high;
+            }
+        }
+
+        Some(sum)
+    }
+
+    /// The load of a region after the loss, without further spill.
+    fn load_after(&self, region: RegionId) -> Option<Range> {
+        let current = (self.current_load)(region)?;
+        let inflow = self.inflow(region, self.current_load)?;
+        Some(Range {
+            low: current + inflow.low,
+            high: current + inflow.high,
+        })
+    }
+
+    /// The fraction of the lost load that comes from one lost region. If the total is unknown or
+    /// zero, all lost regions count equally.
+    fn fraction_of_lost_load(&self, region: RegionId) -> Option<f64> {
+        match self.lost_load {
+            Some(total) if total > 0.0 => Some((self.current_load)(region)? / total),
+            _ => Some(1.0 / self.flows.len() as f64),
+        }
+    }
+
+    /// The load above a region's capacity that it cannot spill to its outlets, in the worst case.
+    fn shortfall(&self, region: RegionId, outlets: &BTreeSet<RegionId>) -> Option<f64> {
+        let worst_load = self.load_after(region)?.high;
+        let capacity = self.capacity(region)?;
+
+        // While this region has its worst case, the others have their best.
+        let room_in_outlets: f64 = outlets
+            .iter()
+            .filter_map(|outlet| Some(self.capacity(*outlet)? - self.load_after(*outlet)?.low))
+            .map(|room| room.max(0.0))
+            .sum();
+        let spillable = room_in_outlets.min(SPILL_MAX * worst_load);
+
+        Some((worst_load - capacity - spillable).max(0.0))
+    }
+
+    /// By how much the load of these regions together exceeds their capacity, even in the best
+    /// case.
+    fn combined_shortfall(&self, regions: &BTreeSet<RegionId>) -> f64 {
+        let excess: f64 = regions
+            .iter()
+            .filter_map(|region| Some(self.load_after(*region)?.low - self.capacity(*region)?))
+            .sum();
+        excess.max(0.0)
+    }
+
+    fn destination(&self, region: RegionId, outlets: &BTreeSet<RegionId>) -> Destination {
+        let share = self.inflow(region, &|from| self.fraction_of_lost_load(from));
+        Destination {
+            region: self.config.regions.name(region).to_string(),
+            share: share.unwrap_or_default(),
+            capacity: self.config.regions[region].capacity,
+            load: self.load_after(region),
+            shortfall: self.shortfall(region, outlets),
+        }
+    }
+}
+
 impl LossForecast {
-    /// `flows`: by the lost region. `load`: the present load of a region, if it is known.
+    /// The forecast for the loss of the regions that are the keys of `flows`. `current_load`
+    /// returns the load of a region, if it is known.
     pub(crate) fn new(
         config: &Config,
         flows: &BTreeMap<RegionId, Flows>,
-        load: &dyn Fn(RegionId) -> Option<f64>,
+        current_load: &dyn Fn(RegionId) -> Option<f64>,
     ) -> Self {
-        let lost_load: Option<f64> = flows.keys().map(|region| load(*region)).sum();
-
-        // The sum of the flows into a region, each weighted by `weight` of its source.
-        let inflow = |to: RegionId, weight: &dyn Fn(RegionId) -> Option<f64>| {
-            let mut inflows = flows
-                .iter()
-                .filter_map(|(from, flows)| Some((*from, flows.get(&to)?)));
-            inflows.try_fold(Range::default(), |sum, (from, Flow { low, high, .. })| {
-                let weight = weight(from)?;
-                Some(Range {
-                    low: sum.low + weight * low,
-                    high: sum.high + weight * high,
-                })
-            })
+        let projection = Projection {
+            config,
+            flows,
+            current_load,
+            lost_load: flows.keys().map(|region| current_load(*region)).sum(),
         };
 
-        let after = |to: RegionId| {
-            let own = load(to)?;
-            let Range { low, high } = inflow(to, &load)?;
-            Some(Range {
-                low: own + low,
-                high: own + high,
-            })
-        };
-
-        let capacity = |region: RegionId| config.regions[region].capacity.map(f64::from);
-        let fraction = |from: RegionId| match lost_load {
-            Some(all) if all > 0.0 => Some(load(from)? / all),
-            _ => Some(1.0 / flows.len() as f64),
-        };
-        let outlets: BTreeMap<RegionId, &BTreeSet<RegionId>> = flows
+        let outlets_by_destination: BTreeMap<RegionId, &BTreeSet<RegionId>> = flows
             .values()
             .flatten()
             .map(|(to, flow)| (*to, &flow.outlets))
             .collect();
-        let destination = |(&to, outlets): (&RegionId, &&BTreeSet<RegionId>)| {
-            // While this region has its worst case, the others have their best.
-            let room = outlets
+        let mut destinations = Vec::new();
+        let mut affected = BTreeSet::new();
+        for (region, outlets) in outlets_by_destination {
+            destinations.push(projection.destination(region, outlets));
+            affected.insert(region);
+            affected.extend(outlets);
+        }
+
+        // Several destinations may count on the same room in an outlet, so all affected regions are
+        // also checked together.
+        let worst_shortfall = destinations
+            .iter()
+            .filter_map(|destination| destination.shortfall)
+            .fold(projection.combined_shortfall(&affected), f64::max);
+        let is_known = worst_shortfall > 0.0
+            || destinations
                 .iter()
-                .filter_map(|other| Some((capacity(*other)? - after(*other)?.low).max(0.0)));
-            let room: f64 = room.sum();
-            let excess = |(load, capacity): (Range, f64)| {
-                (load.high - capacity - room.min(SPILL_MAX * load.high)).max(0.0)
-            };
-            Destination {
-                region: config.regions.name(to).to_string(),
-                share: inflow(to, &fraction).unwrap_or_default(),
-                capacity: config.regions[to].capacity,
-                load: after(to),
-                shortfall: after(to).zip(capacity(to)).map(excess),
-            }
-        };
+                .all(|destination| destination.shortfall.is_some());
 
-        let destinations: Vec<Destination> = outlets.iter().map(destination).collect();
-
-        // Destinations may count on the same room, so the total is checked too.
-        let all: BTreeSet<RegionId> = outlets
-            .iter()
-            .flat_map(|(to, outlets)| outlets.iter().chain([to]))
-            .copied()
-            .collect();
-        let total = all
-            .iter()
-            .filter_map(|id| Some(after(*id)?.low - capacity(*id)?))
-            .sum::<f64>();
-        let worst = destinations
-            .iter()
-            .filter_map(|it| it.shortfall)
-            .fold(total.max(0.0), f64::max);
-        let is_known = worst > 0.0 || destinations.iter().all(|it| it.shortfall.is_some());
         Self {
             lost: flows
                 .keys()
                 .map(|region| config.regions.name(*region).to_string())
                 .collect(),
-            load: lost_load,
+            load: projection.lost_load,
             destinations,
-            shortfall: is_known.then_some(worst),
+            shortfall: is_known.then_some(worst_shortfall),
         }
     }
 
@@ -146,64 +196,74 @@ impl LossForecast {
 
     /// Whether the load would fit, in a few words.
     pub fn verdict(&self) -> String {
-        let excess = |it: &Destination| {
-            it.load
-                .zip(it.capacity)
-                .map_or(0.0, |(load, most)| load.high - f64::from(most))
+        let Some(shortfall) = self.shortfall else {
+            return "unknown".to_owned();
         };
-        match self.shortfall {
-            None => "unknown".to_owned(),
-            Some(shortfall) if shortfall > 0.0 => {
-                let spill = if self.destinations.iter().any(|it| excess(it) > shortfall) {
-                    " after spill"
-                } else {
-                    ""
-                };
-                format!("up to {} too much{spill}", show_load(shortfall))
-            }
-            Some(_) if self.destinations.iter().any(|it| excess(it) > 0.0) => {
-                "fits with spill".to_owned()
-            }
-            Some(_) => "fits".to_owned(),
+
+        let is_reduced_by_spill = |remaining: f64| {
+            self.destinations
+                .iter()
+                .any(|destination| destination.excess_before_spill() > remaining)
+        };
+
+        if shortfall > 0.0 {
+            let spill = if is_reduced_by_spill(shortfall) {
+                " after spill"
+            } else {
+                ""
+            };
+            format!("up to {} too much{spill}", show_load(shortfall))
+        } else if is_reduced_by_spill(0.0) {
+            "fits with spill".to_owned()
+        } else {
+            "fits".to_owned()
         }
     }
 
     /// Where the load would go.
     pub fn describe_destinations(&self) -> String {
-        listed(
-            &self
-                .destinations
-                .iter()
-                .map(ToString::to_string)
-                .collect::<Vec<_>>(),
-        )
+        let destinations: Vec<String> = self.destinations.iter().map(ToString::to_string).collect();
+        listed(&destinations)
+    }
+}
+
+impl Destination {
+    /// The worst load minus the capacity; 0 if either is unknown.
+    fn excess_before_spill(&self) -> f64 {
+        match (self.load, self.capacity) {
+            (Some(load), Some(capacity)) => load.high - f64::from(capacity),
+            _ => 0.0,
+        }
     }
 }
 
 impl fmt::Display for Destination {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.load.zip(self.capacity) {
-            Some((load, capacity)) => write!(
+        if let (Some(load), Some(capacity)) = (self.load, self.capacity) {
+            return write!(
                 f,
                 "{} at {} of {capacity}",
                 self.region,
                 load.show(show_load)
-            ),
-            None => write!(
-                f,
-                "{} with {} % of the lost load",
-                self.region,
-                self.share.show(|it| format!("{:.0}", it * 100.0))
-            ),
+            );
         }
+
+        let percent = self
+            .share
+            .show(|fraction| format!("{:.0}", fraction * 100.0));
+        write!(f, "{} with {percent} % of the lost load", self.region)
     }
 }
 
 impl Range {
-    fn show(self, number: fn(f64) -> String) -> String {
-        match (number(self.low), number(self.high)) {
-            (low, high) if low == high => low,
-            (low, high) => format!("{low} to {high}"),
+    /// Formats both ends, or a single number if they look the same.
+    fn show(self, show_number: fn(f64) -> String) -> String {
+        let low = show_number(self.low);
+        let high = show_number(self.high);
+        if low == high {
+            low
+        } else {
+            format!("{low} to {high}")
         }
     }
 }

@@ -6,17 +6,18 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use pointsman_base::{Mono, RegionId};
+use pointsman_check::Reading;
 use pointsman_config::Config;
 use pointsman_policy::{OutageState, SPILL_ROUND};
 use pointsman_routing::spill::{Member, Spill};
 use pointsman_routing::{Setup, Traffic};
 use pointsman_sites::{PeerPools, PoolReport};
 
-use super::balancer::{Balancer, BeforeOutage, Stored};
+use super::balancer::{Balancer, BeforeOutage, CachedLosses, CachedPools, Stored};
 use super::flows::{Departure, Routes};
 use crate::situation::load::Readings;
 
-/// What keeps are decided from.
+/// The state from which keeps are decided.
 #[derive(Clone, Copy)]
 pub(super) struct Inputs<'a> {
     pub setup: &'a Setup,
@@ -29,30 +30,44 @@ pub(super) struct Inputs<'a> {
     pub now: Mono,
 }
 
+impl<'a> Inputs<'a> {
+    fn config(&self) -> &'a Config {
+        &self.setup.config
+    }
+
+    fn fresh_reading(&self, region: RegionId) -> Option<Reading> {
+        self.readings.fresh(self.config(), region, self.now)
+    }
+
+    fn routes(&self) -> Routes<'a> {
+        Routes::new(self.setup, self.traffic, self.now)
+    }
+}
+
 /// A change of the stored state.
 pub(super) struct Rebalanced {
+    /// The keeps before the change.
     pub before: Spill,
-    /// The regions whose load was anticipated.
+    /// The regions that have left, and whose load the others now expect.
     pub gone: Vec<RegionId>,
-    /// The regions whose outage was undone.
+    /// The regions whose outage was forgiven, so that the earlier keeps were restored.
     pub forgiven: Vec<RegionId>,
 }
 
 impl Balancer {
-    /// Follows each step of `Traffic`.
+    /// Updates the keeps after a step of `Traffic`. Returns `None` if the stored state is
+    /// unchanged.
     pub(super) fn step(&mut self, inputs: Inputs<'_>) -> Option<Rebalanced> {
-        let Inputs {
-            setup,
-            traffic,
-            is_blind,
-            now,
-            ..
-        } = inputs;
-        let config = &*setup.config;
-        self.concluded = now;
-        let is_changed = self.losses.0 != traffic.revision();
-        if is_changed {
-            self.losses = (traffic.revision(), OnceLock::new());
+        let Inputs { traffic, now, .. } = inputs;
+        let config = inputs.config();
+        self.concluded_at = now;
+
+        let has_traffic_changed = self.cached_losses.revision != traffic.revision();
+        if has_traffic_changed {
+            self.cached_losses = CachedLosses {
+                revision: traffic.revision(),
+                flows: OnceLock::new(),
+            };
         }
 
         let has_loads = config.regions.values().any(|region| region.load.is_some());
@@ -61,294 +76,351 @@ impl Balancer {
         }
 
         let before = self.stored.clone();
-        self.note_loads(inputs);
-        let mut gone = if is_changed && traffic.spills() {
-            self.departures(config, traffic)
-        } else {
-            Vec::new()
-        };
-        let forgiven = if is_changed {
-            self.undo_forgiven(config, traffic, &mut gone)
-        } else {
-            Vec::new()
-        };
-        let is_due =
-            *self.next_round.get_or_insert(now + SPILL_ROUND) <= now && !self.has_no_rounds;
-        if !is_blind && (is_due || !gone.is_empty() || !forgiven.is_empty()) {
-            // Just after an outage, the loads still show it.
-            if forgiven.is_empty() || !gone.is_empty() {
-                self.control(inputs, &gone);
+        self.record_peak_loads(inputs);
+
+        let mut gone = Vec::new();
+        let mut forgiven = Vec::new();
+        if has_traffic_changed {
+            if traffic.spills() {
+                gone = self.take_departures(config, traffic);
             }
-            self.next_round = Some(now + round_span(inputs));
+            forgiven = self.undo_forgiven(config, traffic, &mut gone);
         }
 
+        self.run_round_if_due(inputs, &gone, &forgiven);
         self.follow_peers(inputs);
-
-        // A forced region keeps its clients, so its keep has no effect.
-        let is_forced = |name: &str| {
-            config
-                .regions
-                .id(name)
-                .and_then(|id| traffic.eligibility_of(id))
-                .is_some_and(|it| it.forced)
-        };
-
-        self.stored
-            .spill
-            .forget(|name| is_forced(name) || !traffic.spills());
+        self.forget_ineffective_keeps(config, traffic);
         for report in &mut self.reports {
             report.keeps = self.stored.spill.part(&report.regions);
         }
 
-        (self.stored != before).then_some(Rebalanced {
+        if self.stored == before {
+            return None;
+        }
+
+        Some(Rebalanced {
             before: before.spill,
             gone,
             forgiven,
         })
     }
 
-    /// Remembers the keeps when regions leave, and returns to them when an outage is forgiven.
-    /// `gone` then also gets the regions that are still away, whose load must be anticipated again.
-    /// Returns the forgiven regions.
+    /// Runs the controller when regions have left or a regular round is due, and schedules the next
+    /// round.
+    fn run_round_if_due(&mut self, inputs: Inputs<'_>, gone: &[RegionId], forgiven: &[RegionId]) {
+        let now = inputs.now;
+        let next_round = *self.next_round.get_or_insert(now + SPILL_ROUND);
+        if inputs.is_blind {
+            return;
+        }
+
+        if !gone.is_empty() {
+            self.anticipate_departures(inputs, gone);
+        } else if !forgiven.is_empty() {
+            // Just after an outage, the loads still show it. Only postpone the next round.
+        } else if next_round <= now && !self.is_simulated {
+            self.correct_keeps(inputs);
+        } else {
+            return;
+        }
+
+        self.next_round = Some(now + round_interval(inputs));
+    }
+
+    /// Forgets the keeps of forced regions, which keep all their clients anyway. If no service
+    /// spills, it forgets all keeps.
+    fn forget_ineffective_keeps(&mut self, config: &Config, traffic: &Traffic) {
+        let is_forced = |name: &str| {
+            config
+                .regions
+                .id(name)
+                .and_then(|id| traffic.eligibility_of(id))
+                .is_some_and(|eligibility| eligibility.forced)
+        };
+        self.stored
+            .spill
+            .forget(|name| is_forced(name) || !traffic.spills());
+    }
+
+    /// Saves the keeps when regions leave, and restores them when an outage is forgiven. Returns
+    /// the forgiven regions.
+    ///
+    /// `gone` has the regions that have just left. The restored keeps account for no departure, so
+    /// `gone` is then replaced by all regions that are still away.
     fn undo_forgiven(
         &mut self,
         config: &Config,
         traffic: &Traffic,
         gone: &mut Vec<RegionId>,
     ) -> Vec<RegionId> {
-        let unchanged = || BeforeOutage {
-            spill: self.stored.spill.clone(),
-            gone: BTreeSet::new(),
-        };
-        let earlier = self.stored.before_outage.take().unwrap_or_else(unchanged);
-        let left = earlier
+        let saved = self
+            .stored
+            .before_outage
+            .take()
+            .unwrap_or_else(|| BeforeOutage {
+                spill: self.stored.spill.clone(),
+                gone: BTreeSet::new(),
+            });
+
+        let mut departed: BTreeSet<RegionId> = saved
             .gone
             .iter()
             .filter_map(|name| config.regions.id(name))
-            .chain(gone.iter().copied());
-        let mut states: BTreeMap<_, _> = left.map(|id| (id, traffic.outage(config, id))).collect();
-        let forgiven: Vec<_> = states
-            .keys()
-            .copied()
-            .filter(|id| states[id] == OutageState::Forgiven)
             .collect();
-        states.retain(|id, _| !forgiven.contains(id));
-        if !forgiven.is_empty() {
-            self.stored.spill.clone_from(&earlier.spill);
-            self.expected.clear();
-            *gone = states
-                .keys()
-                .copied()
-                .filter(|id| !self.answered.contains(*id))
-                .collect();
+        departed.extend(gone.iter().copied());
+
+        let mut forgiven = Vec::new();
+        let mut unforgiven = Vec::new();
+        let mut may_be_forgiven_later = false;
+        for region in departed {
+            let outage = traffic.outage(config, region);
+            if outage == OutageState::Forgiven {
+                forgiven.push(region);
+            } else {
+                unforgiven.push(region);
+                may_be_forgiven_later |= outage == OutageState::Brief;
+            }
         }
 
-        if states.values().any(|state| *state == OutageState::Brief) {
-            let gone = states
-                .keys()
-                .map(|id| config.regions.name(*id).to_string())
-                .collect();
-            self.stored.before_outage = Some(BeforeOutage { gone, ..earlier });
+        if !forgiven.is_empty() {
+            self.stored.spill.clone_from(&saved.spill);
+            self.expected.clear();
+            gone.clone_from(&unforgiven);
+            gone.retain(|region| !self.answered.contains(*region));
+        }
+
+        if may_be_forgiven_later {
+            let names = unforgiven
+                .iter()
+                .map(|id| config.regions.name(*id).to_string());
+            self.stored.before_outage = Some(BeforeOutage {
+                spill: saved.spill,
+                gone: names.collect(),
+            });
         }
 
         forgiven
     }
 
-    /// Copies the keeps of each pool that another site steers.
+    /// Rebuilds this site's reports, and copies the keeps of each pool that another site steers.
     fn follow_peers(&mut self, inputs: Inputs<'_>) {
-        let Inputs {
-            setup,
-            readings,
-            is_blind,
-            peers,
-            now,
-            ..
-        } = inputs;
-        let config = &*setup.config;
-        let earlier = std::mem::take(&mut self.reports);
-        self.sources.clear();
-        let Some(peers) = peers else { return };
-        if is_blind || self.has_no_rounds {
+        let config = inputs.config();
+        let previous_reports = std::mem::take(&mut self.reports);
+        self.steering_sites.clear();
+
+        let Some(peers) = inputs.peers else { return };
+        if inputs.is_blind || self.is_simulated {
             return;
         }
 
         for pool in self.pools(inputs) {
-            let loads = pool
+            let known_loads = pool
                 .iter()
-                .filter(|id| readings.fresh(config, **id, now).is_some())
+                .filter(|id| inputs.fresh_reading(**id).is_some())
                 .count();
             let regions = pool
                 .iter()
                 .map(|id| config.regions.name(*id).to_string())
                 .collect();
-            let report = PoolReport::new(regions, loads, &earlier, peers);
+            let report = PoolReport::new(regions, known_loads, &previous_reports, peers);
+
             if let Some((site, source)) = report.source(&config.site.name, peers) {
                 self.stored.spill.adopt(&report.regions, &source.keeps);
-                self.sources.extend(
-                    report
-                        .regions
-                        .iter()
-                        .map(|region| (region.clone(), site.to_owned())),
-                );
+                for region in &report.regions {
+                    self.steering_sites.insert(region.clone(), site.to_owned());
+                }
             }
 
             self.reports.push(report);
         }
     }
 
-    fn pools(
-        &mut self,
-        Inputs {
-            setup,
-            traffic,
-            now,
-            ..
-        }: Inputs<'_>,
-    ) -> Vec<BTreeSet<RegionId>> {
-        self.pools
-            .take_if(|(layout, _)| *layout != traffic.layout());
-        let find = || {
-            if traffic.spills() {
-                Routes::new(setup, traffic, now).pools()
-            } else {
-                Vec::new()
-            }
-        };
+    /// The groups of regions between which spill can move clients now.
+    fn pools(&mut self, inputs: Inputs<'_>) -> Vec<BTreeSet<RegionId>> {
+        let layout = inputs.traffic.layout();
+        if let Some(cached) = &self.cached_pools
+            && cached.layout == layout
+        {
+            return cached.pools.clone();
+        }
 
-        self.pools
-            .get_or_insert_with(|| (traffic.layout(), find()))
-            .1
-            .clone()
+        let pools = if inputs.traffic.spills() {
+            inputs.routes().pools()
+        } else {
+            Vec::new()
+        };
+        self.cached_pools = Some(CachedPools {
+            layout,
+            pools: pools.clone(),
+        });
+        pools
     }
 
-    fn note_loads(
-        &mut self,
-        Inputs {
-            setup,
-            traffic,
-            readings,
-            now,
-            ..
-        }: Inputs<'_>,
-    ) {
-        let config = &*setup.config;
-        let mut out = Vec::new();
+    /// Records the loads of the working regions, and saves their peaks when a region goes out of
+    /// service.
+    fn record_peak_loads(&mut self, inputs: Inputs<'_>) {
+        let config = inputs.config();
+        let mut out_of_service = Vec::new();
         for (id, name) in config.regions.ids().zip(config.regions.names()) {
-            let Some(eligibility) = traffic.eligibility_of(id) else {
+            let Some(eligibility) = inputs.traffic.eligibility_of(id) else {
                 continue;
             };
             if config.regions[id].load.is_none() {
                 continue;
             }
-
-            // Before its first probe, a region may have failed while no daemon ran.
-            let is_working = eligibility.fit()
-                && (!eligibility.unmeasured || config.regions[id].layers.is_empty());
-            if is_working && let Some(reading) = readings.fresh(config, id, now) {
-                self.peaks.note(name, reading.value, now);
+            if !eligibility.fit() {
+                out_of_service.push(name);
+                continue;
             }
 
-            out.extend((!eligibility.fit()).then_some(name));
+            // Before its first probe, a region may have failed while no daemon ran.
+            let is_known_to_work = !eligibility.unmeasured || config.regions[id].layers.is_empty();
+            if is_known_to_work && let Some(reading) = inputs.fresh_reading(id) {
+                self.peaks.record(name, reading.value, inputs.now);
+            }
         }
 
-        self.stored.before_loss.update(&out, &mut self.peaks, now);
+        self.stored
+            .before_loss
+            .update(&out_of_service, &mut self.peaks, inputs.now);
     }
 
     /// The regions that have left all answers since the last call, because they are no longer fit.
-    fn departures(&mut self, config: &Config, traffic: &Traffic) -> Vec<RegionId> {
-        let before = std::mem::replace(&mut self.answered, traffic.answered(config));
-        let is_unfit = |id: RegionId| traffic.eligibility_of(id).is_some_and(|it| !it.fit());
-        before
+    fn take_departures(&mut self, config: &Config, traffic: &Traffic) -> Vec<RegionId> {
+        let answered_before = std::mem::replace(&mut self.answered, traffic.answered(config));
+        let is_unfit = |region: RegionId| {
+            traffic
+                .eligibility_of(region)
+                .is_some_and(|eligibility| !eligibility.fit())
+        };
+
+        answered_before
             .iter()
-            .filter(|id| !self.answered.contains(*id) && is_unfit(*id))
+            .filter(|region| !self.answered.contains(*region) && is_unfit(*region))
             .collect()
     }
 
-    fn control(&mut self, inputs: Inputs<'_>, gone: &[RegionId]) {
-        let Inputs {
-            setup,
-            traffic,
-            readings,
-            now,
-            ..
-        } = inputs;
-        let config = &*setup.config;
+    /// A regular round: corrects the keeps of each pool by the measured loads.
+    fn correct_keeps(&mut self, inputs: Inputs<'_>) {
         let pools = self.pools(inputs);
-        let mut gains: BTreeMap<RegionId, f64> = BTreeMap::new();
-        let mut expected = std::mem::take(&mut self.expected);
-        expected.retain(|_, _| !gone.is_empty());
-        let at_least = |id: RegionId, load: f64| expected.get(&id).map_or(load, |it| it.max(load));
-        if !gone.is_empty() && !pools.is_empty() {
-            for (from, flows) in Routes::new(setup, traffic, now).flows(gone, Departure::Past) {
-                let load = at_least(
-                    from,
-                    readings.before_loss(config, from, now).unwrap_or_default(),
-                );
-                flows
-                    .iter()
-                    .for_each(|(to, flow)| *gains.entry(*to).or_default() += load * flow.likely);
-            }
-        }
+        self.expected.clear();
+        self.expire_keeps_outside(&pools, inputs);
 
-        let member = |id: &RegionId| {
-            let region = &config.regions[*id];
-            let gain = gains.get(id).copied().unwrap_or_default();
-            Some(Member {
-                name: config.regions.name(*id),
-                capacity: region.capacity?.into(),
-                target: region.load.as_ref()?.target,
-                load: readings
-                    .fresh(config, *id, now)
-                    .map(|reading| at_least(*id, reading.value) + gain),
-            })
+        for pool in &pools {
+            let members = pool_members(pool, inputs, |_, measured| measured);
+            self.stored.spill.correct(&members, inputs.now);
+        }
+    }
+
+    /// Sets the keeps for the load that the remaining regions will get from the regions that have
+    /// just left, before that load can be measured.
+    fn anticipate_departures(&mut self, inputs: Inputs<'_>, gone: &[RegionId]) {
+        let Inputs { readings, now, .. } = inputs;
+        let config = inputs.config();
+        let pools = self.pools(inputs);
+
+        // The load from an earlier departure may not show in the measurements yet.
+        let expected = std::mem::take(&mut self.expected);
+        let at_least_expected = |region: RegionId, measured: f64| {
+            expected
+                .get(&region)
+                .map_or(measured, |expected| expected.max(measured))
         };
 
-        let spill = &mut self.stored.spill;
-        let is_pooled = |id: RegionId| pools.iter().any(|pool| pool.contains(&id));
-        spill.expire(|name| config.regions.id(name).is_some_and(is_pooled), now);
-        for pool in &pools {
-            let members: Vec<Member<'_>> = pool.iter().filter_map(member).collect();
-            if gone.is_empty() {
-                spill.correct(&members, now);
-            } else if pool
-                .iter()
-                .any(|id| gains.get(id).is_some_and(|gain| *gain > 0.0))
-            {
-                let keeps: Vec<f64> = members
-                    .iter()
-                    .map(|it| spill.keep(it.name).fraction())
-                    .collect();
-                spill.anticipate(&members, now);
-                for (member, before) in members.iter().zip(keeps) {
-                    let load = member
-                        .load
-                        .map(|load| load * spill.keep(member.name).fraction() / before);
-                    self.expected
-                        .extend(config.regions.id(member.name).zip(load));
+        let mut gains: BTreeMap<RegionId, f64> = BTreeMap::new();
+        if !pools.is_empty() {
+            for (from, flows) in inputs.routes().flows(gone, Departure::Past) {
+                let measured = readings.before_loss(config, from, now).unwrap_or_default();
+                let load = at_least_expected(from, measured);
+                for (to, flow) in flows {
+                    *gains.entry(to).or_default() += load * flow.likely;
                 }
             }
         }
+        let gain = |region: RegionId| gains.get(&region).copied().unwrap_or_default();
+
+        self.expire_keeps_outside(&pools, inputs);
+        for pool in &pools {
+            if pool.iter().any(|region| gain(*region) > 0.0) {
+                let members = pool_members(pool, inputs, |region, measured| {
+                    at_least_expected(region, measured) + gain(region)
+                });
+                self.anticipate_in_pool(config, &members, now);
+            }
+        }
+    }
+
+    /// Sets the keeps of one pool, and records the load that each member should have with its new
+    /// keep.
+    fn anticipate_in_pool(&mut self, config: &Config, members: &[Member<'_>], now: Mono) {
+        let spill = &mut self.stored.spill;
+        let keeps_before: Vec<f64> = members
+            .iter()
+            .map(|member| spill.keep(member.name).fraction())
+            .collect();
+        spill.anticipate(members, now);
+
+        for (member, keep_before) in members.iter().zip(keeps_before) {
+            if let Some(region) = config.regions.id(member.name)
+                && let Some(load) = member.load
+            {
+                let keep = spill.keep(member.name).fraction();
+                self.expected.insert(region, load * keep / keep_before);
+            }
+        }
+    }
+
+    /// Lets the keeps of regions that are in no pool expire, because they have no effect.
+    fn expire_keeps_outside(&mut self, pools: &[BTreeSet<RegionId>], inputs: Inputs<'_>) {
+        let is_in_pool = |name: &str| {
+            let region = inputs.config().regions.id(name);
+            region.is_some_and(|region| pools.iter().any(|pool| pool.contains(&region)))
+        };
+        self.stored.spill.expire(is_in_pool, inputs.now);
     }
 }
 
-/// A correction must show in the load before the next one is made.
-fn round_span(
-    Inputs {
-        setup,
-        readings,
-        now,
-        ..
-    }: Inputs<'_>,
-) -> Duration {
-    let config = &*setup.config;
+/// The regions of a pool as the controller needs them. `adjust_load` turns a region's measured load
+/// into the load that the controller should assume.
+fn pool_members<'a>(
+    pool: &BTreeSet<RegionId>,
+    inputs: Inputs<'a>,
+    adjust_load: impl Fn(RegionId, f64) -> f64,
+) -> Vec<Member<'a>> {
+    let regions = &inputs.config().regions;
+    let mut members = Vec::new();
+    for &id in pool {
+        if let Some(capacity) = regions[id].capacity
+            && let Some(settings) = &regions[id].load
+        {
+            members.push(Member {
+                name: regions.name(id),
+                capacity: capacity.into(),
+                target: settings.target,
+                load: inputs
+                    .fresh_reading(id)
+                    .map(|reading| adjust_load(id, reading.value)),
+            });
+        }
+    }
+
+    members
+}
+
+/// The time until the next round. A correction must show in the load before the next one is made,
+/// so the interval covers the TTLs of the services that spill and the age of each load.
+fn round_interval(inputs: Inputs<'_>) -> Duration {
+    let config = inputs.config();
     let ttls = config
         .services
         .values()
-        .filter(|it| it.steering.spill)
-        .map(|it| it.ttl.min);
+        .filter(|service| service.steering.spill)
+        .map(|service| service.ttl.min);
     let ages = config
         .regions
         .ids()
-        .filter_map(|id| Some(readings.fresh(config, id, now)?.age));
+        .filter_map(|region| inputs.fresh_reading(region))
+        .map(|reading| reading.age);
+
     ttls.chain(ages).fold(SPILL_ROUND, Duration::max)
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// How steering changes the clients of one region.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct SteeringView {
-    /// The fraction of its clients that it keeps in services that spill.
+    /// The fraction of its clients that the region keeps in services that spill.
     pub keep: f64,
     /// Its load is stale, so `keep` does not follow it.
     pub frozen: bool,
@@ -19,17 +19,31 @@ pub struct SteeringView {
 impl SteeringView {
     /// What steering does to the region; empty if it does nothing.
     pub fn describe(&self) -> Vec<String> {
-        let services =
-            |count: usize| format!("{count} service{}", if count == 1 { "" } else { "s" });
-        let frozen = if self.frozen { " (frozen)" } else { "" };
-        let parts = [
-            (self.keep < 1.0)
-                .then(|| format!("keeps {} of its clients{frozen}", Portion::of(self.keep))),
-            (self.ramps > 0)
-                .then(|| format!("clients return gradually in {}", services(self.ramps))),
-            (self.readmissions > 0)
-                .then(|| format!("re-admitted in {}", services(self.readmissions))),
-        ];
-        parts.into_iter().flatten().collect()
+        let mut effects = Vec::new();
+        if self.keep < 1.0 {
+            let frozen = if self.frozen { " (frozen)" } else { "" };
+            effects.push(format!(
+                "keeps {} of its clients{frozen}",
+                Portion::of(self.keep)
+            ));
+        }
+        if self.ramps > 0 {
+            effects.push(format!(
+                "clients return gradually in {}",
+                count_services(self.ramps)
+            ));
+        }
+        if self.readmissions > 0 {
+            effects.push(format!(
+                "re-admitted in {}",
+                count_services(self.readmissions)
+            ));
+        }
+
+        effects
     }
+}
+
+fn count_services(count: usize) -> String {
+    format!("{count} service{}", if count == 1 { "" } else { "s" })
 }
