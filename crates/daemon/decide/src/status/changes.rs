@@ -1,6 +1,6 @@
 //! Turns changed verdicts and answers into events.
 
-use pointsman_base::{IdSet, Index as _, Now, ServiceId};
+use pointsman_base::{IdSet, Index as _, Mono, Now, ServiceId};
 use pointsman_health_tracker::{HealthChange, HealthTracker};
 use pointsman_policy::UNKNOWN;
 use pointsman_routing::{MovedServices, Setup};
@@ -15,6 +15,7 @@ use crate::zones::publisher::Publisher;
 const ELSEWHERE_MAX: usize = 16;
 
 impl Situation<'_> {
+    /// The event that lists the services whose answers have changed; `None` if there are none.
     #[must_use]
     pub(crate) fn report_answers(
         &self,
@@ -23,7 +24,8 @@ impl Situation<'_> {
         moved: &MovedServices,
         now: Now,
     ) -> Option<Event> {
-        // Each step of a ramp or of spill would otherwise report thousands of services.
+        // Changed portions and pool addresses alone are not reported. Each step of a ramp or of
+        // spill would otherwise report thousands of services.
         let mut services: IdSet<ServiceId> = moved
             .answers
             .iter()
@@ -34,66 +36,81 @@ impl Situation<'_> {
             return None;
         }
 
-        let config = &self.setup.config;
-        let services = services.iter().map(|id| {
-            let audience = &self.setup.audiences[id.position()];
-            let (rule, _) = self
-                .traffic
-                .explain(config, self.health_tracker, id, audience, UNKNOWN, now.mono)
-                .unwrap_or_default();
-            let choice = self.traffic.choice(id);
-            ServiceAnswer {
-                service: config.services.name(id).to_string(),
-                regions: view::answers(config, choice, UNKNOWN),
-                elsewhere: view::elsewhere(config, choice, UNKNOWN)
-                    .into_iter()
-                    .take(ELSEWHERE_MAX)
-                    .map(|elsewhere| elsewhere.answers)
-                    .collect(),
-                rule,
-                ttl: aliases.answer_ttl(self.setup, self.traffic, id),
-                only_ttl: !moved.picks.contains(id),
-            }
-        });
+        let services = services
+            .iter()
+            .map(|id| self.service_answer(id, aliases, moved, now.mono))
+            .collect();
         Some(Event::Answers {
             table: publisher.generation,
-            services: services.collect(),
+            services,
         })
+    }
+
+    fn service_answer(
+        &self,
+        id: ServiceId,
+        aliases: &Aliases,
+        moved: &MovedServices,
+        now: Mono,
+    ) -> ServiceAnswer {
+        let config = &self.setup.config;
+        let audience = &self.setup.audiences[id.position()];
+        let (rule, _) = self
+            .traffic
+            .explain(config, self.health_tracker, id, audience, UNKNOWN, now)
+            .unwrap_or_default();
+
+        let choice = self.traffic.choice(id);
+        let elsewhere = view::elsewhere(config, choice, UNKNOWN)
+            .into_iter()
+            .take(ELSEWHERE_MAX)
+            .map(|elsewhere| elsewhere.answers)
+            .collect();
+
+        ServiceAnswer {
+            service: config.services.name(id).to_string(),
+            regions: view::answers(config, choice, UNKNOWN),
+            elsewhere,
+            rule,
+            ttl: aliases.answer_ttl(self.setup, self.traffic, id),
+            only_ttl: !moved.picks.contains(id),
+        }
     }
 }
 
+/// The events for changed verdicts of checks, and changed standings of groups.
 #[must_use]
 pub(crate) fn report_changes(
     setup: &Setup,
     health_tracker: &HealthTracker,
     changes: impl IntoIterator<Item = HealthChange>,
 ) -> Vec<Event> {
-    let mut events = Vec::new();
     let config = &setup.config;
+    let mut events = Vec::new();
     for change in changes {
-        events.push(match change {
-            // The pool reports its addresses together.
-            HealthChange::Verdict { check, .. } if config.checks[check].pool.is_some() => continue,
-            HealthChange::Verdict { check, from, to } => Event::Verdict {
+        match change {
+            // A pool reports the verdicts of its addresses together, in an event of its own.
+            HealthChange::Verdict { check, .. } if config.checks[check].pool.is_some() => {}
+            HealthChange::Verdict { check, from, to } => events.push(Event::Verdict {
                 check: config.checks.name(check).to_string(),
                 from,
                 to,
                 reason: health_tracker.checks[check].reason().to_owned(),
-            },
+            }),
             HealthChange::Standing { group, from, to } => {
-                let judgement = health_tracker.groups[group]
-                    .judgement
-                    .as_ref()
-                    .map(|(judgement, _)| judgement);
-                Event::Standing {
+                let reason = match &health_tracker.groups[group].judgement {
+                    Some((judgement, _)) => judgement.reason.clone(),
+                    None => String::new(),
+                };
+                events.push(Event::Standing {
                     group: config.groups.name(group).to_string(),
                     from,
                     to,
-                    reason: judgement.map_or(String::new(), |judgement| judgement.reason.clone()),
+                    reason,
                     evidence: health_tracker.evidence(config, group).unwrap_or_default(),
-                }
+                });
             }
-        });
+        }
     }
 
     events

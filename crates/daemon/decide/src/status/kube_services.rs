@@ -17,7 +17,7 @@ impl ReportedFacts {
         self.declared = Some(view);
     }
 
-    /// `None` unless clusters are watched.
+    /// The state of the Kubernetes objects and their watches; `None` unless clusters are watched.
     pub fn declared_view(&self, setup: &Setup) -> Option<&DeclaredView> {
         if setup.config.global_services.is_some() {
             self.declared.as_ref()
@@ -28,137 +28,159 @@ impl ReportedFacts {
 }
 
 impl Situation<'_> {
-    /// Where the names of objects point, by service.
+    /// The regions that each Kubernetes object's service answers and why, by the service's name.
     pub fn pointing(&self, aliases: &Aliases) -> HashMap<String, Pointing> {
-        let config = &self.setup.config;
-        let of_files = self.setup.file_config().services.len();
-        let name = |region: RegionId| config.regions.name(region).to_string();
-        let served = config.services.iter().skip(of_files).map(|(id, service)| {
-            let choice = self.traffic.choice(id);
+        let services = &self.setup.config.services;
+        let mut pointing = HashMap::new();
 
-            // With the addresses that the names of load balancers have.
-            let filled = choice.map_or(service, |_| {
-                aliases.given(self.setup, self.traffic, id).service
-            });
-            let offer = |region: RegionId| Offer::of(filled, region);
-            let has_address = |region: &RegionId| offer(*region) != Offer::Nothing;
-            let chosen = Pick::All(choice.map(Choice::regions).unwrap_or_default());
-            let answered = chosen
-                .answerable(service.regions.iter().copied(), &offer)
-                .regions();
-            let blockers = service.regions.iter().filter_map(|region| {
-                Some(format!(
-                    "{}: {}",
-                    name(*region),
-                    self.blocker(id, *region, has_address(region))?
-                ))
-            });
-            let dial = self
-                .traffic
-                .dial(id)
-                .map(|_| "an operator has set a dial".to_owned());
-            let is_unlocated = service.policy.asks_where() && config.geo.files().next().is_none();
-            let geo = is_unlocated.then(|| {
-                "Pointsman has no `geo` data, so all clients are treated alike".to_owned()
-            });
-            let why = dial
-                .into_iter()
-                .chain(blockers)
-                .chain(geo)
-                .collect::<Vec<_>>()
-                .join("; ");
-            let why = if why.is_empty() {
-                "all regions are available".to_owned()
-            } else {
-                why
+        // The services of objects come after those of the files.
+        for id in services.ids().skip(self.setup.file_config().services.len()) {
+            pointing.insert(
+                services.name(id).to_string(),
+                self.service_pointing(id, aliases),
+            );
+        }
+
+        for (key, why) in self.setup.declared.unbuilt.iter() {
+            let not_served = Pointing {
+                regions: Vec::new(),
+                why: format!("not served: {why}"),
             };
-            let regions = answered.into_iter().map(name).collect();
-            (
-                config.services.name(id).to_string(),
-                Pointing { regions, why },
-            )
-        });
-        let unbuilt = self.setup.declared.unbuilt.iter().map(|(key, why)| {
-            (
-                key.service().to_owned(),
-                Pointing {
-                    regions: Vec::new(),
-                    why: format!("not served: {why}"),
-                },
-            )
-        });
-        served.chain(unbuilt).collect()
+            pointing.insert(key.service().to_owned(), not_served);
+        }
+
+        pointing
+    }
+
+    fn service_pointing(&self, id: ServiceId, aliases: &Aliases) -> Pointing {
+        let config = &self.setup.config;
+        let service = &config.services[id];
+        let choice = self.traffic.choice(id);
+
+        // The service with the addresses to which the names of its load balancers resolve.
+        let resolved = match choice {
+            Some(_) => aliases.given(self.setup, self.traffic, id).service,
+            None => service,
+        };
+        let offer = |region: RegionId| Offer::of(resolved, region);
+
+        let chosen = Pick::All(choice.map(Choice::regions).unwrap_or_default());
+        let regions = chosen
+            .answerable(service.regions.iter().copied(), &offer)
+            .regions()
+            .into_iter()
+            .map(|region| config.regions.name(region).to_string())
+            .collect();
+
+        let mut reasons = Vec::new();
+        if self.traffic.dial(id).is_some() {
+            reasons.push("an operator has set a dial".to_owned());
+        }
+        for &region in &service.regions {
+            let has_address = offer(region) != Offer::Nothing;
+            if let Some(blocker) = self.region_blocker(id, region, has_address) {
+                reasons.push(format!("{}: {blocker}", config.regions.name(region)));
+            }
+        }
+        if service.policy.asks_where() && config.geo.files().next().is_none() {
+            reasons
+                .push("Pointsman has no `geo` data, so all clients are treated alike".to_owned());
+        }
+
+        let why = if reasons.is_empty() {
+            "all regions are available".to_owned()
+        } else {
+            reasons.join("; ")
+        };
+        Pointing { regions, why }
     }
 
     /// What keeps a region out of a service. The text stays the same as long as the cause does.
-    fn blocker(&self, service: ServiceId, region: RegionId, has_address: bool) -> Option<String> {
+    fn region_blocker(
+        &self,
+        service: ServiceId,
+        region: RegionId,
+        has_address: bool,
+    ) -> Option<String> {
         let place = self.traffic.place_of(service, region)?;
-        let health = self
-            .traffic
-            .eligibility_of(region)?
-            .known
-            .filter(|health| health.is_bad());
-        let is_out = self.traffic.out_of(service).any(|out| out == region);
+        let region_health = self.traffic.eligibility_of(region)?.known;
 
-        // Each start and each interrupted watch would otherwise change the status of all objects.
-        let counts = |it: &Shortcoming| is_out || !matches!(it, Shortcoming::Remembered(_));
-        Some(
-            match (
-                health,
-                self.traffic.shortcoming(service, region).filter(counts),
-            ) {
-                _ if place.quarantined => "quarantined".to_owned(),
-                _ if place.drained => "drained".to_owned(),
-                (Some(health), _) => format!("region health is {health}"),
-                (None, Some(shortcoming)) => shortcoming.describe(),
-                _ if !place.fit() || !has_address => {
-                    "its load balancer's name has no address".to_owned()
-                }
-                _ if is_out => "waits for failback".to_owned(),
-                _ => return None,
-            },
-        )
+        if place.quarantined {
+            return Some("quarantined".to_owned());
+        }
+        if place.drained {
+            return Some("drained".to_owned());
+        }
+        if let Some(health) = region_health
+            && health.is_bad()
+        {
+            return Some(format!("region health is {health}"));
+        }
+
+        // Readiness that is only remembered is mentioned only for a withdrawn region. Each start
+        // and each interrupted watch would otherwise change the status of all objects.
+        let is_withdrawn = self
+            .traffic
+            .out_of(service)
+            .any(|withdrawn| withdrawn == region);
+        if let Some(shortcoming) = self.traffic.shortcoming(service, region)
+            && (is_withdrawn || !matches!(shortcoming, Shortcoming::Remembered(_)))
+        {
+            return Some(shortcoming.describe());
+        }
+
+        if !place.fit() || !has_address {
+            return Some("its load balancer's name has no address".to_owned());
+        }
+
+        is_withdrawn.then(|| "waits for failback".to_owned())
     }
 }
 
+/// The setup with the newest Kubernetes objects, provided that they compile to the same services as
+/// the objects that it has.
 pub(crate) fn setup_to_resume(setup: &Arc<Setup>, objects: &Arc<AcceptedObjects>) -> Arc<Setup> {
     let mut setup = Arc::clone(setup);
     if !objects.is_empty() && objects.compiles_like(&setup.declared.ledger) {
         Arc::make_mut(&mut setup).declared.ledger = Arc::clone(objects);
     }
+
     setup
 }
 
+/// Passes to `traffic` the regions in which the service of a Kubernetes object is ready only by
+/// memory, is not ready, or has no address. If several of these apply, the last one counts.
 pub(crate) fn apply_readiness(
     setup: &Setup,
     traffic: &mut Traffic,
     objects: &Arc<AcceptedObjects>,
 ) {
     let config = &setup.config;
-    let of_files = setup.file_config().services.len();
+    let file_service_count = setup.file_config().services.len();
+    let mut shortcomings = Shortcomings::new();
+
     let remembered = objects
         .remembered()
-        .map(|(id, at, why)| (id, at, Shortcoming::Remembered(why)));
+        .map(|(service, region, why)| (service, region, Shortcoming::Remembered(why)));
     let unready = objects
         .unready()
-        .map(|(id, at, why)| (id, at, Shortcoming::Unready(why)));
-    let found = remembered
-        .chain(unready)
-        .filter_map(|(service, region, shortcoming)| {
-            let id = config
-                .services
-                .id(service)
-                .filter(|id| id.0 as usize >= of_files)?;
-            Some(((id, config.regions.id(region)?), shortcoming))
-        });
-    let mut found: Shortcomings = found.collect();
-    for (id, service) in config.services.iter().skip(of_files) {
-        let empty = service
-            .answers
-            .keys()
-            .filter(|region| !has_records(service, **region));
-        found.extend(empty.map(|region| ((id, *region), Shortcoming::NoAddress)));
+        .map(|(service, region, why)| (service, region, Shortcoming::Unready(why)));
+    for (service, region, shortcoming) in remembered.chain(unready) {
+        if let Some(service) = config.services.id(service)
+            && service.0 as usize >= file_service_count
+            && let Some(region) = config.regions.id(region)
+        {
+            shortcomings.insert((service, region), shortcoming);
+        }
     }
 
-    traffic.set_shortcomings(found);
+    for (id, service) in config.services.iter().skip(file_service_count) {
+        for &region in service.answers.keys() {
+            if !has_records(service, region) {
+                shortcomings.insert((id, region), Shortcoming::NoAddress);
+            }
+        }
+    }
+
+    traffic.set_shortcomings(shortcomings);
 }

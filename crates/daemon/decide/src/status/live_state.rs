@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{Health, Timestamp, Token};
 use pointsman_check::Verdict;
-use pointsman_cluster::{Facts, NodeView};
+use pointsman_cluster::{DatabaseFacts, Facts, NodeView};
 use pointsman_health_tracker::place_name;
-use pointsman_region::Known;
 use pointsman_routing::{ServiceMemory, TrafficConditions};
 use pointsman_store_protocol::StateKey;
 use serde::{Deserialize, Serialize};
@@ -35,7 +34,7 @@ pub struct LiveState {
     pub state: BTreeMap<String, Value>,
     /// The checks that do not pass, with the reason.
     pub checks: BTreeMap<String, (Verdict, String)>,
-    /// Those of them that fail only by the application's reply.
+    /// Those of `checks` that fail only because the application replies with an error.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub replying: BTreeSet<String>,
     /// The progress of waits, ramps and floors; `None` from an earlier release.
@@ -84,15 +83,10 @@ pub enum MemberState {
 }
 
 impl MemberState {
-    /// What a probe has found.
+    /// The state of a member, from the result of its probe.
     pub fn of(view: &NodeView) -> Self {
         match view {
-            NodeView::Answered(Facts::Database(facts)) => match (facts.standby, facts.fenced) {
-                (true, _) if facts.streaming => Self::Follows,
-                (true, _) => Self::Detached,
-                (false, true) => Self::Fenced,
-                (false, false) => Self::Leads,
-            },
+            NodeView::Answered(Facts::Database(facts)) => Self::of_database_server(facts),
             NodeView::Answered(Facts::Raft(facts)) if facts.leads() => Self::Leads,
             NodeView::Answered(Facts::Patroni(facts)) if facts.primary => Self::Leads,
             NodeView::Answered(Facts::Redis(facts)) if facts.master => Self::Leads,
@@ -104,27 +98,43 @@ impl MemberState {
             }
         }
     }
+
+    fn of_database_server(server: &DatabaseFacts) -> Self {
+        if server.standby && server.streaming {
+            Self::Follows
+        } else if server.standby {
+            Self::Detached
+        } else if server.fenced {
+            Self::Fenced
+        } else {
+            Self::Leads
+        }
+    }
 }
 
+/// Values by the keys of the embedded store.
+type StoredState = BTreeMap<String, Value>;
+
 impl Situation<'_> {
+    /// The state from which `diff` and `what-if --live` choose the regions of services.
     pub(crate) fn conditions(&self, assignments: &Assignments) -> TrafficConditions {
-        let assignments = self.home_conditions(assignments).assignments;
         TrafficConditions {
-            assignments,
+            assignments: self.home_conditions(assignments).assignments,
             ..self
                 .traffic
                 .conditions(&self.setup.config, self.health_tracker)
         }
     }
 
-    /// Only [`TrafficConditions::assignments`]. The rest takes long to collect.
+    /// Like [`Self::conditions`], but only with [`TrafficConditions::assignments`]. The rest takes
+    /// long to collect.
     pub(crate) fn home_conditions(&self, assignments: &Assignments) -> TrafficConditions {
-        let assignments = self
-            .traffic
-            .stepped()
-            .map(|now| assignments.conditions(*self, now));
+        let Some(now) = self.traffic.stepped() else {
+            return TrafficConditions::default();
+        };
+
         TrafficConditions {
-            assignments: assignments.unwrap_or_default(),
+            assignments: assignments.conditions(*self, now),
             ..TrafficConditions::default()
         }
     }
@@ -135,76 +145,97 @@ impl Situation<'_> {
         assignments: &Assignments,
         balancer: &Balancer,
     ) -> BTreeMap<String, Value> {
-        let config = &self.setup.config;
-        let mut state: BTreeMap<String, Value> =
-            self.writers.state().chain(assignments.state()).collect();
-        let mut put = |key: StateKey<'_>, value: Value| drop(state.insert(key.to_string(), value));
-        for id in config.regions.ids() {
-            let name = config.regions.name(id);
+        let mut state: StoredState = self.writers.state().chain(assignments.state()).collect();
+        self.add_order_state(&mut state);
+        self.add_health_state(&mut state);
+        self.add_service_state(&mut state);
+        if let Some(spill) = balancer.state() {
+            put(&mut state, StateKey::Other(crate::steering::KEY), spill);
+        }
+
+        state
+    }
+
+    /// Adds the overrides of regions, the drains of parts, and the order that switches automation
+    /// off.
+    fn add_order_state(&self, state: &mut StoredState) {
+        let regions = &self.setup.config.regions;
+        for id in regions.ids() {
             if let Some(order) = self.traffic.override_of(id) {
-                put(StateKey::Override(name), json!(order));
+                put(state, StateKey::Override(regions.name(id)), json!(order));
             }
         }
 
-        let regions = self
-            .health_tracker
-            .regions
-            .iter()
-            .filter_map(|(id, it)| Some((config.regions.name(id).to_string(), it.known()?)));
-        for (key, known) in regions.chain(self.health_tracker.scopes.known(config)) {
-            // The journal is not copied, so a stored loss would start its workflows a second time.
-            let found = Known {
-                generation: 0,
-                episode: None,
-                armed: false,
-                ..known.clone()
-            };
+        for (target, order) in self.traffic.drains().iter() {
+            put(state, StateKey::Drain(target.as_str()), json!(order));
+        }
+
+        if let Some(off) = self.off {
+            put(state, StateKey::Automation, json!(off));
+        }
+    }
+
+    /// Adds the health of regions, scopes, services' own checks and pools.
+    fn add_health_state(&self, state: &mut StoredState) {
+        let config = &self.setup.config;
+        let health = self.health_tracker;
+
+        let regions = health.regions.iter().filter_map(|(id, region)| {
+            Some((config.regions.name(id).to_string(), region.known()?))
+        });
+        for (key, known) in regions.chain(health.scopes.known(config)) {
+            let mut known = known.clone();
+
+            // The journal is not copied, so the simulation does not know which workflows have run
+            // for a loss. The loss must not look like a flip, or they would start a second time.
+            if !known.health.serves() {
+                known.generation = 0;
+                known.episode = None;
+                known.armed = false;
+            }
+            put(state, StateKey::Region(&key), json!(known));
+        }
+
+        for (&(service, region), place) in &health.places {
+            if let Some(known) = place.known() {
+                let name = place_name(config, service, region);
+                put(state, StateKey::Place(&name), json!(known));
+            }
+        }
+
+        for (id, pool) in config.pools.iter() {
+            let verdicts = health.pool_verdicts(pool);
             put(
-                StateKey::Region(&key),
-                json!(if known.health.serves() { known } else { &found }),
+                state,
+                StateKey::Pool(config.pools.name(id)),
+                json!(verdicts),
             );
         }
+    }
 
-        for (&(service, region), place) in &self.health_tracker.places {
-            if let Some(known) = place.known() {
-                put(
-                    StateKey::Place(&place_name(config, service, region)),
-                    json!(known),
-                );
-            }
-        }
-
+    /// Adds the stored state of each service that has any, such as its dial.
+    fn add_service_state(&self, state: &mut StoredState) {
+        let config = &self.setup.config;
         for id in config.services.ids() {
             let mut memory = self.traffic.memory(config, id);
 
             // A simulation counts its tokens from the beginning, and its workflows must be able to
             // replace the dial.
-            memory
-                .dial
-                .iter_mut()
-                .for_each(|dial| dial.token = Token::default());
+            if let Some(dial) = &mut memory.dial {
+                dial.token = Token::default();
+            }
+
             if memory != ServiceMemory::default() {
-                put(StateKey::Service(config.services.name(id)), json!(memory));
+                put(
+                    state,
+                    StateKey::Service(config.services.name(id)),
+                    json!(memory),
+                );
             }
         }
-
-        self.traffic
-            .drains()
-            .iter()
-            .for_each(|(target, order)| put(StateKey::Drain(target.as_str()), json!(order)));
-        config.pools.iter().for_each(|(id, it)| {
-            put(
-                StateKey::Pool(config.pools.name(id)),
-                json!(self.health_tracker.pool_verdicts(it)),
-            );
-        });
-        if let Some(balance) = balancer.state() {
-            put(StateKey::Other(crate::steering::KEY), balance);
-        }
-        if let Some(off) = self.off {
-            put(StateKey::Automation, json!(off));
-        }
-
-        state
     }
+}
+
+fn put(state: &mut StoredState, key: StateKey<'_>, value: Value) {
+    state.insert(key.to_string(), value);
 }

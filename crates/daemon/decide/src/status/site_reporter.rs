@@ -1,8 +1,8 @@
-//! Collects what this site tells the others about itself.
+//! Collects what this site reports about itself to the other sites.
 
 use std::collections::BTreeMap;
 
-use pointsman_base::{Health, Mono, Now, RegionId};
+use pointsman_base::{Health, Mono, Now, RegionId, ServiceId};
 use pointsman_cluster::Standing;
 use pointsman_policy::UNKNOWN;
 use pointsman_routing::trigger::TriggerState;
@@ -17,7 +17,7 @@ use crate::triggers::Triggers;
 use crate::zones::publisher::Publisher;
 use crate::{Situation, view};
 
-/// What a site tells the others about.
+/// The parts of the daemon from which a site's report is made.
 pub(crate) struct SiteReporter<'a> {
     pub(crate) situation: Situation<'a>,
     pub(crate) anycast: &'a Anycast,
@@ -28,43 +28,44 @@ pub(crate) struct SiteReporter<'a> {
 }
 
 impl SiteReporter<'_> {
-    fn facts(&self, sites: &Sites) -> LocalFacts {
-        let config = &self.situation.setup.config;
-        let regions = config.regions.ids().filter_map(|region| {
-            let state = &self.situation.health_tracker.regions[region];
-            let is_sure = state.measured()
-                && state.unknown_since().is_none()
-                && !self.situation.health_tracker.wavers(config, None, region);
-            Some((
-                config.regions.name(region).to_string(),
-                Sighting::new(
-                    state.known()?,
-                    is_sure,
-                    self.situation.lacked_writers(region),
-                ),
-            ))
-        });
-        let regions = regions.collect();
-        let answers = config.services.ids().take(LISTED_MAX).map(|service| {
-            let answers = view::answers(config, self.situation.traffic.choice(service), UNKNOWN);
-            let regions: Vec<&str> = answers.iter().map(|(region, _)| region.as_str()).collect();
-            (config.services.name(service).to_string(), regions.join("+"))
-        });
+    fn local_facts(&self, sites: &Sites) -> LocalFacts {
+        let Situation {
+            setup,
+            health_tracker,
+            engine,
+            storage,
+            ..
+        } = self.situation;
+        let config = &setup.config;
+
+        let regions = config
+            .regions
+            .ids()
+            .filter_map(|id| Some((config.regions.name(id).to_string(), self.sighting(id)?)))
+            .collect();
+        let answers = config
+            .services
+            .ids()
+            .take(LISTED_MAX)
+            .map(|id| {
+                (
+                    config.services.name(id).to_string(),
+                    self.answered_regions(id),
+                )
+            })
+            .collect();
+        let blind = health_tracker.self_check.blind();
+
         LocalFacts {
             table: self.publisher.generation,
             serving: self.anycast.is_serving,
-            blind: self
-                .situation
-                .health_tracker
-                .self_check
-                .blind()
-                .map(|blind| blind.description.clone()),
-            scopes: ScopeSightings::of(config, self.situation.health_tracker, &regions),
+            blind: blind.map(|blind| blind.description.clone()),
+            scopes: ScopeSightings::of(config, health_tracker, &regions),
             regions,
             databases: self.oversight.reported_roles(),
-            first_passes: self.situation.health_tracker.first_passes(),
+            first_passes: health_tracker.first_passes(),
             misses_target: self.misses_target(),
-            answers: answers.collect(),
+            answers,
             triggers: if sites.leads() {
                 self.trigger_report()
             } else {
@@ -75,55 +76,91 @@ impl SiteReporter<'_> {
             } else {
                 Vec::new()
             },
-            access_digest: self.situation.storage.revocations().digest(),
+            access_digest: storage.revocations().digest(),
             anycast: self.anycast.current.cause,
-            waiting: self
-                .triggers
-                .waiting_triggers(self.situation.setup, self.situation.engine)
-                .collect(),
+            waiting: self.triggers.waiting_triggers(setup, engine).collect(),
             stalled: self
                 .triggers
-                .stalled_triggers(self.situation.setup)
+                .stalled_triggers(setup)
                 .take(LISTED_MAX)
                 .collect(),
             spill: self.balancer.reports().to_vec(),
-            is_successor: self.situation.storage.is_held(),
+            is_successor: storage.is_held(),
             is_stopping: self.anycast.process.is_stopping,
         }
+    }
+
+    /// How this site sees a region; `None` while its health has never been known.
+    fn sighting(&self, region: RegionId) -> Option<Sighting> {
+        let Situation {
+            setup,
+            health_tracker,
+            ..
+        } = self.situation;
+        let state = &health_tracker.regions[region];
+        let known = state.known()?;
+
+        let is_sure = state.measured()
+            && state.unknown_since().is_none()
+            && !health_tracker.wavers(&setup.config, None, region);
+        Some(Sighting::new(
+            known,
+            is_sure,
+            self.situation.lacked_writers(region),
+        ))
+    }
+
+    /// The regions that a service answers to clients of unknown location, such as `eu+us`.
+    fn answered_regions(&self, service: ServiceId) -> String {
+        let choice = self.situation.traffic.choice(service);
+        let answers = view::answers(&self.situation.setup.config, choice, UNKNOWN);
+        let regions: Vec<&str> = answers.iter().map(|(region, _)| region.as_str()).collect();
+        regions.join("+")
     }
 
     /// Whether another site reaches a region that a failover or a fence needs, and this one does
     /// not.
     fn misses_target(&self) -> bool {
         let Situation { setup, engine, .. } = self.situation;
-        let regions = &setup.config.regions;
-        let is_missed = |region: &RegionId| {
-            // During a move the sites see its steps at different moments, and that must not replace
-            // the leader.
-            let is_dark = engine.is_empty() && self.is_out_of_sight(*region);
-            self.oversight.misses_database_in(regions.name(*region))
-                || (is_dark
-                    && self
-                        .situation
-                        .agreement()
-                        .consensus(*region)
-                        .is_some_and(|it| it.health.serves()))
-        };
+        let config = &setup.config;
+        let missed: Vec<RegionId> = config
+            .regions
+            .ids()
+            .filter(|region| self.misses_region(*region))
+            .collect();
+        if missed.is_empty() {
+            return false;
+        }
+        if self.oversight.misses_needed_server(engine) {
+            return true;
+        }
 
-        let missed: Vec<RegionId> = regions.ids().filter(is_missed).collect();
         let misses_writer = |cluster| {
             self.oversight
-                .misses_writer_of(setup.config.clusters.name(cluster))
+                .misses_writer_of(config.clusters.name(cluster))
         };
-        !missed.is_empty()
-            && (self.oversight.misses_needed_server(engine)
-                || self
-                    .triggers
-                    .targets(self.situation)
-                    .any(|(workflow, target)| {
-                        missed.contains(&target)
-                            || workflow.clusters().into_iter().any(misses_writer)
-                    }))
+        self.triggers
+            .targets(self.situation)
+            .any(|(workflow, target)| {
+                missed.contains(&target) || workflow.clusters().into_iter().any(misses_writer)
+            })
+    }
+
+    /// Whether other sites reach a region, or a database in it, and this site does not.
+    fn misses_region(&self, region: RegionId) -> bool {
+        let name = self.situation.setup.config.regions.name(region);
+        if self.oversight.misses_database_in(name) {
+            return true;
+        }
+
+        // During a move, the sites see its steps at different moments. That must not replace the
+        // leader, so the health of regions counts only while the engine is idle.
+        if !self.situation.engine.is_empty() || !self.is_out_of_sight(region) {
+            return false;
+        }
+
+        let consensus = self.situation.agreement().consensus(region);
+        consensus.is_some_and(|consensus| consensus.health.serves())
     }
 
     /// Whether this site cannot reach or measure a region. An election does not count: every site
@@ -133,76 +170,86 @@ impl SiteReporter<'_> {
         let health_tracker = self.situation.health_tracker;
         match health_tracker.regions[region].health() {
             Health::Unknown => {
-                let judgements = health_tracker
+                let is_electing = health_tracker
                     .groups
                     .values()
-                    .filter_map(|group| group.judgement.as_ref());
-                let mut standings = judgements.filter_map(|(it, _)| it.regions.get(&region));
-                !standings.any(|(standing, _)| *standing == Standing::Electing)
+                    .filter_map(|group| group.judgement.as_ref())
+                    .filter_map(|(judgement, _)| judgement.regions.get(&region))
+                    .any(|(standing, _)| *standing == Standing::Electing);
+                !is_electing
             }
             health => health == Health::Unreachable,
         }
     }
 
-    /// What this site says about itself; `None` if the sites share no store.
+    /// This site's report for the other sites; `None` if the sites share no store.
     pub(crate) fn report(&self) -> Option<SiteReport> {
         let sites = self.situation.sites?;
-        Some(sites.report(&self.situation.setup.config, self.facts(sites)))
+        Some(sites.report(&self.situation.setup.config, self.local_facts(sites)))
     }
 
     /// The report, and whether this site should hold the key `leader`.
     pub(crate) fn candidacy(&self, now: Now) -> Option<(SiteReport, bool)> {
         let sites = self.situation.sites?;
         let config = &self.situation.setup.config;
-        let facts = self.facts(sites);
+        let facts = self.local_facts(sites);
+
         let is_running = || self.situation.engine.is_working(now);
-        let stands = sites.wants_to_lead(config, &facts, is_running, now.mono);
-        Some((sites.report(config, facts), stands))
+        let wants_to_lead = sites.wants_to_lead(config, &facts, is_running, now.mono);
+        Some((sites.report(config, facts), wants_to_lead))
     }
 
     /// Whether this site is fit to lead.
     pub(crate) fn is_eligible(&self) -> bool {
         self.situation.sites.is_some_and(|sites| {
-            sites.is_eligible(&self.situation.setup.config, &self.facts(sites))
+            sites.is_eligible(&self.situation.setup.config, &self.local_facts(sites))
         })
     }
 
+    /// All sites as `status` shows them; empty if the sites share no store.
     pub(crate) fn site_views(&self) -> Vec<SiteView> {
-        let Some((sites, report)) = self.situation.sites.zip(self.report()) else {
+        let (Some(sites), Some(report)) = (self.situation.sites, self.report()) else {
             return Vec::new();
         };
         sites.views(&self.situation.setup.config, &report)
     }
 
-    /// The workflows that wait, with what they wait for, or that have run.
+    /// The state and description of the triggers of each workflow that waits or has run, by the
+    /// workflow's name.
     fn trigger_report(&self) -> BTreeMap<String, (String, String)> {
         let workflows = self.situation.setup.workflows.iter().enumerate();
-        let busy = workflows.filter(|(position, workflow)| {
+        workflows
+            .filter(|(position, workflow)| self.has_active_trigger(*position, &workflow.name))
+            .take(LISTED_MAX)
+            .map(|(position, workflow)| (workflow.name.clone(), self.describe_triggers(position)))
+            .collect()
+    }
+
+    fn has_active_trigger(&self, position: usize, workflow: &str) -> bool {
+        let watches = self.triggers.watches_of(position);
+        watches
+            .iter()
+            .any(|watch| watch.state != TriggerState::Idle)
+            || self.triggers.has_active_return(workflow)
+            || self.triggers.has_yet_to_follow(position)
+    }
+
+    /// The state and description of a workflow's triggers, as the report carries them.
+    fn describe_triggers(&self, position: usize) -> (String, String) {
+        let (state, mut description) =
             self.triggers
-                .watches_of(*position)
-                .iter()
-                .any(|watch| watch.state != TriggerState::Idle)
-                || self.triggers.has_active_return(&workflow.name)
-                || self.triggers.has_yet_to_follow(*position)
-        });
-        let each = busy.take(LISTED_MAX);
-        each.map(|(position, workflow)| {
-            let (state, description) =
-                self.triggers
-                    .describe_own_triggers(self.situation, position, Mono::default());
+                .describe_own_triggers(self.situation, position, Mono::default());
 
-            // The time that is left would make each report a new one.
-            let description = if state == "holding"
-                && !self.triggers.watches_of(position).is_empty()
-                && !self.triggers.has_yet_to_follow(position)
-            {
-                "the workflow starts when its hold-down and its dependencies are over".to_owned()
-            } else {
-                description
-            };
+        // The usual description of a hold-down has the remaining time, so every report would differ
+        // from the one before.
+        if state == "holding"
+            && !self.triggers.watches_of(position).is_empty()
+            && !self.triggers.has_yet_to_follow(position)
+        {
+            description =
+                "the workflow starts when its hold-down and its dependencies are over".to_owned();
+        }
 
-            (workflow.name.clone(), (state, description))
-        })
-        .collect()
+        (state, description)
     }
 }

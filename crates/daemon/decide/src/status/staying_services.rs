@@ -12,48 +12,74 @@ const LISTED_MAX: usize = 20;
 
 impl Assignments {
     /// The first services that do not follow their policy.
-    pub fn views(&self, view: Situation<'_>, now: Now) -> Vec<StayingService> {
-        let config = &*view.setup.config;
-        let views = self
-            .open_moves(view)
+    pub fn views(&self, situation: Situation<'_>, now: Now) -> Vec<StayingService> {
+        let services = &situation.setup.config.services;
+        self.open_moves(situation)
             .take(LISTED_MAX)
-            .map(|(id, asked)| StayingService {
-                service: config.services.name(id).to_string(),
-                regions: asked.from.regions(),
-                preferred: asked.to.regions(),
-                why: asked.refusal.clone().unwrap_or_else(|| {
-                    if awaits_leader(view, id, &asked.from) {
-                        "the leader has not applied this policy yet".to_owned()
-                    } else {
-                        "the new regions were not measured yet".to_owned()
-                    }
-                }),
-                command: suggested(&order_for(view, id, asked, now), now.wall),
-            });
-        views.collect()
+            .map(|(id, pending)| StayingService {
+                service: services.name(id).to_string(),
+                regions: pending.from.regions(),
+                preferred: pending.to.regions(),
+                why: reason_for_staying(situation, id, pending),
+                command: suggested(&order_for_move(situation, id, pending, now), now.wall),
+            })
+            .collect()
     }
 }
 
-/// The workflow that makes a move, or else the dial.
-fn order_for(
-    view: Situation<'_>,
-    id: ServiceId,
-    Move { from, to, .. }: &Move,
+fn reason_for_staying(situation: Situation<'_>, service: ServiceId, pending: &Move) -> String {
+    if let Some(refusal) = &pending.refusal {
+        refusal.clone()
+    } else if awaits_leader(situation, service, &pending.from) {
+        "the leader has not applied this policy yet".to_owned()
+    } else {
+        "the new regions were not measured yet".to_owned()
+    }
+}
+
+/// The order that makes a move: the run of a workflow if there is a suitable one, or else a dial.
+fn order_for_move(
+    situation: Situation<'_>,
+    service: ServiceId,
+    pending: &Move,
     now: Now,
 ) -> OrderKind {
-    let config = &*view.setup.config;
-    let leaves = from.gains(to).find_map(|name| config.regions.id(name));
-    let workflows = view
-        .setup
-        .workflows
-        .iter()
-        .filter(|workflow| workflow.services().contains(&id));
-    let mut runs = workflows.filter_map(|workflow| view.way_by(workflow, leaves?, now).ok());
-    let arrives = |run: &OrderKind| matches!(run, OrderKind::Run { activate: Some(it), .. } if to.regions() == [it.as_str()]);
-    runs.find(arrives).unwrap_or_else(|| OrderKind::Dial {
-        service: config.services.name(id).to_string(),
-        shares: to.shares(),
+    if let Some(run) = run_for_move(situation, service, pending, now) {
+        return run;
+    }
+
+    OrderKind::Dial {
+        service: situation.setup.config.services.name(service).to_string(),
+        shares: pending.to.shares(),
         expires: None,
         even_if: EvenIf::default(),
-    })
+    }
+}
+
+/// The run of the first workflow that would move a service to the one region that its policy
+/// prefers.
+fn run_for_move(
+    situation: Situation<'_>,
+    service: ServiceId,
+    Move { from, to, .. }: &Move,
+    now: Now,
+) -> Option<OrderKind> {
+    // The source is a region that has more clients before the move than after it.
+    let regions = &situation.setup.config.regions;
+    let source = from.gains(to).find_map(|name| regions.id(name))?;
+
+    for workflow in situation.setup.workflows.iter() {
+        if workflow.services().contains(&service)
+            && let Ok(run) = situation.way_by(workflow, source, now)
+            && let OrderKind::Run {
+                activate: Some(target),
+                ..
+            } = &run
+            && to.regions() == [target.as_str()]
+        {
+            return Some(run);
+        }
+    }
+
+    None
 }

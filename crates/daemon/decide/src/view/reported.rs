@@ -15,6 +15,7 @@ use pointsman_workflow::{Readiness, Rehearsal, Rehearsals};
 
 use crate::view::{ListenerFault, SiteFault, Unconfirmed};
 
+/// The newest results of the tasks that run outside the control loop.
 #[derive(Debug, Default)]
 pub struct ReportedFacts {
     signed_zones: Vec<ZoneKeysView>,
@@ -26,8 +27,14 @@ pub struct ReportedFacts {
     geo_trouble: Option<String>,
     listener_faults: Vec<ListenerFault>,
     unconfirmed: Option<Unconfirmed>,
-    /// When a reload was refused, and why: by zone, or `None` for the whole configuration.
-    refused_reloads: BTreeMap<Option<Name>, (Timestamp, String)>,
+    /// By zone; the key `None` stands for the whole configuration.
+    refused_reloads: BTreeMap<Option<Name>, ReloadRefusal>,
+}
+
+#[derive(Debug)]
+struct ReloadRefusal {
+    at: Timestamp,
+    why: String,
 }
 
 impl ReportedFacts {
@@ -40,24 +47,27 @@ impl ReportedFacts {
     pub fn rehearsals(&self, workflow: &str) -> &[Rehearsal] {
         self.rehearsed
             .as_ref()
-            .and_then(|it| it.rehearsals.get(workflow))
+            .and_then(|rehearsed| rehearsed.rehearsals.get(workflow))
             .map_or(&[], Vec::as_slice)
     }
 
-    pub(crate) fn note_readiness(&mut self, readiness: Vec<Readiness>, setup: &Setup) {
-        let known: BTreeSet<&str> = setup
+    /// Records the results of readiness tests, and forgets those of workflows that no longer exist.
+    pub(crate) fn note_readiness(&mut self, results: Vec<Readiness>, setup: &Setup) {
+        for result in results {
+            self.readiness.insert(result.workflow.clone(), result);
+        }
+
+        let configured: BTreeSet<&str> = setup
             .workflows
             .iter()
             .map(|workflow| workflow.name.as_str())
             .collect();
         self.readiness
-            .extend(readiness.into_iter().map(|of| (of.workflow.clone(), of)));
-        self.readiness
-            .retain(|workflow, _| known.contains(workflow.as_str()));
+            .retain(|workflow, _| configured.contains(workflow.as_str()));
     }
 }
 
-/// The results for all sites together.
+/// The results of the rehearsals, for all sites together.
 #[derive(Debug)]
 pub struct Rehearsed {
     /// By workflow.

@@ -10,8 +10,10 @@
 //!
 //! [`pointsman_store_protocol::frame`] is the format. Frames are made after the table is published.
 
+mod frame_content;
 mod markers;
 mod recorder;
 
-pub use recorder::Maps;
-pub(crate) use recorder::{Recorder, Sources};
+pub use frame_content::Maps;
+pub(crate) use frame_content::Sources;
+pub(crate) use recorder::Recorder;

@@ -9,7 +9,7 @@ use pointsman_workflow::By;
 use crate::events::remark::Remark;
 use crate::events::text::owner_and_reason;
 use crate::storage::Storage;
-use crate::view::reported::ReportedFacts;
+use crate::view::reported::{ReloadRefusal, ReportedFacts};
 use crate::{Event, view};
 
 impl ReportedFacts {
@@ -22,48 +22,50 @@ impl ReportedFacts {
         &self.signed_zones
     }
 
+    /// Records the result of reloading one zone, or the whole configuration if `zone` is `None`.
+    /// `refusal` is the reason if the reload was refused. A refusal is also journaled, if `by`
+    /// names someone who asked for the reload.
     pub(crate) fn reloaded(
         &mut self,
         storage: &mut Storage,
         zone: Option<Name>,
-        trouble: Option<String>,
+        refusal: Option<String>,
         by: Option<By>,
         now: Now,
     ) {
-        if let Some(why) = trouble.clone()
-            && storage.storeless().is_none()
-            && by.is_some()
-        {
-            let zone = zone.as_ref().map(ToString::to_string);
+        let Some(why) = refusal else {
+            if zone.is_some() {
+                self.refused_reloads.remove(&zone);
+            } else {
+                // A full reload has read each zone as well.
+                self.refused_reloads.clear();
+            }
+            return;
+        };
+
+        if by.is_some() && storage.storeless().is_none() {
             let (owner, reason) = owner_and_reason(by);
-            storage.remark(
-                now.wall,
-                Remark::ReloadRefused {
-                    zone,
-                    why,
-                    owner,
-                    reason,
-                },
-            );
+            let remark = Remark::ReloadRefused {
+                zone: zone.as_ref().map(ToString::to_string),
+                why: why.clone(),
+                owner,
+                reason,
+            };
+            storage.remark(now.wall, remark);
         }
 
-        let refused = &mut self.refused_reloads;
-        match trouble {
-            Some(why) => drop(refused.insert(zone, (now.wall, why))),
-            // A full reload has read each zone as well.
-            None if zone.is_none() => refused.clear(),
-            None => drop(refused.remove(&zone)),
-        }
+        self.refused_reloads
+            .insert(zone, ReloadRefusal { at: now.wall, why });
     }
 
     /// Reloads that were refused, so that the files on disk are not in use.
     pub fn refused_reloads(&self) -> impl Iterator<Item = view::RefusedReload> {
         self.refused_reloads
             .iter()
-            .map(|(zone, (since, why))| view::RefusedReload {
+            .map(|(zone, refusal)| view::RefusedReload {
                 zone: zone.as_ref().map(ToString::to_string),
-                since: *since,
-                why: why.clone(),
+                since: refusal.at,
+                why: refusal.why.clone(),
             })
     }
 
@@ -71,7 +73,7 @@ impl ReportedFacts {
         self.unconfirmed = unconfirmed;
     }
 
-    /// See [`Daemon::set_unconfirmed`].
+    /// The reload that is rolled back unless it is confirmed.
     pub fn unconfirmed(&self) -> Option<&view::Unconfirmed> {
         self.unconfirmed.as_ref()
     }
@@ -80,7 +82,7 @@ impl ReportedFacts {
         self.listener_faults = faults;
     }
 
-    /// See [`Daemon::set_listener_faults`].
+    /// The listeners that do not work, or would not work after a restart.
     pub fn listener_faults(&self) -> &[view::ListenerFault] {
         &self.listener_faults
     }
@@ -98,6 +100,7 @@ impl ReportedFacts {
 }
 
 impl Storage {
+    /// Journals a change of the configuration that took effect at a start, as a reload.
     pub(crate) fn changed_at_start(
         &mut self,
         setup: &Setup,
@@ -105,25 +108,27 @@ impl Storage {
         by: By,
         now: Now,
     ) {
-        if self.storeless().is_none() {
-            let (owner, reason) = owner_and_reason(Some(by));
-            let refused_zones = setup.refused.keys().map(ToString::to_string).collect();
-            self.fact(
-                now.wall,
-                Event::Reloaded {
-                    description,
-                    owner,
-                    reason,
-                    refused_zones,
-                },
-            );
+        if self.storeless().is_some() {
+            return;
         }
+
+        let (owner, reason) = owner_and_reason(Some(by));
+        let event = Event::Reloaded {
+            description,
+            owner,
+            reason,
+            refused_zones: setup.refused.keys().map(ToString::to_string).collect(),
+        };
+        self.fact(now.wall, event);
     }
 
+    /// Journals that an operator has confirmed a reload.
     pub(crate) fn reload_confirmed(&mut self, by: By, now: Now) {
-        if self.storeless().is_none() {
-            let (owner, reason) = owner_and_reason(Some(by));
-            self.remark(now.wall, Remark::ReloadConfirmed { owner, reason });
+        if self.storeless().is_some() {
+            return;
         }
+
+        let (owner, reason) = owner_and_reason(Some(by));
+        self.remark(now.wall, Remark::ReloadConfirmed { owner, reason });
     }
 }
