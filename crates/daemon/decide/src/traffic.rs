@@ -1,4 +1,4 @@
-//! Where clients are sent apart from health: overrides, dials, quarantines, steering by load, and
+//! What directs clients apart from health: overrides, dials, quarantines, changed policies and
 //! anycast.
 
 pub(crate) mod after_lost_state;

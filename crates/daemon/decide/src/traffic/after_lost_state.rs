@@ -1,7 +1,7 @@
 //! Finds out where clients belong after the state directory was lost: a service that a workflow
 //! moves along with its database is dialled to the region of the database's writer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{ClusterId, Now, RegionId, ServiceId};
 use pointsman_policy::Dial;
@@ -13,96 +13,91 @@ use crate::situation::nodes::Nodes;
 use crate::traffic::editor::TrafficEditor;
 
 impl TrafficEditor<'_> {
-    /// Runs once, as soon as every node of these databases has been seen after a state directory
-    /// was created.
+    /// Restores the dials that were lost with the state directory. This happens once, as soon as
+    /// every node of the services' databases has been probed.
     pub(crate) fn follow_forgotten(&mut self, arming: &mut Arming, nodes: &Nodes, now: Now) {
         if !arming.forgot_dials {
             return;
         }
 
-        let seen: BTreeMap<_, _> = nodes
-            .probed()
-            .map(|(name, it)| (name.as_str(), it))
-            .collect();
-        let config = &self.setup.config;
-        if moved_together(self.setup)
+        let clusters = &self.setup.config.clusters;
+        let probed: BTreeSet<&str> = nodes.probed().map(|(name, _)| name.as_str()).collect();
+        let are_all_probed = services_with_database(self.setup)
             .iter()
-            .all(|(_, cluster)| seen.contains_key(&**config.clusters.name(*cluster)))
-        {
+            .all(|(_, cluster)| probed.contains(&**clusters.name(*cluster)));
+
+        if are_all_probed {
             arming.forgot_dials = false;
             self.follow_writers(nodes, false, now);
         }
     }
 
-    /// Dials services to the region of their database's writer, if exactly one node writes and
-    /// clients are sent elsewhere. `dialled_too`: also services that have a dial already. Returns
-    /// what was done, for the operator.
+    /// Dials each service to the region of its database's writer, if exactly one node writes and
+    /// the service sends its clients elsewhere. A service that has a dial already is skipped unless
+    /// `replace_dials` is set. Returns a line for the operator about each attempt.
     pub(crate) fn follow_writers(
         &mut self,
         nodes: &Nodes,
-        dialled_too: bool,
+        replace_dials: bool,
         now: Now,
     ) -> Vec<String> {
         let config = &*self.setup.config;
         let mut lines = Vec::new();
-        for (service, cluster) in moved_together(self.setup) {
-            let name = config.services.name(service);
+        for (service, cluster) in services_with_database(self.setup) {
             let database = config.clusters.name(cluster);
             let Some(writer) = nodes.only_writer(self.setup, database) else {
                 continue;
             };
-
-            let elsewhere = self
-                .traffic
-                .choice(service)
-                .is_some_and(|choice| !choice.has(writer));
-            let served_there = config.services[service].regions.contains(&writer);
-            let known = self.traffic.dial(service).is_some() && !dialled_too;
-            if known || !elsewhere || !served_there {
+            if self.traffic.dial(service).is_some() && !replace_dials {
                 continue;
             }
 
-            let region = config.regions.name(writer).to_string();
-            let shares = BTreeMap::from([(region.clone(), 100)]);
-            let dial = Dial {
-                shares: shares.clone(),
-                token: self.storage.order_token(),
-                by: "pointsman".to_owned(),
-                reason: format!(
-                    "the writer of `{database}` is in {region}, which the state directory had not \
-                     recorded"
-                ),
-                expires: None,
-            };
-            let description = match self.dial(&DialOp::of(name, shares), dial, now) {
-                Ok(()) => {
-                    format!("`{name}` is dialled to {region}, which has the writer of `{database}`")
-                }
-                Err(why) => {
-                    format!(
-                        "`{name}` is not dialled to {region}, which has the writer of \
-                         `{database}`: {why}"
-                    )
-                }
-            };
-
-            lines.push(description);
+            let choice = self.traffic.choice(service);
+            let sends_clients_elsewhere = choice.is_some_and(|choice| !choice.has(writer));
+            let is_in_policy = config.services[service].regions.contains(&writer);
+            if sends_clients_elsewhere && is_in_policy {
+                let name = config.services.name(service);
+                let region = config.regions.name(writer);
+                lines.push(self.dial_to_writer(name, database, region, now));
+            }
         }
 
         lines
     }
+
+    /// Sends all clients of a service to the region of its writer, and describes the result.
+    fn dial_to_writer(&mut self, name: &str, database: &str, region: &str, now: Now) -> String {
+        let shares = BTreeMap::from([(region.to_owned(), 100)]);
+        let dial = Dial {
+            shares: shares.clone(),
+            token: self.storage.order_token(),
+            by: "pointsman".to_owned(),
+            reason: format!(
+                "the writer of `{database}` is in {region}, which the state directory had not \
+                 recorded"
+            ),
+            expires: None,
+        };
+
+        match self.dial(&DialOp::of(name, shares), dial, now) {
+            Ok(()) => {
+                format!("`{name}` is dialled to {region}, which has the writer of `{database}`")
+            }
+            Err(why) => format!(
+                "`{name}` is not dialled to {region}, which has the writer of `{database}`: {why}"
+            ),
+        }
+    }
 }
 
 impl Nodes {
-    /// The region of the only node that accepts writes; `None` unless every node has been seen and
-    /// exactly one is a writer.
+    /// The region of the only node that accepts writes; `None` unless every node has been probed
+    /// and exactly one is a writer.
     fn only_writer(&self, setup: &Setup, database: &str) -> Option<RegionId> {
-        let mut writers = self
-            .probed()
-            .find(|(name, _)| *name == database)?
-            .1
-            .writers();
-        let region = writers.next()?.0;
+        let (_, probed) = self.probed().find(|(name, _)| *name == database)?;
+
+        let mut writers = probed.writers();
+        let (region, _) = writers.next()?;
         if writers.next().is_some() {
             return None;
         }
@@ -111,24 +106,20 @@ impl Nodes {
     }
 }
 
-/// Services that some workflow dials, with the database whose writer it moves.
-fn moved_together(setup: &Setup) -> Vec<(ServiceId, ClusterId)> {
-    let each = setup.workflows.iter().flat_map(|workflow| {
-        let clusters = workflow.clusters();
-
+/// The services that some workflow dials, each with the database whose writer that workflow moves.
+fn services_with_database(setup: &Setup) -> BTreeSet<(ServiceId, ClusterId)> {
+    let mut pairs = BTreeSet::new();
+    for workflow in setup.workflows.iter() {
         // With more than one cluster it is unclear which one the clients follow.
-        let cluster = if clusters.len() == 1 {
-            clusters.first().copied()
-        } else {
-            None
-        };
-        workflow
-            .services()
-            .into_iter()
-            .filter_map(move |service| Some((service, cluster?)))
-    });
-    let mut each: Vec<_> = each.collect();
-    each.sort_unstable();
-    each.dedup();
-    each
+        let clusters = workflow.clusters();
+        if clusters.len() == 1
+            && let Some(&cluster) = clusters.first()
+        {
+            for service in workflow.services() {
+                pairs.insert((service, cluster));
+            }
+        }
+    }
+
+    pairs
 }

@@ -1,7 +1,9 @@
-//! `dial` stages. The daemon performs them itself, because it serves the table.
+//! Performs the `dial` stages of workflows. They need no agent, because they change only the
+//! daemon's own table.
 //!
-//! Regions were fit when the execution began. Each dial checks again that it makes nothing worse,
-//! and the wait after a gradual dial step ends as soon as one of its two regions is lost.
+//! The regions were fit when the execution began, but may have failed since. Each dial therefore
+//! checks that it moves no clients from a working region to an unfit one, and the wait after a step
+//! of a gradual dial ends as soon as one of its two regions is lost.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +16,11 @@ use pointsman_workflow::{Act, Call, DialOp, DialStep, Outcome, RetryAdvice};
 
 use crate::events::text::describe_shares;
 use crate::situation::Situation;
-use crate::traffic::editor::DialRefused;
-use crate::traffic::editor::TrafficEditor;
+use crate::traffic::editor::{DialRefused, TrafficEditor};
 
 impl TrafficEditor<'_> {
-    /// `harm`: from [`Situation::worsens`].
+    /// Performs a `dial` stage, or its undo. `harm` is the result of [`Situation::worsens`] for
+    /// `op`.
     pub(crate) fn perform_dial(
         &mut self,
         call: &Call,
@@ -31,20 +33,15 @@ impl TrafficEditor<'_> {
         }
 
         let key = call.idempotency_key();
-        let services: Vec<&str> = op.services().collect();
-        let are = if services.len() > 1 { "are" } else { "is" };
-        let services = listed(&services);
-        let dialled = |service: &str| {
-            let dial = self
-                .setup
-                .config
-                .services
-                .id(service)
-                .and_then(|id| self.traffic.dial(id));
-            dial.is_some_and(|dial| dial.by == key && dial.shares == op.shares)
-        };
+        let names: Vec<&str> = op.services().collect();
+        let are = if names.len() > 1 { "are" } else { "is" };
+        let services = listed(&names);
 
-        if op.services().all(dialled) {
+        // An earlier attempt of this stage may have set the dial already.
+        if names
+            .iter()
+            .all(|name| self.has_dial(name, &key, &op.shares))
+        {
             return applied(format!("{services} {are} dialled"));
         }
 
@@ -56,19 +53,15 @@ impl TrafficEditor<'_> {
         if !op.even_if_unfit
             && let Some((service, why)) = harm
         {
-            let service = service.to_owned();
-            let shares = op.shares.clone();
-            let even_if = EvenIf::default();
-            let dial = OrderKind::Dial {
-                service,
-                shares,
+            let manual_dial = OrderKind::Dial {
+                service: service.to_owned(),
+                shares: op.shares.clone(),
                 expires: None,
-                even_if,
-            }
-            .overriding(OrderGuard::Unfit);
+                even_if: EvenIf::default(),
+            };
             return retry(format!(
                 "{why}; to send clients there anyway: `{}`",
-                command(&dial, "…", now.wall)
+                command(&manual_dial.overriding(OrderGuard::Unfit), "…", now.wall)
             ));
         }
 
@@ -88,63 +81,106 @@ impl TrafficEditor<'_> {
             Err(DialRefused::Unfit(reason)) => retry(reason),
         }
     }
+
+    /// Whether the stage with this idempotency key has dialled a service to these shares.
+    fn has_dial(&self, service: &str, key: &str, shares: &BTreeMap<String, u32>) -> bool {
+        let id = self.setup.config.services.id(service);
+        let dial = id.and_then(|id| self.traffic.dial(id));
+        dial.is_some_and(|dial| dial.by == key && dial.shares == *shares)
+    }
 }
 
 impl Situation<'_> {
-    /// Finds a service whose clients the dial would move from a working region to an unfit one, and
-    /// returns why that region is unfit. This cannot happen to a service that follows health.
+    /// Finds a service whose clients the dial would move from a working region to an unfit one.
+    /// Returns the service's name, and why that region is unfit.
     pub(crate) fn worsens<'a>(&self, op: &'a DialOp) -> Option<(&'a str, String)> {
-        let config = &self.setup.config;
         op.services().find_map(|name| {
-            let service = config.services.id(name)?;
-            (config.services[service].switched_by == SwitchedBy::Workflow).then_some(())?;
-            let before = self.traffic.choice(service)?.regions();
-            before
-                .iter()
-                .find(|region| !self.is_lost(service, **region))?;
-            let why = self
-                .gaining(service, &op.shares)
-                .into_iter()
-                .find_map(|region| {
-                    // Clients must follow their writer. They cannot write anywhere else, and the
-                    // region's health may still date from before the promotion.
-                    let why = self.refuses(service, region)?;
-                    let writes = |cluster| self.writer_of(cluster) == Some(region);
-                    (!self.clusters_of(service).into_iter().any(writes)).then_some(why)
-                })?;
+            let service = self.setup.config.services.id(name)?;
+            let why = self.harm_to_service(service, &op.shares)?;
             Some((name, why))
         })
     }
 
-    /// Why a region must not get more clients of a service. If the region cannot be measured, its
-    /// last known health applies.
-    fn refuses(&self, service: ServiceId, region: RegionId) -> Option<String> {
-        let place = self
-            .agreement()
-            .fitness_for(service, region)
-            .filter(|place| !place.fit() || place.held)?;
-        Some(unfit(self.setup.config.regions.name(region), &place)?.to_string())
+    /// If these shares move a service's clients from a working region to an unfit one, returns why
+    /// that region is unfit.
+    fn harm_to_service(
+        &self,
+        service: ServiceId,
+        shares: &BTreeMap<String, u32>,
+    ) -> Option<String> {
+        // A service that follows health avoids unfit regions, whatever its dial says.
+        if self.setup.config.services[service].switched_by != SwitchedBy::Workflow {
+            return None;
+        }
+
+        let current_regions = self.traffic.choice(service)?.regions();
+        if current_regions
+            .iter()
+            .all(|region| self.is_lost(service, *region))
+        {
+            return None;
+        }
+
+        for region in self.gaining(service, shares) {
+            let Some(why) = self.dial_target_blocker(service, region) else {
+                continue;
+            };
+
+            // Clients must follow their writer. They cannot write anywhere else, and the region's
+            // health may still date from before the promotion.
+            let has_writer = self
+                .clusters_of(service)
+                .into_iter()
+                .any(|cluster| self.writer_of(cluster) == Some(region));
+            if !has_writer {
+                return Some(why);
+            }
+        }
+
+        None
     }
 
+    /// Why a region must not get more clients of a service. If the region cannot be measured, its
+    /// last known health applies.
+    fn dial_target_blocker(&self, service: ServiceId, region: RegionId) -> Option<String> {
+        let fitness = self.agreement().fitness_for(service, region)?;
+        if fitness.fit() && !fitness.held {
+            return None;
+        }
+
+        let name = self.setup.config.regions.name(region);
+        unfit(name, &fitness).map(|why| why.to_string())
+    }
+
+    /// The outcome that ends the wait after a step of a gradual dial early; `None` if the wait
+    /// continues.
+    ///
+    /// If only the source region is lost, the wait succeeds, so that the remaining clients move at
+    /// once. If only a target region is unfit, the wait fails.
     pub(crate) fn step_ends(&self, step: &DialStep<'_>) -> Option<Outcome> {
         let config = &self.setup.config;
+        let source = config.regions.id(step.from)?;
         let services = || {
-            step.dial
-                .services()
-                .filter_map(|service| config.services.id(service))
+            let names = step.dial.services();
+            names.filter_map(|name| config.services.id(name))
         };
-        let from = config.regions.id(step.from)?;
-        let regions = step
+
+        let target_blocker = step
             .dial
             .shares
             .keys()
-            .filter_map(|region| config.regions.id(region));
-        let mut others = regions.filter(|region| *region != from);
-        let unfit =
-            others.find_map(|region| services().find_map(|service| self.refuses(service, region)));
-        match (services().any(|service| self.is_lost(service, from)), unfit) {
-            (true, None) => Some(applied(format!("cut short, because {} is lost", step.from))),
-            (false, Some(reason)) if !step.dial.even_if_unfit => {
+            .filter_map(|name| config.regions.id(name))
+            .filter(|region| *region != source)
+            .find_map(|region| {
+                services().find_map(|service| self.dial_target_blocker(service, region))
+            });
+        let is_source_lost = services().any(|service| self.is_lost(service, source));
+
+        match target_blocker {
+            None if is_source_lost => {
+                Some(applied(format!("cut short, because {} is lost", step.from)))
+            }
+            Some(reason) if !is_source_lost && !step.dial.even_if_unfit => {
                 Some(Outcome::not_applied(reason, RetryAdvice::Never))
             }
             _ => None,
@@ -152,6 +188,7 @@ impl Situation<'_> {
     }
 }
 
+/// The outcome of a stage that took effect, without outputs or obligations.
 pub(crate) fn applied(detail: String) -> Outcome {
     Outcome::Applied {
         detail,

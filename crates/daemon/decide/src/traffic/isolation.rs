@@ -1,14 +1,14 @@
-//! Finds the services that this site must not send to its own region, because it is cut off there
-//! and the region has lost its database.
+//! Finds the services that this site must not send to its own region, because the region is cut off
+//! and has lost its database.
 //!
-//! Three things must come together: the site has lost the shared store, the service's other regions
-//! are silent, and the site's own region has lost a quorum or its writer. None of them changes an
-//! answer alone.
+//! Three conditions must all hold: the site has lost the shared store, the service's other regions
+//! are silent, and the site's own region has lost a quorum or its writer. No single one of them
+//! changes an answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use pointsman_base::{ClusterId, Mono, RegionId, ServiceId, listed};
+use pointsman_base::{ClusterId, Mono, RegionId, ServiceId, Timestamp, listed};
 use pointsman_check::Verdict;
 use pointsman_cluster::{Facts, NodeView};
 use pointsman_config::{CheckKind, Config, Group, Layer, Layers, SwitchedBy};
@@ -18,10 +18,10 @@ use pointsman_sites::Knowledge;
 
 use crate::situation::Situation;
 
-/// A region that had failed this long before the others was not lost in the same partition.
-const TOGETHER: Duration = Duration::from_secs(120);
+/// A region that failed more than this long before the others was not lost in the same partition.
+const SAME_PARTITION_WINDOW: Duration = Duration::from_secs(120);
 
-/// What this site hears of another region.
+/// Whether another region responds to this site's probes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Contact {
     /// The site sends no probes there.
@@ -35,33 +35,42 @@ enum Contact {
     MembersSilent(Option<Mono>),
 }
 
-/// The facts that all services share.
+/// The facts about a possible partition that are the same for all services.
 struct Partition<'a> {
     situation: Situation<'a>,
+    /// The region in which this site runs.
     home: RegionId,
     /// The databases that have lost their quorum or their writer in `home`.
-    lost: BTreeSet<ClusterId>,
+    lost_databases: BTreeSet<ClusterId>,
     contacts: BTreeMap<RegionId, Contact>,
 }
 
 impl Situation<'_> {
-    /// The next value of `Outside::isolated`.
+    /// The services whose answers change because this site is isolated. This is the next value of
+    /// `Outside::isolated`.
     pub(crate) fn isolated_services(self) -> BTreeMap<ServiceId, Isolation> {
         let Some(partition) = Partition::find(self) else {
             return BTreeMap::new();
         };
 
-        let may_fail_names = has_site_to_fall_back_on(&self.setup.config, partition.home);
+        let may_answer_servfail = has_site_to_fall_back_on(&self.setup.config, partition.home);
 
         let mut isolated = BTreeMap::new();
         for (id, service) in self.setup.config.services.iter() {
+            if !service.regions.contains(&partition.home) {
+                continue;
+            }
+
             let isolation = match service.switched_by {
-                _ if !service.regions.contains(&partition.home) => None,
-                SwitchedBy::Health => partition.of_following_service(id),
-                SwitchedBy::Workflow if may_fail_names => partition.of_switched_service(id),
+                SwitchedBy::Health => partition.isolate_health_service(id),
+                SwitchedBy::Workflow if may_answer_servfail => {
+                    partition.isolate_workflow_service(id)
+                }
                 SwitchedBy::Workflow => None,
             };
-            isolated.extend(isolation.map(|isolation| (id, isolation)));
+            if let Some(isolation) = isolation {
+                isolated.insert(id, isolation);
+            }
         }
 
         isolated
@@ -71,26 +80,27 @@ impl Situation<'_> {
     /// region.
     pub(crate) fn withheld_services(&self) -> impl Iterator<Item = (ServiceId, RegionId)> {
         self.outside.isolated.keys().filter_map(|&id| {
-            self.traffic
-                .choice(id)?
-                .outcomes
-                .iter()
-                .find_map(|outcome| match outcome.rule {
-                    Rule::Isolated { home } => Some((id, home)),
-                    _ => None,
-                })
+            for outcome in &self.traffic.choice(id)?.outcomes {
+                if let Rule::Isolated { home } = outcome.rule {
+                    return Some((id, home));
+                }
+            }
+
+            None
         })
     }
 
-    /// Names those services, and says how their answers return.
+    /// Tells the operator which services answer SERVFAIL because this site is isolated, and when
+    /// that ends; `None` if there are none.
     pub(crate) fn describe_withheld_services(&self) -> Option<String> {
         let config = &self.setup.config;
         let (_, home) = self.withheld_services().next()?;
         let home = config.regions.name(home);
-        let names = Vec::from_iter(
-            self.withheld_services()
-                .map(|(id, _)| &**config.services.name(id)),
-        );
+        let names: Vec<&str> = self
+            .withheld_services()
+            .map(|(id, _)| &**config.services.name(id))
+            .collect();
+
         Some(format!(
             "it sends no clients of {} to {home}, because {home} has lost its database and is cut \
              off from etcd and from the other regions. It answers SERVFAIL instead, so that \
@@ -101,74 +111,78 @@ impl Situation<'_> {
     }
 }
 
-/// Whether another site answers for a name that this site fails.
+/// Whether resolvers can be expected to get an answer from another site if this site answers
+/// SERVFAIL. That needs a site outside `home` that serves DNS.
 ///
-/// If all other sites are in one region, the power failure of that region looks just like a
-/// partition, and this site is then the last one.
+/// It is not enough if all sites outside `home` are in one region. A power failure in that region
+/// looks just like a partition, and this site would then be the last one.
 fn has_site_to_fall_back_on(config: &Config, home: RegionId) -> bool {
     let region_of = |site: &String| config.site_regions.get(site).copied();
-    let outside: Vec<&String> = config
+    let remote_sites: Vec<&String> = config
         .sites
         .iter()
         .filter(|site| region_of(site) != Some(home))
         .collect();
 
-    let places: BTreeSet<Option<RegionId>> = outside.iter().map(|site| region_of(site)).collect();
-    let share_one_region = places.len() == 1 && !places.contains(&None);
-    !share_one_region && outside.iter().any(|site| !config.observers.contains(site))
+    let regions: BTreeSet<Option<RegionId>> =
+        remote_sites.iter().map(|site| region_of(site)).collect();
+    let share_one_region = regions.len() == 1 && !regions.contains(&None);
+    let any_serves_dns = remote_sites
+        .iter()
+        .any(|site| !config.observers.contains(site));
+
+    any_serves_dns && !share_one_region
 }
 
 impl<'a> Partition<'a> {
+    /// Collects the facts; `None` if no service can be isolated now.
     fn find(situation: Situation<'a>) -> Option<Self> {
         let config = &situation.setup.config;
-        if *situation.storage.knowledge()? == Knowledge::Current
-            || situation.health_tracker.self_check.blind().is_some()
-        {
+        let has_shared_store = *situation.storage.knowledge()? == Knowledge::Current;
+        let is_blind = situation.health_tracker.self_check.blind().is_some();
+        if has_shared_store || is_blind {
             return None;
         }
 
         let home = *config.site_regions.get(&config.site.name)?;
-        let lost = lost_databases(situation, home);
-        if lost.is_empty() && situation.outside.isolated.is_empty() {
+        let lost_databases = lost_databases(situation, home);
+        if lost_databases.is_empty() && situation.outside.isolated.is_empty() {
             return None;
         }
 
-        let others = config.regions.ids().filter(|region| *region != home);
-        let contacts = others
-            .map(|region| (region, contact(situation, region)))
+        let contacts = config
+            .regions
+            .ids()
+            .filter(|region| *region != home)
+            .map(|region| (region, region_contact(situation, region)))
             .collect();
+
         Some(Self {
             situation,
             home,
-            lost,
+            lost_databases,
             contacts,
         })
     }
 
-    fn of_switched_service(&self, service: ServiceId) -> Option<Isolation> {
-        let is_forced = self
-            .situation
-            .traffic
-            .eligibility_of(self.home)
-            .is_some_and(|home| home.forced);
-        if is_forced {
+    /// Decides whether a service that workflows switch may have moved without this site's
+    /// knowledge. An operator can overrule that by forcing the site's region.
+    fn isolate_workflow_service(&self, service: ServiceId) -> Option<Isolation> {
+        let eligibility = self.situation.traffic.eligibility_of(self.home);
+        if eligibility.is_some_and(|eligibility| eligibility.forced) {
             return None;
         }
 
         let isolation = Isolation::MayHaveMoved { home: self.home };
         let was_isolated = self.situation.outside.isolated.get(&service) == Some(&isolation);
         let databases = self.databases_of(service);
-        let has_lost_database = !databases.is_disjoint(&self.lost);
+        let has_lost_database = !databases.is_disjoint(&self.lost_databases);
 
-        // When the partition ends, the other regions respond, and show their new writer, some
-        // seconds before this site has read the new dial or the record of the promotion.
+        // Silence is needed to begin an isolation, but not to continue it. When the partition ends,
+        // the other regions respond and show their new writer some seconds before this site has
+        // read the new dial or the record of the promotion. It would name the old region meanwhile.
         let is_isolated = if was_isolated {
-            let has_moved = |id: &ClusterId| {
-                self.situation
-                    .writer_of(*id)
-                    .is_some_and(|it| it != self.home)
-            };
-            has_lost_database || databases.iter().any(has_moved)
+            has_lost_database || databases.iter().any(|id| self.has_remote_writer(*id))
         } else {
             has_lost_database && self.silent_regions(service).is_some()
         };
@@ -176,48 +190,62 @@ impl<'a> Partition<'a> {
         is_isolated.then_some(isolation)
     }
 
-    fn of_following_service(&self, service: ServiceId) -> Option<Isolation> {
-        if self.lost.is_empty() {
+    fn has_remote_writer(&self, database: ClusterId) -> bool {
+        let writer = self.situation.writer_of(database);
+        writer.is_some_and(|region| region != self.home)
+    }
+
+    /// For a service that follows health, finds the regions that are probably only cut off from
+    /// this site, and still work for clients.
+    fn isolate_health_service(&self, service: ServiceId) -> Option<Isolation> {
+        if self.lost_databases.is_empty() {
             return None;
         }
 
         let mut silent = self.silent_regions(service)?;
-
-        // Unlike the time of the last response, that of a region's flip is known after a restart
-        // too.
-        let failed_at = |region: RegionId| {
-            let known = self.situation.health_tracker.regions[region].known()?;
-            known.health.is_bad().then_some(known.since)
-        };
-        let newest = silent
+        let latest_failure = silent
             .iter()
-            .filter_map(|(region, _)| failed_at(*region))
+            .filter_map(|(region, _)| self.failed_at(*region))
             .max();
-        let is_older_outage = |region: RegionId| {
-            newest
-                .zip(failed_at(region))
-                .is_some_and(|(newest, own)| newest.duration_since(own).unsigned_abs() > TOGETHER)
-        };
 
-        silent.retain(|(region, _)| {
-            !is_older_outage(*region) && !self.is_seen_to_fail(service, *region)
+        silent.retain(|&(region, _)| {
+            !self.failed_before_partition(region, latest_failure)
+                && !self.fails_service_checks(service, region)
         });
+
         Some(Isolation::OthersAreSilent {
             home: self.home,
             silent,
         })
     }
 
-    /// The service's other regions with the times of their last responses, if all that are probed
-    /// are silent.
+    /// When a region flipped to its bad health; `None` if its health is not known to be bad. Unlike
+    /// the time of the last response, this time is known after a restart too.
+    fn failed_at(&self, region: RegionId) -> Option<Timestamp> {
+        let known = self.situation.health_tracker.regions[region].known()?;
+        known.health.is_bad().then_some(known.since)
+    }
+
+    /// Whether a region failed so long before the latest failure of a silent region that it has an
+    /// outage of its own.
+    fn failed_before_partition(&self, region: RegionId, latest_failure: Option<Timestamp>) -> bool {
+        let (Some(latest_failure), Some(failure)) = (latest_failure, self.failed_at(region)) else {
+            return false;
+        };
+
+        latest_failure.duration_since(failure).unsigned_abs() > SAME_PARTITION_WINDOW
+    }
+
+    /// The service's other regions, each with the time of its last response. Regions that are not
+    /// probed are left out. Returns `None` if any region responds, or if none is probed.
     fn silent_regions(&self, service: ServiceId) -> Option<Vec<(RegionId, Option<Mono>)>> {
         let mut silent = Vec::new();
         for region in &self.situation.setup.config.services[service].regions {
             match self.contacts.get(region) {
                 None | Some(Contact::NotProbed) => {}
                 Some(Contact::Responds) => return None,
-                Some(Contact::Silent(last) | Contact::MembersSilent(last)) => {
-                    silent.push((*region, *last))
+                Some(Contact::Silent(last_response) | Contact::MembersSilent(last_response)) => {
+                    silent.push((*region, *last_response));
                 }
             }
         }
@@ -225,84 +253,99 @@ impl<'a> Partition<'a> {
         (!silent.is_empty()).then_some(silent)
     }
 
-    /// Whether a region fails a check whose route the partition has not cut.
-    fn is_seen_to_fail(&self, service: ServiceId, region: RegionId) -> bool {
+    /// Whether a region fails the checks of its `service` layer although the partition has not cut
+    /// their route.
+    fn fails_service_checks(&self, service: ServiceId, region: RegionId) -> bool {
         if !matches!(self.contacts.get(&region), Some(Contact::MembersSilent(_))) {
             return false;
         }
 
         let config = &self.situation.setup.config;
         let health_tracker = self.situation.health_tracker;
-        let own_layers = config.services[service].layers.get(&region);
-        let all_layers = own_layers
-            .into_iter()
-            .chain([&config.regions[region].layers]);
-        let mut applications = all_layers.filter_map(|layers| layers.get(&Layer::Service));
-        applications.any(|checks| {
+        let fails = |layers: &Layers| {
+            let Some(checks) = layers.get(&Layer::Service) else {
+                return false;
+            };
             Tally::of(checks, |id| health_tracker.checks[id].verdict()).verdict() == Verdict::Fail
-        })
-    }
-
-    fn databases_of(&self, service: ServiceId) -> BTreeSet<ClusterId> {
-        let setup = self.situation.setup;
-        let own_layers = setup.config.services[service].layers.get(&self.home);
-        let checked = own_layers
-            .into_iter()
-            .flat_map(|layers| clusters_in(&setup.config, layers));
-
-        // A database in the region's layers is everybody's, unless a workflow says whose it is.
-        let regional = clusters_in(&setup.config, &setup.config.regions[self.home].layers);
-        let common = regional.filter(|cluster| setup.fleet.users(*cluster).next().is_none());
-
-        self.situation
-            .clusters_of(service)
-            .into_iter()
-            .chain(checked)
-            .chain(common)
-            .collect()
-    }
-}
-
-fn clusters_in<'a>(config: &'a Config, layers: &'a Layers) -> impl Iterator<Item = ClusterId> + 'a {
-    let checks = layers
-        .get(&Layer::Quorum)
-        .into_iter()
-        .flat_map(|layer| layer.deciding());
-    checks.filter_map(|check| match config.checks[check].kind {
-        CheckKind::Cluster(cluster) => Some(cluster),
-        _ => None,
-    })
-}
-
-fn lost_databases(situation: Situation<'_>, home: RegionId) -> BTreeSet<ClusterId> {
-    let config = &situation.setup.config;
-
-    // A standby has nothing to lose, so the checks count only for clusters without a writer that
-    // can move.
-    let without_quorum = config.checks.iter().filter_map(|(id, check)| {
-        let CheckKind::Cluster(cluster) = check.kind else {
-            return None;
         };
 
-        let has_failed = check.region == Some(home)
-            && check.layer == Layer::Quorum
-            && situation.health_tracker.checks[id].verdict() == Verdict::Fail;
-        (has_failed
-            && situation
-                .writer_of(cluster)
-                .is_none_or(|writer| writer == home))
-        .then_some(cluster)
-    });
+        let service_layers = config.services[service].layers.get(&region);
+        service_layers.is_some_and(fails) || fails(&config.regions[region].layers)
+    }
 
-    let without_writer = config
-        .clusters
-        .ids()
-        .filter(|cluster| has_lost_writer(situation, *cluster, home));
-    without_quorum.chain(without_writer).collect()
+    /// The databases on which a service depends in this site's region.
+    fn databases_of(&self, service: ServiceId) -> BTreeSet<ClusterId> {
+        let setup = self.situation.setup;
+        let config = &setup.config;
+        let mut databases = self.situation.clusters_of(service);
+
+        if let Some(service_layers) = config.services[service].layers.get(&self.home) {
+            databases.extend(quorum_clusters(config, service_layers));
+        }
+
+        // A database in the region's layers counts for all services, unless a workflow says which
+        // services use it.
+        for cluster in quorum_clusters(config, &config.regions[self.home].layers) {
+            if setup.fleet.users(cluster).next().is_none() {
+                databases.insert(cluster);
+            }
+        }
+
+        databases
+    }
 }
 
-/// A check would wait for `time_to_truth` and for a standby to confirm the loss, and the standby is
-/// out of reach.
+/// The clusters whose checks decide the `quorum` layer among these layers.
+fn quorum_clusters<'a>(
+    config: &'a Config,
+    layers: &'a Layers,
+) -> impl Iterator<Item = ClusterId> + 'a {
+    layers
+        .get(&Layer::Quorum)
+        .into_iter()
+        .flat_map(|layer| layer.deciding())
+        .filter_map(|check| match config.checks[check].kind {
+            CheckKind::Cluster(cluster) => Some(cluster),
+            _ => None,
+        })
+}
+
+/// The databases that have lost their quorum or their writer in `home`.
+fn lost_databases(situation: Situation<'_>, home: RegionId) -> BTreeSet<ClusterId> {
+    let config = &situation.setup.config;
+    let mut lost = BTreeSet::new();
+
+    for (id, check) in config.checks.iter() {
+        let CheckKind::Cluster(cluster) = check.kind else {
+            continue;
+        };
+        let has_lost_quorum = check.region == Some(home)
+            && check.layer == Layer::Quorum
+            && situation.health_tracker.checks[id].verdict() == Verdict::Fail;
+
+        // If the writer is in another region, `home` has only a standby, whose failure is no loss.
+        if has_lost_quorum
+            && situation
+                .writer_of(cluster)
+                .is_none_or(|writer| writer == home)
+        {
+            lost.insert(cluster);
+        }
+    }
+
+    for cluster in config.clusters.ids() {
+        if has_lost_writer(situation, cluster, home) {
+            lost.insert(cluster);
+        }
+    }
+
+    lost
+}
+
+/// Whether the writer of a database was in `home`, and no server there accepts writes any more.
+///
+/// This reads the last round of probes instead of a check's verdict. A check would wait for
+/// `time_to_truth` and for a standby to confirm the loss, and the standby is out of reach.
 fn has_lost_writer(situation: Situation<'_>, cluster: ClusterId, home: RegionId) -> bool {
     let Some(group) = situation.servers(cluster) else {
         return false;
@@ -314,64 +357,75 @@ fn has_lost_writer(situation: Situation<'_>, cluster: ClusterId, home: RegionId)
         return false;
     };
 
-    let members = situation.setup.config.groups[group]
-        .members
-        .iter()
-        .zip(&round.views);
+    let members = &situation.setup.config.groups[group].members;
     members
+        .iter()
+        .zip(&round.views)
         .filter(|(member, _)| member.region == home)
-        .all(|(_, view)| match view {
-            NodeView::Answered(Facts::Database(facts)) => facts.standby || facts.fenced,
-            NodeView::Refused(_) | NodeView::Silent(_) => true,
-            NodeView::Answered(_)
-            | NodeView::Denied(_)
-            | NodeView::Malformed(_)
-            | NodeView::Unmeasured(_) => false,
-        })
+        .all(|(_, view)| is_down_or_read_only(view))
 }
 
-fn contact(situation: Situation<'_>, region: RegionId) -> Contact {
+/// A result that says nothing about the server, such as a denied login, counts as `false`.
+fn is_down_or_read_only(view: &NodeView) -> bool {
+    match view {
+        NodeView::Answered(Facts::Database(facts)) => facts.standby || facts.fenced,
+        NodeView::Refused(_) | NodeView::Silent(_) => true,
+        NodeView::Answered(_)
+        | NodeView::Denied(_)
+        | NodeView::Malformed(_)
+        | NodeView::Unmeasured(_) => false,
+    }
+}
+
+fn region_contact(situation: Situation<'_>, region: RegionId) -> Contact {
     let config = &situation.setup.config;
-    let probes = &situation.health_tracker.self_check;
-    let Some(whole) = probes.contact_with(region) else {
+    let self_check = &situation.health_tracker.self_check;
+    let Some(all_targets) = self_check.contact_with(region) else {
         return Contact::NotProbed;
     };
-    if whole.is_silent {
-        return Contact::Silent(whole.last_response);
+    if all_targets.is_silent {
+        return Contact::Silent(all_targets.last_response);
     }
 
-    let spanning = config
+    // Only groups that span regions count. The members of the shared store do not, because an
+    // outage of etcd alone must change no answer.
+    let member_contacts: Vec<_> = config
         .groups
         .iter()
-        .filter(|(_, group)| group.inside.is_none() && !is_store(config, group));
-    let members: Vec<_> = spanning
-        .filter_map(|(id, _)| probes.contact_with_members(id, region))
+        .filter(|(_, group)| group.inside.is_none() && !is_shared_store(config, group))
+        .filter_map(|(id, _)| self_check.contact_with_members(id, region))
         .collect();
-    if members.is_empty() || members.iter().any(|contact| !contact.is_silent) {
+    if member_contacts.is_empty() || member_contacts.iter().any(|contact| !contact.is_silent) {
         return Contact::Responds;
     }
 
-    Contact::MembersSilent(
-        members
-            .iter()
-            .filter_map(|contact| contact.last_response)
-            .max(),
-    )
+    let last_response = member_contacts
+        .iter()
+        .filter_map(|contact| contact.last_response)
+        .max();
+    Contact::MembersSilent(last_response)
 }
 
-/// The silence of the store's own members is no further evidence: an outage of etcd alone must
-/// change no answer.
-fn is_store(config: &Config, group: &Group) -> bool {
-    let mut endpoints = config.store.etcd.iter().flat_map(|etcd| &etcd.endpoints);
-    endpoints.any(|url| {
-        let mut addresses = group
+/// Whether a member of the group is an endpoint of the etcd that the sites use as their store.
+fn is_shared_store(config: &Config, group: &Group) -> bool {
+    let Some(etcd) = &config.store.etcd else {
+        return false;
+    };
+
+    for url in &etcd.endpoints {
+        // A URL has an IPv6 address in brackets.
+        let host = url.host_str().map(|host| host.trim_matches(['[', ']']));
+        let port = url.port_or_known_default();
+
+        let is_member = group
             .members
             .iter()
-            .filter_map(|member| member.endpoint.address());
-        addresses.any(|address| {
-            url.host_str()
-                .is_some_and(|host| host.trim_matches(['[', ']']) == address.host)
-                && url.port_or_known_default() == Some(address.port)
-        })
-    })
+            .filter_map(|member| member.endpoint.address())
+            .any(|address| host == Some(&*address.host) && port == Some(address.port));
+        if is_member {
+            return true;
+        }
+    }
+
+    false
 }

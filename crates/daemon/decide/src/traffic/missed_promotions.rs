@@ -1,8 +1,9 @@
 //! Notices promotions that a site has missed while it cannot use the shared store.
 //!
-//! The probes show a writer where the site sends no clients. The fence records then say whether a
-//! workflow has put it there since the site's copy was made. Only both together contradict a dial,
-//! so an outage of etcd changes no answer.
+//! Suppose that the probes show a writer in a region to which the site sends no clients. The site
+//! then reads the fence records in the database, which say whether a workflow has promoted that
+//! writer since the site's copy of the shared state was made. The site distrusts its dial only if
+//! it has both pieces of evidence, so an outage of etcd alone changes no answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,16 +24,18 @@ use crate::storage::Storage;
 
 /// The promotions are stored locally, so that a restart does not bring the old answers back.
 const KEY: &str = "missed-promotions";
-/// Most commands in one message.
+/// Maximum number of commands that one message suggests.
 const COMMANDS_MAX: usize = 10;
 
 /// By database, the newest promotion that this site's copy lacks.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct MissedPromotions(BTreeMap<String, Promotion>);
 
+/// Promotions are ordered by their fencing tokens, so the greatest is the newest.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 struct Promotion {
     token: Token,
+    /// The region that was promoted.
     writer: String,
 }
 
@@ -40,200 +43,236 @@ impl MissedPromotions {
     pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
         state
             .get(KEY)
-            .and_then(|it| Self::deserialize(it).ok())
+            .and_then(|value| Self::deserialize(value).ok())
             .unwrap_or_default()
     }
 
-    /// These promotions, and the later ones that some servers record.
+    /// A copy that also has the missed promotions which these fence records show.
     pub(crate) fn with(&self, situation: Situation<'_>, found: &[NodeMemory]) -> Self {
-        let mut all = self.clone();
-        for NodeMemory { cluster, says, .. } in found {
-            if let Ok(Some(
-                fence @ Fence {
-                    token,
-                    writer: Some(writer),
-                    ..
-                },
-            )) = says
-                && situation.has_missed(cluster, fence)
-                && all.0.get(cluster).is_none_or(|known| known.token < *token)
-            {
-                all.0.insert(
-                    cluster.clone(),
-                    Promotion {
-                        token: *token,
-                        writer: writer.clone(),
-                    },
-                );
+        let mut promotions = self.0.clone();
+        for node in found {
+            let Ok(Some(fence)) = &node.says else {
+                continue;
+            };
+            let Some(writer) = &fence.writer else {
+                continue;
+            };
+
+            let is_newest = promotions
+                .get(&node.cluster)
+                .is_none_or(|known| known.token < fence.token);
+            if is_newest && situation.has_missed(&node.cluster, fence) {
+                let promotion = Promotion {
+                    token: fence.token,
+                    writer: writer.clone(),
+                };
+                promotions.insert(node.cluster.clone(), promotion);
             }
         }
 
-        all
+        Self(promotions)
     }
 
+    /// Replaces the promotions, and stores them if they have changed.
     pub(crate) fn replace(&mut self, new: Self, storage: &mut Storage) {
-        if *self != new {
-            storage.set_local(KEY, Some(&new).filter(|it| !it.0.is_empty()));
-            *self = new;
+        if *self == new {
+            return;
         }
+
+        let value = if new.0.is_empty() { None } else { Some(&new) };
+        storage.set_local(KEY, value);
+        *self = new;
     }
 
+    /// Forgets the promotions once this site's copy is current, or if there is no shared store.
     pub(crate) fn forget_if_current(&mut self, storage: &mut Storage) {
-        // A site that lacks only its DNSSEC keys still answers from the older copy.
-        if storage
-            .knowledge()
-            .is_none_or(|it| *it == Knowledge::Current)
-        {
+        // `Knowledge::None` is no reason to forget them: a site that lacks only its DNSSEC keys
+        // still answers from the older copy.
+        if matches!(storage.knowledge(), None | Some(Knowledge::Current)) {
             self.replace(Self::default(), storage);
         }
     }
 
-    /// The value of `Outside::promoted`.
+    /// For each service, the region to which the newest missed promotion of one of its databases
+    /// has moved the writer. This is the value of `Outside::promoted`.
     pub(crate) fn by_service(&self, situation: Situation<'_>) -> BTreeMap<ServiceId, RegionId> {
+        let mut writers = BTreeMap::new();
+        if self.0.is_empty() {
+            return writers;
+        }
+
         let config = &situation.setup.config;
-        let each = config
-            .services
-            .iter()
-            .take_while(|_| !self.0.is_empty())
-            .filter_map(|(id, service)| {
-                let own = situation
-                    .clusters_of(id)
-                    .into_iter()
-                    .filter_map(|it| self.0.get(&**config.clusters.name(it)));
-                let writer = config.regions.id(&own.max()?.writer)?;
-                service.regions.contains(&writer).then_some((id, writer))
-            });
-        each.collect()
+        for (id, service) in config.services.iter() {
+            let newest = situation
+                .clusters_of(id)
+                .into_iter()
+                .filter_map(|cluster| self.0.get(&**config.clusters.name(cluster)))
+                .max();
+
+            if let Some(promotion) = newest
+                && let Some(writer) = config.regions.id(&promotion.writer)
+                && service.regions.contains(&writer)
+            {
+                writers.insert(id, writer);
+            }
+        }
+
+        writers
     }
 }
 
 impl Situation<'_> {
-    /// The databases whose fence records may contradict this site's answers. Silent servers are
-    /// left out, because the old writer would delay the result.
+    /// The databases whose fence records must be read, because they may contradict this site's
+    /// answers. There are none unless the site answers from an older copy of the shared state.
     pub fn doubted_databases(&self) -> Vec<DatabaseOp> {
         if !matches!(self.storage.knowledge(), Some(Knowledge::Older(_))) {
             return Vec::new();
         }
 
-        let config = &self.setup.config;
-        let switched = config
-            .services
-            .ids()
-            .filter(|id| config.services[*id].switched_by == SwitchedBy::Workflow);
-        let doubted: BTreeSet<_> = switched
-            .flat_map(|id| {
-                self.clusters_of(id)
-                    .into_iter()
-                    .filter(move |it| self.writes_elsewhere(*it, id))
-            })
-            .collect();
+        let doubted = self.clusters_with_undialled_writer();
         if doubted.is_empty() {
             return Vec::new();
         }
 
-        let each = databases(config, &self.setup.workflows)
-            .into_iter()
-            .filter_map(|mut op| {
-                let cluster = config
-                    .clusters
-                    .id(&op.cluster)
-                    .filter(|it| doubted.contains(it))?;
-                let group = self.servers(cluster)?;
-                let members = config.groups[group]
-                    .members
-                    .iter()
-                    .zip(&self.health_tracker.groups[group].round.as_ref()?.views);
-                let silent = members.filter(|(_, view)| matches!(view, NodeView::Silent(_)));
-                let silent =
-                    Vec::from_iter(silent.filter_map(|(member, _)| member.endpoint.address()));
-                op.nodes
-                    .retain(|node| !silent.contains(&node.target.address));
-                op.context.timeout = config.clusters[cluster].schedule.timeout;
-                Some(op)
-            });
-        each.collect()
+        let config = &self.setup.config;
+        let mut ops = Vec::new();
+        for op in databases(config, &self.setup.workflows) {
+            if let Some(cluster) = config.clusters.id(&op.cluster)
+                && doubted.contains(&cluster)
+            {
+                ops.extend(self.without_silent_servers(op, cluster));
+            }
+        }
+
+        ops
     }
 
+    /// The databases that have a writer in a region to which one of their services is not dialled.
+    /// Only services that workflows switch count.
+    fn clusters_with_undialled_writer(&self) -> BTreeSet<ClusterId> {
+        let mut clusters = BTreeSet::new();
+        for (id, service) in self.setup.config.services.iter() {
+            if service.switched_by != SwitchedBy::Workflow {
+                continue;
+            }
+
+            for cluster in self.clusters_of(id) {
+                if self.writes_elsewhere(cluster, id) {
+                    clusters.insert(cluster);
+                }
+            }
+        }
+
+        clusters
+    }
+
+    /// Whether a database has a writer in a region to which the service is not dialled.
     fn writes_elsewhere(&self, cluster: ClusterId, service: ServiceId) -> bool {
-        let mut writers = self
-            .roles(cluster)
-            .into_iter()
-            .filter(|(_, role)| *role == Role::Writer);
-        writers.any(|(region, _)| {
-            !self
-                .traffic
-                .is_dialled_to(&self.setup.config, service, region)
+        let config = &self.setup.config;
+        self.roles(cluster).into_iter().any(|(region, role)| {
+            role == Role::Writer && !self.traffic.is_dialled_to(config, service, region)
         })
     }
 
-    /// Whether the copy ends before a promotion, or in the middle of it.
+    /// Limits an inspection to the servers that were not silent in the last probe, and to the
+    /// probe's timeout. Waiting for the old writer would delay the result. Returns `None` before
+    /// the first probe.
+    fn without_silent_servers(&self, mut op: DatabaseOp, cluster: ClusterId) -> Option<DatabaseOp> {
+        let config = &self.setup.config;
+        let group = self.servers(cluster)?;
+        let round = self.health_tracker.groups[group].round.as_ref()?;
+
+        let silent_addresses: Vec<_> = config.groups[group]
+            .members
+            .iter()
+            .zip(&round.views)
+            .filter(|(_, view)| matches!(view, NodeView::Silent(_)))
+            .filter_map(|(member, _)| member.endpoint.address())
+            .collect();
+
+        op.nodes
+            .retain(|node| !silent_addresses.contains(&node.target.address));
+        op.context.timeout = config.clusters[cluster].schedule.timeout;
+        Some(op)
+    }
+
+    /// Whether this site's copy of the shared state ends before the promotion that a fence record
+    /// shows, or in the middle of it.
     fn has_missed(&self, cluster: &str, fence: &Fence) -> bool {
-        let is_later = self.storage.shared_head().is_some_and(|head| {
-            fence.token
-                >= Token {
-                    epoch: head.epoch,
-                    index: head.next,
-                }
-        });
-        let unfinished = self.engine.holder(cluster).filter(|it| it.changes_roles);
-        is_later || unfinished.is_some_and(|it| fence.by.starts_with(&format!("{}/", it.id)))
+        if let Some(head) = self.storage.shared_head() {
+            let first_unseen_token = Token {
+                epoch: head.epoch,
+                index: head.next,
+            };
+            if fence.token >= first_unseen_token {
+                return true;
+            }
+        }
+
+        // In the copy, the execution that has written the record is still changing roles.
+        self.engine.holder(cluster).is_some_and(|holder| {
+            holder.changes_roles && fence.by.starts_with(&format!("{}/", holder.id))
+        })
     }
 
     /// The services that answer SERVFAIL because of a missed promotion, each with the region of its
     /// writer.
     fn outdated_services(&self) -> impl Iterator<Item = (ServiceId, RegionId)> {
-        self.outside
-            .promoted
-            .iter()
-            .map(|(id, writer)| (*id, *writer))
-            .filter(|&(id, writer)| {
-                let mut outcomes = self
-                    .traffic
-                    .choice(id)
-                    .into_iter()
-                    .flat_map(|it| &it.outcomes);
-                outcomes.any(|it| it.rule == Rule::OutdatedDial { writer })
-            })
+        self.outside.promoted.iter().filter_map(|(&id, &writer)| {
+            let outcomes = &self.traffic.choice(id)?.outcomes;
+            let is_outdated = outcomes
+                .iter()
+                .any(|outcome| outcome.rule == Rule::OutdatedDial { writer });
+            is_outdated.then_some((id, writer))
+        })
     }
 
-    /// Whether this site does not answer some service as its copy of the dial says.
+    /// Whether this site answers SERVFAIL for some service instead of following its copy of the
+    /// dial, because it has missed a promotion or is isolated.
     pub(crate) fn doubts_dials(&self) -> bool {
-        self.outdated_services()
-            .chain(self.withheld_services())
-            .next()
-            .is_some()
+        self.outdated_services().next().is_some() || self.withheld_services().next().is_some()
     }
 
-    /// Names those services, and says how their answers return.
+    /// Tells the operator which dials this site does not follow, and how to restore the answers;
+    /// `None` if it follows all.
     pub(crate) fn describe_doubted_dials(&self) -> Option<String> {
-        let all = [
-            self.describe_withheld_services(),
-            self.describe_outdated_services(),
-        ];
-        all.into_iter()
-            .flatten()
-            .reduce(|first, second| format!("{first}. Also, {second}"))
+        let withheld = self.describe_withheld_services();
+        let outdated = self.describe_outdated_services();
+
+        match (withheld, outdated) {
+            (Some(first), Some(second)) => Some(format!("{first}. Also, {second}")),
+            (withheld, outdated) => withheld.or(outdated),
+        }
     }
 
     fn describe_outdated_services(&self) -> Option<String> {
         let now = self.traffic.stepped()?;
         let services = &self.setup.config.services;
-        let names = Vec::from_iter(self.outdated_services().map(|(id, _)| &**services.name(id)));
-        let commands = self
+        let names: Vec<&str> = self
+            .outdated_services()
+            .map(|(id, _)| &**services.name(id))
+            .collect();
+        if names.is_empty() {
+            return None;
+        }
+
+        let commands: Vec<String> = self
             .outdated_services()
             .take(COMMANDS_MAX)
-            .map(|(id, writer)| self.restoring_dial(id, writer, now));
-        (!names.is_empty()).then(|| {
-            format!(
-                "it answers SERVFAIL for {}, because the writer has moved since it lost etcd. \
-                 Reconnect it, or run there:\n{}",
-                listed(&names),
-                Vec::from_iter(commands).join("\n")
-            )
-        })
+            .map(|(id, writer)| self.restoring_dial_command(id, writer, now))
+            .collect();
+
+        Some(format!(
+            "it answers SERVFAIL for {}, because the writer has moved since it lost etcd. \
+             Reconnect it, or run there:\n{}",
+            listed(&names),
+            commands.join("\n")
+        ))
     }
 
-    fn restoring_dial(&self, service: ServiceId, writer: RegionId, now: Now) -> String {
+    /// The command that dials a service to its new writer, with the flags that it needs to be
+    /// accepted.
+    fn restoring_dial_command(&self, service: ServiceId, writer: RegionId, now: Now) -> String {
         let config = &self.setup.config;
         let dial = OrderKind::Dial {
             service: config.services.name(service).to_string(),
@@ -241,18 +280,22 @@ impl Situation<'_> {
             expires: None,
             even_if: EvenIf::default(),
         };
-        let accepted = overriding_all(dial.clone(), self.against_order(&dial, now));
-        command(&accepted.unwrap_or(dial), "promoted", now.wall)
+
+        let dial_with_flags = overriding_all(dial.clone(), self.against_order(&dial, now));
+        command(&dial_with_flags.unwrap_or(dial), "promoted", now.wall)
     }
 
-    /// What a move means for the other sites that are not connected to the store.
+    /// A warning that the sites without a connection to etcd would miss a move; `None` if all sites
+    /// are connected.
     pub(crate) fn disconnected_sites(&self) -> Option<String> {
-        let absent = self.sites?.disconnected(&self.setup.config);
-        (!absent.is_empty()).then(|| {
-            format!(
-                "sites without etcd may name the old region after a move: {}",
-                listed(&absent)
-            )
-        })
+        let disconnected = self.sites?.disconnected(&self.setup.config);
+        if disconnected.is_empty() {
+            return None;
+        }
+
+        Some(format!(
+            "sites without etcd may name the old region after a move: {}",
+            listed(&disconnected)
+        ))
     }
 }

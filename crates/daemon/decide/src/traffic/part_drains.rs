@@ -23,50 +23,49 @@ impl Situation<'_> {
         }
 
         if places_of(&self.setup.config, target).next().is_none() {
-            return Err(RefusedKind::NotFound.because(match target.place() {
+            let why = match target.place() {
                 Some((service, region)) => {
                     format!("region `{region}` is not in the policy of `{service}`")
                 }
                 None => format!("no pool has the address {target}"),
-            }));
+            };
+            return Err(RefusedKind::NotFound.because(why));
         }
 
-        self.sites
-            .map_or(Ok(()), |sites| sites.check_all_read_part_drains())
+        match self.sites {
+            Some(sites) => sites.check_all_read_part_drains(),
+            None => Ok(()),
+        }
     }
 }
 
 impl TrafficEditor<'_> {
+    /// Drains an address, or a region for one service.
     pub(crate) fn drain_part(&mut self, target: DrainTarget, order: Override) {
         self.storage
             .put_local(StateKey::Drain(target.as_str()), &order);
         self.traffic.set_drain(&target, Some(order.clone()));
-        let Override {
-            owner,
-            reason,
-            expires,
-            ..
-        } = order;
+
         self.events.push(Event::PartDrained {
             target,
-            owner,
-            reason,
-            expires: expires.at,
+            owner: order.owner,
+            reason: order.reason,
+            expires: order.expires.at,
         });
     }
 
-    /// `is_ordered`: the drain has not merely expired, so services need not wait for their
-    /// failback.
+    /// Ends a drain. `by_operator` is set for a release, as opposed to an expiry. Services then
+    /// return at once, without waiting for their failback.
     pub(crate) fn release_part(
         &mut self,
         target: DrainTarget,
         owner: Option<String>,
         reason: String,
-        is_ordered: bool,
+        by_operator: bool,
     ) {
         self.storage.remove_local(StateKey::Drain(target.as_str()));
         self.traffic.set_drain(&target, None);
-        if is_ordered {
+        if by_operator {
             self.traffic.release_target(&self.setup.config, &target);
         }
 

@@ -1,17 +1,17 @@
 //! Keeps a changed policy from making a move that `dial` would refuse.
 //!
 //! The [`Assignment`] of each service that a workflow switches is stored under its DNS names, so it
-//! survives a renaming. A policy with another first choice asks for a move. The service stays until
-//! the guards can judge that move, and they judge it once: otherwise a later change of health would
-//! move the service.
+//! survives a renaming. If a reload gives the policy another first choice, that is a request to
+//! move the service. The service stays where it is until the safety checks can judge the move. They
+//! judge it only once, because otherwise a later change of health would move the service.
 //!
-//! Sites must not send clients to different writers, and they reload at different times. So the
-//! leader shares its assignments, and a site with the same assignment waits for the leader's
+//! Sites reload at different times, but must not send clients to different writers. The leader
+//! therefore shares its assignments, and a site with the same assignment waits for the leader's
 //! verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pointsman_base::{Index as _, Now, ServiceId};
+use pointsman_base::{ClusterId, Index as _, Now, ServiceId};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_policy::Assignment;
 use pointsman_routing::{AssignmentCondition, Setup, names_of};
@@ -34,6 +34,16 @@ pub(crate) struct StoredAssignment {
     refused: Option<RefusedMove>,
 }
 
+impl StoredAssignment {
+    fn accepted(assignment: Assignment) -> Self {
+        Self {
+            assignment,
+            refused: None,
+        }
+    }
+}
+
+/// A move that the safety checks have refused.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct RefusedMove {
     to: Assignment,
@@ -45,7 +55,7 @@ struct RefusedMove {
 pub(crate) struct Move {
     pub from: Assignment,
     pub to: Assignment,
-    /// Why the guards have refused it; `None` until they have judged it.
+    /// Why the safety checks have refused it; `None` until they have judged it.
     pub refusal: Option<String>,
 }
 
@@ -54,26 +64,27 @@ pub(crate) struct Move {
 pub struct Assignments {
     by_name: BTreeMap<String, StoredAssignment>,
     moves: BTreeMap<ServiceId, Move>,
-    /// `moves` belongs to the present setup.
+    /// Whether `moves` was computed for the current setup.
     is_reviewed: bool,
     /// The names that the leader has yet to compare with the shared state.
     unshared: BTreeSet<String>,
-    /// The epoch in which this site has shared its assignments last.
-    shared_in: Option<u64>,
+    /// The epoch in which this site last began to share all its assignments.
+    shared_in_epoch: Option<u64>,
 }
 
 impl Assignments {
     pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
-        let assignments = state
-            .iter()
-            .filter_map(|(key, value)| match StateKey::parse(key) {
-                StateKey::Assignment(name) => {
-                    Some((name.to_owned(), StoredAssignment::deserialize(value).ok()?))
-                }
-                _ => None,
-            });
+        let mut by_name = BTreeMap::new();
+        for (key, value) in state {
+            if let StateKey::Assignment(name) = StateKey::parse(key)
+                && let Ok(stored) = StoredAssignment::deserialize(value)
+            {
+                by_name.insert(name.to_owned(), stored);
+            }
+        }
+
         Self {
-            by_name: assignments.collect(),
+            by_name,
             ..Self::default()
         }
     }
@@ -81,10 +92,8 @@ impl Assignments {
     /// The state keys and values from which [`Self::restored`] restores the assignments.
     pub(crate) fn state(&self) -> impl Iterator<Item = (String, Value)> {
         self.by_name.iter().map(|(name, stored)| {
-            (
-                StateKey::Assignment(name).to_string(),
-                serde_json::json!(stored),
-            )
+            let key = StateKey::Assignment(name).to_string();
+            (key, serde_json::json!(stored))
         })
     }
 
@@ -96,126 +105,68 @@ impl Assignments {
 
     /// Finds the moves that a new setup asks for. Returns whether the setup was new.
     pub(crate) fn review(&mut self, setup: &Setup, storage: &mut Storage) -> bool {
-        if std::mem::replace(&mut self.is_reviewed, true) {
+        if self.is_reviewed {
             return false;
         }
+        self.is_reviewed = true;
 
         let config = &*setup.config;
         for (id, service) in config.services.iter() {
-            if service.switched_by == SwitchedBy::Health {
-                if !self.by_name.is_empty() {
-                    self.store(config, id, None, storage);
-                }
-                continue;
+            match service.switched_by {
+                SwitchedBy::Workflow => self.review_service(setup, id, storage),
+                SwitchedBy::Health if self.by_name.is_empty() => {}
+                // Workflows may have switched the service under the previous setup.
+                SwitchedBy::Health => self.store(config, id, None, storage),
             }
-
-            let to = Assignment::of(setup.audiences[id.position()].trees(), &config.regions);
-            let stored = self.of(config, id).cloned();
-            let stored = stored.or_else(|| {
-                names_of(config, id)
-                    .iter()
-                    .find_map(|name| storage.sites()?.value(StateKey::Assignment(name)))
-            });
-            let entry = match stored.filter(|it| {
-                it.assignment != to && it.assignment.is_usable(service, &config.regions)
-            }) {
-                Some(StoredAssignment {
-                    assignment,
-                    refused,
-                }) => {
-                    let refused = refused.filter(|refused| refused.to == to);
-                    let refusal = refused.as_ref().map(|refused| refused.why.clone());
-                    self.moves.insert(
-                        id,
-                        Move {
-                            from: assignment.clone(),
-                            to,
-                            refusal,
-                        },
-                    );
-                    StoredAssignment {
-                        assignment,
-                        refused,
-                    }
-                }
-                None => StoredAssignment {
-                    assignment: to,
-                    refused: None,
-                },
-            };
-
-            self.store(config, id, Some(&entry), storage);
         }
 
         true
     }
 
+    /// Compares a service's stored assignment with the one that its policy asks for. If they
+    /// differ, and the stored one is still usable, the service keeps it and a move is recorded.
+    fn review_service(&mut self, setup: &Setup, id: ServiceId, storage: &mut Storage) {
+        let config = &*setup.config;
+        let wanted = Assignment::of(setup.audiences[id.position()].trees(), &config.regions);
+        let stored = match self.local_entry(config, id) {
+            Some(entry) => Some(entry.clone()),
+            None => names_of(config, id)
+                .iter()
+                .find_map(|name| storage.sites()?.value(StateKey::Assignment(name))),
+        };
+
+        let entry = if let Some(mut entry) = stored
+            && entry.assignment != wanted
+            && entry
+                .assignment
+                .is_usable(&config.services[id], &config.regions)
+        {
+            // An earlier refusal applies only if the policy still asks for the same move.
+            entry.refused = entry.refused.filter(|refused| refused.to == wanted);
+
+            let requested = Move {
+                from: entry.assignment.clone(),
+                to: wanted,
+                refusal: entry.refused.as_ref().map(|refused| refused.why.clone()),
+            };
+            self.moves.insert(id, requested);
+            entry
+        } else {
+            StoredAssignment::accepted(wanted)
+        };
+
+        self.store(config, id, Some(&entry), storage);
+    }
+
     /// The new entries of the services whose moves can be judged now.
     pub(crate) fn verdicts(
         &self,
-        view: Situation<'_>,
+        situation: Situation<'_>,
         now: Now,
     ) -> Vec<(ServiceId, StoredAssignment)> {
-        let config = &*view.setup.config;
-        let verdicts = self
-            .open_moves(view)
-            .filter_map(|(id, Move { from, to, refusal })| {
-                let moved = || {
-                    Some((
-                        id,
-                        StoredAssignment {
-                            assignment: to.clone(),
-                            refused: None,
-                        },
-                    ))
-                };
-
-                match shared_entry(view, id) {
-                    Some(of_leader) if of_leader.assignment == *to => return moved(),
-                    _ if refusal.is_some() => return None,
-                    Some(StoredAssignment {
-                        refused: Some(refused),
-                        ..
-                    }) if refused.to == *to => {
-                        return Some((
-                            id,
-                            StoredAssignment {
-                                assignment: from.clone(),
-                                refused: Some(refused),
-                            },
-                        ));
-                    }
-                    _ if awaits_leader(view, id, from) => return None,
-                    _ => {}
-                }
-
-                let gaining: Vec<_> = to
-                    .gains(from)
-                    .filter_map(|name| config.regions.id(name))
-                    .collect();
-                let mut blockers = gaining
-                    .iter()
-                    .flat_map(|region| view.against_gain(id, *region, now));
-                let Some(blocker) = blockers.next() else {
-                    return moved();
-                };
-
-                let refused = Some(RefusedMove {
-                    to: to.clone(),
-                    why: blocker.why,
-                });
-                let is_final = gaining.iter().all(|region| view.has_measured(id, *region));
-                is_final.then(|| {
-                    (
-                        id,
-                        StoredAssignment {
-                            assignment: from.clone(),
-                            refused,
-                        },
-                    )
-                })
-            });
-        verdicts.collect()
+        self.open_moves(situation)
+            .filter_map(|(id, requested)| Some((id, requested.verdict(situation, id, now)?)))
+            .collect()
     }
 
     /// Applies one of [`Self::verdicts`].
@@ -226,10 +177,14 @@ impl Assignments {
         entry: &StoredAssignment,
         storage: &mut Storage,
     ) {
-        match entry.refused.as_ref().zip(self.moves.get_mut(&id)) {
-            Some((refused, asked)) => asked.refusal = Some(refused.why.clone()),
-            None => drop(self.moves.remove(&id)),
+        if let Some(refused) = &entry.refused
+            && let Some(requested) = self.moves.get_mut(&id)
+        {
+            requested.refusal = Some(refused.why.clone());
+        } else {
+            self.moves.remove(&id);
         }
+
         self.store(config, id, Some(entry), storage);
     }
 
@@ -237,7 +192,7 @@ impl Assignments {
     pub(crate) fn staying(&self) -> BTreeMap<ServiceId, Assignment> {
         self.moves
             .iter()
-            .map(|(id, asked)| (*id, asked.from.clone()))
+            .map(|(id, requested)| (*id, requested.from.clone()))
             .collect()
     }
 
@@ -249,9 +204,12 @@ impl Assignments {
         };
 
         while sites.outbox().state().len() < ASSIGNMENTS_PER_WRITE {
-            if self.shared_in.replace(epoch) != Some(epoch) {
+            // A new leader compares all its entries with the shared state.
+            if self.shared_in_epoch != Some(epoch) {
+                self.shared_in_epoch = Some(epoch);
                 self.unshared.extend(self.by_name.keys().cloned());
             }
+
             let Some(name) = self.unshared.pop_first() else {
                 break;
             };
@@ -259,21 +217,25 @@ impl Assignments {
         }
     }
 
-    /// The moves of services without a dial.
+    /// The moves of services without a dial. A dial takes precedence over an assignment.
     pub(crate) fn open_moves(
         &self,
-        view: Situation<'_>,
+        situation: Situation<'_>,
     ) -> impl Iterator<Item = (ServiceId, &Move)> {
-        let moves = self.moves.iter().map(|(id, asked)| (*id, asked));
-        moves.filter(move |(id, _)| view.traffic.dial(*id).is_none())
+        self.moves
+            .iter()
+            .map(|(id, requested)| (*id, requested))
+            .filter(move |(id, _)| situation.traffic.dial(*id).is_none())
     }
 
-    fn of(&self, config: &Config, id: ServiceId) -> Option<&StoredAssignment> {
+    /// The entry that this site has for any of a service's DNS names.
+    fn local_entry(&self, config: &Config, id: ServiceId) -> Option<&StoredAssignment> {
         names_of(config, id)
             .iter()
             .find_map(|name| self.by_name.get(name))
     }
 
+    /// Sets or removes the entry under each of a service's DNS names.
     fn store(
         &mut self,
         config: &Config,
@@ -299,61 +261,47 @@ impl Assignments {
     /// By DNS name, the services that a changed policy cannot move freely.
     pub(crate) fn conditions(
         &self,
-        view: Situation<'_>,
+        situation: Situation<'_>,
         now: Now,
     ) -> BTreeMap<String, AssignmentCondition> {
-        let config = &*view.setup.config;
+        let config = &*situation.setup.config;
         let mut conditions = BTreeMap::new();
 
-        // Thousands of services may have the same databases and no checks of their own.
-        let mut known = BTreeMap::new();
+        // Thousands of services may have the same databases and no checks of their own, so their
+        // limits are computed only once.
+        let mut limits_cache = BTreeMap::new();
+
         for (id, service) in config.services.iter() {
-            let is_free =
-                service.switched_by == SwitchedBy::Workflow && view.traffic.dial(id).is_none();
-            let Some(stored) = is_free.then(|| self.of(config, id)).flatten() else {
+            if service.switched_by != SwitchedBy::Workflow || situation.traffic.dial(id).is_some() {
+                continue;
+            }
+            let Some(stored) = self.local_entry(config, id) else {
                 continue;
             };
 
-            let own = (!service.layers.is_empty() || !service.aliases.is_empty()).then_some(id);
-            let (allowed, standbys) =
-                known
-                    .entry((own, view.clusters_of(id)))
-                    .or_insert_with_key(|(_, clusters)| {
-                        let name = |region| config.regions.name(region).to_string();
-                        let allowed = config
-                            .regions
-                            .ids()
-                            .filter(|it| view.against_gain(id, *it, now).is_empty());
-                        let standbys = config.regions.ids().filter_map(|region| {
-                            Some((
-                                name(region),
-                                clusters
-                                    .iter()
-                                    .find_map(|it| view.takes_no_writes(*it, region))?,
-                            ))
-                        });
-                        (
-                            allowed.map(name).collect::<Vec<_>>(),
-                            standbys.collect::<BTreeMap<_, _>>(),
-                        )
-                    });
+            let has_own_health = !service.layers.is_empty() || !service.aliases.is_empty();
+            let cache_key = (has_own_health.then_some(id), situation.clusters_of(id));
+            let limits = limits_cache
+                .entry(cache_key)
+                .or_insert_with_key(|(_, clusters)| MoveLimits::of(situation, id, clusters, now));
+
+            let allowed = if awaits_leader(situation, id, &stored.assignment) {
+                Vec::new()
+            } else {
+                limits.allowed.clone()
+            };
             let condition = AssignmentCondition {
                 assignment: stored.assignment.clone(),
-                allowed: if awaits_leader(view, id, &stored.assignment) {
-                    Vec::new()
-                } else {
-                    allowed.clone()
-                },
-                standbys: standbys.clone(),
+                allowed,
+                standbys: limits.standbys.clone(),
                 refused: stored.refused.as_ref().map(|refused| refused.to.clone()),
-                shared: shared_entry(view, id).map(|entry| entry.assignment),
+                shared: shared_entry(situation, id).map(|entry| entry.assignment),
             };
+
             if condition.allowed.len() < config.regions.len() || condition.refused.is_some() {
-                conditions.extend(
-                    names_of(config, id)
-                        .into_iter()
-                        .map(|name| (name, condition.clone())),
-                );
+                for name in names_of(config, id) {
+                    conditions.insert(name, condition.clone());
+                }
             }
         }
 
@@ -361,14 +309,131 @@ impl Assignments {
     }
 }
 
-fn shared_entry(view: Situation<'_>, id: ServiceId) -> Option<StoredAssignment> {
-    view.sites?.value::<StoredAssignment>(StateKey::Assignment(
-        names_of(&view.setup.config, id).first()?,
-    ))
+impl Move {
+    /// Accepts or refuses the move, and returns the service's new entry. Returns `None` if the move
+    /// cannot be judged yet, or was refused already.
+    fn verdict(
+        &self,
+        situation: Situation<'_>,
+        id: ServiceId,
+        now: Now,
+    ) -> Option<StoredAssignment> {
+        // A move that the leader has made applies here too, even if this site has refused it.
+        let leader_entry = shared_entry(situation, id);
+        if let Some(entry) = &leader_entry
+            && entry.assignment == self.to
+        {
+            return Some(StoredAssignment::accepted(self.to.clone()));
+        }
+
+        if self.refusal.is_some() {
+            return None;
+        }
+
+        if let Some(refused) = leader_entry.and_then(|entry| entry.refused)
+            && refused.to == self.to
+        {
+            return Some(self.refused_entry(refused.why));
+        }
+
+        if awaits_leader(situation, id, &self.from) {
+            return None;
+        }
+
+        self.own_verdict(situation, id, now)
+    }
+
+    /// Applies the safety checks of a dial to each region that would gain clients.
+    fn own_verdict(
+        &self,
+        situation: Situation<'_>,
+        id: ServiceId,
+        now: Now,
+    ) -> Option<StoredAssignment> {
+        let gaining_regions: Vec<_> = self
+            .to
+            .gains(&self.from)
+            .filter_map(|name| situation.setup.config.regions.id(name))
+            .collect();
+
+        let first_blocker = gaining_regions
+            .iter()
+            .flat_map(|region| situation.against_gain(id, *region, now))
+            .next();
+        let Some(blocker) = first_blocker else {
+            return Some(StoredAssignment::accepted(self.to.clone()));
+        };
+
+        // A refusal is final, so it waits until this process has probed all of these regions.
+        let are_all_measured = gaining_regions
+            .iter()
+            .all(|region| situation.has_measured(id, *region));
+        are_all_measured.then(|| self.refused_entry(blocker.why))
+    }
+
+    /// The entry of a service that stays where it is, because this move is refused.
+    fn refused_entry(&self, why: String) -> StoredAssignment {
+        StoredAssignment {
+            assignment: self.from.clone(),
+            refused: Some(RefusedMove {
+                to: self.to.clone(),
+                why,
+            }),
+        }
+    }
 }
 
-/// Whether another site decides when a service leaves this assignment.
-pub(crate) fn awaits_leader(view: Situation<'_>, id: ServiceId, assignment: &Assignment) -> bool {
-    view.sites.is_some_and(|sites| !sites.leads())
-        && shared_entry(view, id).is_some_and(|it| it.assignment == *assignment)
+/// Where the safety checks would let a service move now.
+struct MoveLimits {
+    /// The regions to which a dial would be accepted.
+    allowed: Vec<String>,
+    /// The regions in which one of the service's databases takes no writes, each with the reason.
+    standbys: BTreeMap<String, String>,
+}
+
+impl MoveLimits {
+    fn of(
+        situation: Situation<'_>,
+        service: ServiceId,
+        clusters: &BTreeSet<ClusterId>,
+        now: Now,
+    ) -> Self {
+        let regions = &situation.setup.config.regions;
+        let mut allowed = Vec::new();
+        let mut standbys = BTreeMap::new();
+
+        for region in regions.ids() {
+            let name = regions.name(region);
+            if situation.against_gain(service, region, now).is_empty() {
+                allowed.push(name.to_string());
+            }
+
+            let standby_reason = clusters
+                .iter()
+                .find_map(|cluster| situation.takes_no_writes(*cluster, region));
+            if let Some(why) = standby_reason {
+                standbys.insert(name.to_string(), why);
+            }
+        }
+
+        Self { allowed, standbys }
+    }
+}
+
+/// The entry that the leader has shared for the first of a service's DNS names.
+fn shared_entry(situation: Situation<'_>, id: ServiceId) -> Option<StoredAssignment> {
+    let sites = situation.sites?;
+    let names = names_of(&situation.setup.config, id);
+    sites.value(StateKey::Assignment(names.first()?))
+}
+
+/// Whether the leader, and not this site, decides when a service leaves this assignment. That is so
+/// if another site leads and has shared the same assignment.
+pub(crate) fn awaits_leader(
+    situation: Situation<'_>,
+    id: ServiceId,
+    assignment: &Assignment,
+) -> bool {
+    let is_follower = situation.sites.is_some_and(|sites| !sites.leads());
+    is_follower && shared_entry(situation, id).is_some_and(|entry| entry.assignment == *assignment)
 }

@@ -15,51 +15,56 @@ use crate::situation::Situation;
 use crate::traffic::dial_stage::applied;
 use crate::traffic::editor::TrafficEditor;
 
+/// A dial that a stage has set, and that is still in force.
+struct StageDial<'a> {
+    service: &'a str,
+    id: ServiceId,
+    current: Dial,
+    /// How the service was dialled before the stage.
+    previous: Dialled,
+}
+
 impl Situation<'_> {
-    /// How a service is dialled now.
+    /// Captures how a service is dialled now, so that a plan can restore that later.
     pub(crate) fn dialled_at_present(&self, service: &str) -> Option<Dialled> {
         let config = &self.setup.config;
         let id = config.services.id(service)?;
-        let out = self
-            .traffic
-            .out_of(id)
-            .map(|region| config.regions.name(region).to_string())
-            .collect();
-        let left = self.traffic.memory(config, id).left;
-        if let Some(dial) = self.traffic.dial(id).filter(|dial| !dial.shares.is_empty()) {
-            let expires = dial.expires.map(|expires| expires.at);
-            return Some(Dialled {
-                shares: dial.shares.clone(),
-                expires,
-                out,
-                left,
-            });
+        let dial = self.traffic.dial(id).filter(|dial| !dial.shares.is_empty());
+
+        Some(Dialled {
+            shares: match dial {
+                Some(dial) => dial.shares.clone(),
+                None => self.shares_without_dial(id),
+            },
+            expires: dial.and_then(|dial| dial.expires).map(|expires| expires.at),
+            out: self
+                .traffic
+                .out_of(id)
+                .map(|region| config.regions.name(region).to_string())
+                .collect(),
+            left: self.traffic.memory(config, id).left,
+        })
+    }
+
+    /// The shares that an undo gives a service that has no dial now. A service that workflows
+    /// switch is dialled back to the one region that has its clients. Otherwise the shares are
+    /// empty, which lets the policy decide again.
+    fn shares_without_dial(&self, id: ServiceId) -> BTreeMap<String, u32> {
+        let config = &self.setup.config;
+        if config.services[id].switched_by == SwitchedBy::Workflow
+            && let Some(choice) = self.traffic.choice(id)
+            && let [region] = choice.regions().as_slice()
+        {
+            return BTreeMap::from([(config.regions.name(*region).to_string(), 100)]);
         }
 
-        // Without a dial, a service that only workflows switch is where its policy began.
-        let regions = self
-            .traffic
-            .choice(id)
-            .map(|choice| choice.regions())
-            .unwrap_or_default();
-        let shares = match (config.services[id].switched_by, regions.as_slice()) {
-            (SwitchedBy::Workflow, [region]) => {
-                BTreeMap::from([(config.regions.name(*region).to_string(), 100)])
-            }
-            _ => BTreeMap::new(),
-        };
-        Some(Dialled {
-            shares,
-            expires: None,
-            out,
-            left,
-        })
+        BTreeMap::new()
     }
 }
 
 impl TrafficEditor<'_> {
     /// Restores the dials that services had before a stage of the same execution changed them. A
-    /// dial that was set by someone else since is kept.
+    /// dial that was set by someone else since then stays in force.
     pub(crate) fn undo_dial(
         &mut self,
         call: &Call,
@@ -67,17 +72,9 @@ impl TrafficEditor<'_> {
         undone: &UndoneDial,
         now: Now,
     ) -> Outcome {
-        let key = call.idempotency_key();
-        let dialled_by = format!("{}/{}", call.execution, undone.stage);
-        let config = &*self.setup.config;
-        let dials = op.services().filter_map(|service| {
-            let id = config.services.id(service)?;
-            let dial = self.traffic.dial(id).filter(|dial| dial.by == dialled_by)?;
-            Some((service, id, dial.clone()))
-        });
-        let ours: Vec<(&str, ServiceId, Dial)> = dials.collect();
         let services: Vec<&str> = op.services().collect();
-        if ours.is_empty() {
+        let stage_dials = self.dials_to_undo(&services, call, undone);
+        if stage_dials.is_empty() {
             return applied(format!(
                 "nothing to undo for {}: the dial is unchanged, or was replaced since",
                 listed(&services)
@@ -89,14 +86,12 @@ impl TrafficEditor<'_> {
             return Outcome::not_applied(reason, RetryAdvice::Backoff);
         }
 
-        let before = |service: &str| undone.before.get(service).cloned().unwrap_or_default();
-
-        // All are checked before the first one is changed.
-        let against = ours
+        // All services are checked before the first one is changed.
+        let blocker = stage_dials
             .iter()
-            .find_map(|(service, id, _)| self.against_return(*id, &before(service)));
+            .find_map(|dial| self.undo_blocker(dial.id, &dial.previous));
         if !call.approved
-            && let Some(why) = against
+            && let Some(why) = blocker
         {
             let question = format!(
                 "{why}. Send the clients of {} back all the same?",
@@ -110,81 +105,141 @@ impl TrafficEditor<'_> {
         }
 
         let mut details = Vec::new();
-        for (service, id, dial) in ours {
-            let Dialled {
-                shares,
-                expires,
-                out,
-                left,
-            } = before(service);
-            details.push(if shares.is_empty() {
-                format!("the policy of {service} decides again")
-            } else {
-                format!(
-                    "{service} is dialled as before: {}",
-                    describe_shares(&shares)
-                )
-            });
-            let by = key.clone();
-            let reason = format!("`{}` was undone", undone.stage);
-            self.events.push(if shares.is_empty() {
-                Event::DialReleased {
-                    service: service.to_owned(),
-                    by: Some(by),
-                    reason,
-                }
-            } else {
-                Event::Dialled {
-                    service: service.to_owned(),
-                    shares: shares.clone(),
-                    by,
-                    reason,
-                }
-            });
-            let expires = expires.map(Expiry::from);
-            let dial = Dial {
-                shares,
-                expires,
-                token: call.token,
-                by: key.clone(),
-                ..dial
-            };
-            if let Err(newer) = self.traffic.set_dial(config, id, dial, now.wall) {
+        for stage_dial in stage_dials {
+            let service = stage_dial.service;
+            details.push(stage_dial.describe_undo());
+            self.events.push(stage_dial.undo_event(call, undone));
+
+            if let Err(newer) = self.restore_dial(stage_dial, call, now) {
                 return Outcome::Stale {
                     reason: format!("{service} was dialled meanwhile by {}", newer.by),
                 };
             }
-
-            // The dial has ended the region's wait for failback, and dialling back would begin a
-            // cooldown. Both are undone.
-            let out = out.iter().filter_map(|name| config.regions.id(name));
-            self.traffic.restore(id, out, left);
-            self.keep_service(id);
         }
 
         applied(details.join("; "))
     }
 
-    /// Why clients of a service cannot return to where they were.
-    fn against_return(&self, id: ServiceId, before: &Dialled) -> Option<String> {
+    /// The dials of these services that the undone stage has set, and that nobody has replaced.
+    fn dials_to_undo<'a>(
+        &self,
+        services: &[&'a str],
+        call: &Call,
+        undone: &UndoneDial,
+    ) -> Vec<StageDial<'a>> {
+        let stage_key = format!("{}/{}", call.execution, undone.stage);
+
+        let mut stage_dials = Vec::new();
+        for &service in services {
+            if let Some(id) = self.setup.config.services.id(service)
+                && let Some(dial) = self.traffic.dial(id)
+                && dial.by == stage_key
+            {
+                stage_dials.push(StageDial {
+                    service,
+                    id,
+                    current: dial.clone(),
+                    previous: undone.before.get(service).cloned().unwrap_or_default(),
+                });
+            }
+        }
+
+        stage_dials
+    }
+
+    /// Gives a service the dial that it had before the stage.
+    ///
+    /// # Errors
+    /// A dial with a higher fencing token than the call's.
+    fn restore_dial(
+        &mut self,
+        stage_dial: StageDial<'_>,
+        call: &Call,
+        now: Now,
+    ) -> Result<(), Dial> {
+        let config = &*self.setup.config;
+        let StageDial {
+            id,
+            current,
+            previous,
+            ..
+        } = stage_dial;
+
+        let dial = Dial {
+            shares: previous.shares,
+            expires: previous.expires.map(Expiry::from),
+            token: call.token,
+            by: call.idempotency_key(),
+            ..current
+        };
+        self.traffic.set_dial(config, id, dial, now.wall)?;
+
+        // The stage's dial has ended the region's wait for failback, and dialling back has begun a
+        // cooldown. Both effects are undone.
+        let awaiting_failback = previous
+            .out
+            .iter()
+            .filter_map(|name| config.regions.id(name));
+        self.traffic.restore(id, awaiting_failback, previous.left);
+        self.keep_service(id);
+
+        Ok(())
+    }
+
+    /// Why the clients of a service should not return to their previous regions: one of those is
+    /// unfit. A service that follows health has no such blocker, because it avoids unfit regions.
+    fn undo_blocker(&self, id: ServiceId, previous: &Dialled) -> Option<String> {
         let config = &self.setup.config;
         if config.services[id].switched_by == SwitchedBy::Health {
             return None;
         }
 
-        before
-            .shares
-            .iter()
-            .filter(|(_, share)| **share > 0)
-            .find_map(|(name, _)| {
-                let region = config.regions.id(name)?;
-                Some(
-                    unfit(
-                        config.regions.name(region),
-                        &self.agreement().fitness_for(id, region)?,
-                    )?
-                    .to_string(),
-                )
-            })
+        for (name, share) in &previous.shares {
+            if *share > 0
+                && let Some(region) = config.regions.id(name)
+                && let Some(fitness) = self.agreement().fitness_for(id, region)
+                && let Some(why) = unfit(config.regions.name(region), &fitness)
+            {
+                return Some(why.to_string());
+            }
+        }
+
+        None
+    }
+}
+
+impl StageDial<'_> {
+    fn describe_undo(&self) -> String {
+        let service = self.service;
+        let shares = &self.previous.shares;
+        if shares.is_empty() {
+            format!("the policy of {service} decides again")
+        } else {
+            format!(
+                "{service} is dialled as before: {}",
+                describe_shares(shares)
+            )
+        }
+    }
+
+    fn undo_event(&self, call: &Call, undone: &UndoneDial) -> Event {
+        let service = self.service.to_owned();
+        let by = call.idempotency_key();
+        let reason = format!("`{}` was undone", undone.stage);
+
+        if self.previous.shares.is_empty() {
+            Event::DialReleased {
+                service,
+                by: Some(by),
+                reason,
+            }
+        } else {
+            Event::Dialled {
+                service,
+                shares: self.previous.shares.clone(),
+                by,
+                reason,
+            }
+        }
     }
 }

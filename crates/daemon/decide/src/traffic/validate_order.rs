@@ -1,37 +1,24 @@
-//! Decides whether an order on traffic or to an execution is accepted. Orders and their previews
-//! both ask here.
+//! Decides whether an order on traffic or to an execution is accepted. An order and its preview
+//! pass the same checks.
 
 use std::time::Duration;
 
 use pointsman_base::{Now, Timestamp, show_span};
 use pointsman_config::SwitchedBy;
 use pointsman_order::{OVERRIDE_SPAN_MAX, Order, OrderKind, Refused, RefusedKind};
-use pointsman_workflow::By;
+use pointsman_workflow::{By, ExecutionOrder};
 
 use crate::situation::Situation;
 use crate::traffic::editor::may_dial;
 
 impl Situation<'_> {
-    /// Returns the order's reason, extended by the guards that it overrides. Changes nothing.
-    /// Starts of workflows are checked by `against_start` instead.
+    /// Checks an order without changing anything. Returns the order's reason, extended by the
+    /// safety checks that it overrides. The start of a workflow is checked by `against_start`
+    /// instead.
     ///
     /// # Errors
     /// Why the order is refused, and what would be accepted.
     pub(crate) fn validate_order(&self, order: &Order, now: Now) -> Result<String, Refused> {
-        let view = *self;
-        let pass = || {
-            // A refusal prints the order, which should not have a flag that it does not need.
-            let what = view
-                .against_bypass(&order.what)
-                .map_or_else(|| order.what.clone(), |_| order.with_implied_flags());
-            view.pass(
-                &what,
-                view.against_order(&order.what, now),
-                &order.reason,
-                now,
-            )
-        };
-
         match &order.what {
             OrderKind::Override {
                 region,
@@ -39,15 +26,13 @@ impl Situation<'_> {
                 expires,
                 ..
             } => {
-                let id = view.region(region)?;
+                let id = self.region(region)?;
                 expiry(*expires, now)?;
 
-                // A region has at most one override. If this one replaced the other, the other
-                // would not return when this one expires.
-                if let Some(other) = self
-                    .traffic
-                    .override_of(id)
-                    .filter(|other| other.kind != *kind)
+                // A region has at most one override. If the new override replaced one of another
+                // kind, the old one would not return when the new one expires.
+                if let Some(other) = self.traffic.override_of(id)
+                    && other.kind != *kind
                 {
                     return Err(RefusedKind::Conflict.because(format!(
                         "{region} already has an override: {other}; remove it first with \
@@ -55,53 +40,27 @@ impl Situation<'_> {
                     )));
                 }
 
-                pass()
+                self.apply_safety_checks(order, now)
             }
             OrderKind::Release { region } => {
-                let id = view.region(region)?;
-                let is_out = self.traffic.override_of(id).is_some()
-                    || self.traffic.held_services(id).next().is_some();
-
-                // Another site may hold it.
-                let elsewhere = self.sites.is_some() && self.setup.config.sites.len() > 1;
-
-                // Runbooks end a failback with this order, although a routine move begins no
-                // cooldown.
-                let was_left = self.was_left_recently(id, now.wall);
-                let mut places = self
-                    .traffic
-                    .drains()
-                    .keys()
-                    .filter_map(|target| target.place());
-                if let Some((service, _)) =
-                    places.find(|(_, of)| of == region && !is_out && !elsewhere && !was_left)
-                {
-                    return Err(Refused::conflict(format!(
-                        "{region} is drained only for {service}: add `--service {service}`"
-                    )));
-                }
-
-                if !is_out && !elsewhere && !was_left {
-                    return Err(RefusedKind::Conflict.because(format!(
-                        "nothing to release: {region} has no override and no cooldown, and no \
-                         service is waiting to fail back to it"
-                    )));
-                }
-
-                pass()
+                self.check_region_is_releasable(region, now)?;
+                self.apply_safety_checks(order, now)
             }
             OrderKind::DrainPart {
                 target, expires, ..
             } => {
                 self.check_drain_target(target)?;
                 expiry(*expires, now)?;
-                pass()
+                self.apply_safety_checks(order, now)
             }
             OrderKind::ReleasePart { target } => {
-                self.traffic.drains().get(target).ok_or_else(|| {
-                    Refused::conflict(format!("nothing to release: {target} is not drained"))
-                })?;
-                pass()
+                if !self.traffic.drains().contains_key(target) {
+                    return Err(Refused::conflict(format!(
+                        "nothing to release: {target} is not drained"
+                    )));
+                }
+
+                self.apply_safety_checks(order, now)
             }
             OrderKind::Dial {
                 service,
@@ -113,11 +72,11 @@ impl Situation<'_> {
                 if let Some(expires) = expires {
                     expiry(*expires, now)?;
                     if switched_by == SwitchedBy::Workflow {
-                        return Err(RefusedKind::Invalid.because(stays_dialled(service)));
+                        return Err(permanent_dial_refusal(service));
                     }
                 }
 
-                let reason = pass()?;
+                let reason = self.apply_safety_checks(order, now)?;
                 may_dial(
                     self.setup,
                     self.traffic,
@@ -127,45 +86,37 @@ impl Situation<'_> {
                     self.storage.order_token(),
                 )
                 .map_err(|why| Refused::conflict(why.to_string()))?;
+
                 Ok(reason)
             }
             OrderKind::ReleaseDial { service } => {
-                if self.switched_by(service)? == SwitchedBy::Workflow {
-                    return Err(RefusedKind::Invalid.because(stays_dialled(service)));
-                }
-
-                let dial = self
-                    .setup
-                    .config
-                    .services
-                    .id(service)
-                    .and_then(|id| self.traffic.dial(id));
-                dial.ok_or_else(|| {
-                    Refused::conflict(format!("`{service}` is not dialled: its policy decides"))
-                })?;
-                pass()
+                self.check_dial_is_releasable(service)?;
+                self.apply_safety_checks(order, now)
             }
             OrderKind::Steer {
                 of, verb, question, ..
             } => {
-                // This comes first, so that no flag is suggested for a question that the operator
-                // has not read.
-                let of = self.engine.asking(of, *verb, question.as_ref())?;
-                let by = By {
-                    who: order.owner.clone(),
-                    why: pass()?,
-                };
-                let checked = self.engine.check_order(
-                    question.as_ref(),
-                    pointsman_workflow::ExecutionOrder {
-                        of,
-                        what: *verb,
-                        by,
+                // The question is checked before the safety checks, so that no refusal suggests a
+                // flag for a question that the operator has not read.
+                let execution = self.engine.asking(of, *verb, question.as_ref())?;
+                let execution_order = ExecutionOrder {
+                    of: execution,
+                    what: *verb,
+                    by: By {
+                        who: order.owner.clone(),
+                        why: self.apply_safety_checks(order, now)?,
                     },
-                );
-                Ok(checked?.by.why)
+                };
+
+                let checked = self
+                    .engine
+                    .check_order(question.as_ref(), execution_order)?;
+                Ok(checked.by.why)
             }
-            OrderKind::AutomationOff { expires } => expiry(*expires, now).and_then(|()| pass()),
+            OrderKind::AutomationOff { expires } => {
+                expiry(*expires, now)?;
+                self.apply_safety_checks(order, now)
+            }
             OrderKind::AutomationOn if self.off.is_none() => {
                 Err(RefusedKind::Conflict.because("automation is on already"))
             }
@@ -189,15 +140,79 @@ impl Situation<'_> {
             | OrderKind::ShareKeys { .. } => Ok(order.reason.clone()),
         }
     }
+
+    /// Refuses an order that has a blocker and lacks the flag to override it. Returns the order's
+    /// reason, extended by the safety checks that it overrides.
+    fn apply_safety_checks(&self, order: &Order, now: Now) -> Result<String, Refused> {
+        // The implied flag is added only if the order needs it, because a refusal prints the order.
+        let effective_order = if self.against_bypass(&order.what).is_some() {
+            order.with_implied_flags()
+        } else {
+            order.what.clone()
+        };
+
+        let blockers = self.against_order(&order.what, now);
+        self.pass(&effective_order, blockers, &order.reason, now)
+    }
+
+    /// Refuses the release of a region if the release is known to have no effect.
+    fn check_region_is_releasable(&self, region: &str, now: Now) -> Result<(), Refused> {
+        let id = self.region(region)?;
+        let has_override = self.traffic.override_of(id).is_some();
+        let awaits_failback = self.traffic.held_services(id).next().is_some();
+        let may_await_failback_elsewhere =
+            self.sites.is_some() && self.setup.config.sites.len() > 1;
+
+        // Runbooks end a failback with a release. It is therefore accepted after any recent move,
+        // although a routine move begins no cooldown.
+        let was_left_recently = self.was_left_recently(id, now.wall);
+
+        if has_override || awaits_failback || may_await_failback_elsewhere || was_left_recently {
+            return Ok(());
+        }
+
+        for target in self.traffic.drains().keys() {
+            if let Some((service, drained_region)) = target.place()
+                && drained_region == region
+            {
+                return Err(Refused::conflict(format!(
+                    "{region} is drained only for {service}: add `--service {service}`"
+                )));
+            }
+        }
+
+        Err(RefusedKind::Conflict.because(format!(
+            "nothing to release: {region} has no override and no cooldown, and no service is \
+             waiting to fail back to it"
+        )))
+    }
+
+    /// Refuses the release of a dial unless the service follows health and has a dial.
+    fn check_dial_is_releasable(&self, service: &str) -> Result<(), Refused> {
+        if self.switched_by(service)? == SwitchedBy::Workflow {
+            return Err(permanent_dial_refusal(service));
+        }
+
+        let id = self.setup.config.services.id(service);
+        if id.and_then(|id| self.traffic.dial(id)).is_none() {
+            return Err(Refused::conflict(format!(
+                "`{service}` is not dialled: its policy decides"
+            )));
+        }
+
+        Ok(())
+    }
 }
 
-fn stays_dialled(service: &str) -> String {
-    format!(
+/// Refuses to end the dial of a service that workflows switch.
+fn permanent_dial_refusal(service: &str) -> Refused {
+    RefusedKind::Invalid.because(format!(
         "`{service}` is switched by workflows, so its dial cannot expire or be released. To move \
          its clients, dial it to another region"
-    )
+    ))
 }
 
+/// Refuses an `--expires` that is not in the future, or is more than [`OVERRIDE_SPAN_MAX`] away.
 pub(crate) fn expiry(expires: Timestamp, now: Now) -> Result<(), Refused> {
     let span = Duration::try_from(expires.duration_since(now.wall)).unwrap_or(Duration::ZERO);
     if span.is_zero() {

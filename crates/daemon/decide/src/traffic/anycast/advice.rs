@@ -1,4 +1,4 @@
-//! The rule: announce, announce as a last resort, or withdraw.
+//! The rule by which a site is announced, announced as a last resort, or withdrawn.
 
 use std::fmt;
 
@@ -13,14 +13,14 @@ use crate::Gap;
 pub struct Announcement {
     /// What a BGP speaker should do.
     pub state: Advice,
-    /// Why, for programs.
+    /// The reason, for programs.
     pub cause: AdviceCause,
-    /// Why, for people.
+    /// The reason, for people.
     pub reason: String,
 }
 
 impl Announcement {
-    fn of(cause: AdviceCause) -> Self {
+    pub(super) fn of(cause: AdviceCause) -> Self {
         Self {
             state: cause.advice(),
             cause,
@@ -51,24 +51,26 @@ impl fmt::Display for Announcement {
 /// What the process knows without its control loop, which may be busy.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ProcessState {
-    /// It was asked to stop. An upgrade does not count.
+    /// The process was asked to stop. An upgrade does not count.
     pub is_stopping: bool,
     /// Which DNS socket does not answer, and why; `None` if all do.
     pub socket_failure: Option<String>,
 }
 
 impl ProcessState {
-    /// The withdrawal that takes the place of any other advice.
+    /// The withdrawal that the state of the process requires. It overrides any other advice.
     pub fn withdrawal(&self) -> Option<Announcement> {
-        match &self.socket_failure {
-            _ if self.is_stopping => Some(Announcement::of(AdviceCause::Stopping)),
-            Some(why) => Some(Announcement::because(AdviceCause::SocketFails, why)),
-            None => None,
+        if self.is_stopping {
+            return Some(Announcement::of(AdviceCause::Stopping));
         }
+
+        let why = self.socket_failure.as_ref()?;
+        Some(Announcement::because(AdviceCause::SocketFails, why))
     }
 }
 
-/// Everything that the advice depends on. The health of regions is left out on purpose.
+/// Everything that the advice depends on. The health of regions is left out on purpose, because the
+/// loss of a region would withdraw all sites together.
 #[derive(Debug)]
 pub(super) struct Facts<'a> {
     pub process: &'a ProcessState,
@@ -76,9 +78,11 @@ pub(super) struct Facts<'a> {
     pub drain: Option<&'a SiteDrain>,
     /// Another site is known to take queries.
     pub is_covered: bool,
+    /// Why the site assumes that its own network has failed.
     pub blind: Option<&'a str>,
     /// Why the shared store cannot be used.
     pub alone: Option<&'a str>,
+    /// Why the site lacks the shared state.
     pub gap: Option<&'a Gap>,
 }
 
@@ -89,36 +93,39 @@ impl Facts<'_> {
             return Some(withdrawal);
         }
 
-        let suspended = |why: &str| Announcement::because(AdviceCause::DrainSuspended, why);
-        Some(match (self.drain, self.blind, self.alone) {
-            _ if !self.is_serving => Announcement::of(AdviceCause::NotServing),
-            // Without the store, the drain could not be released either.
-            (Some(_), _, Some(_)) => {
-                suspended("without the shared store, it cannot see the other sites")
-            }
-            (Some(drain), ..) if self.is_covered || drain.even_if_last => {
-                Announcement::because(AdviceCause::Drained, drain)
-            }
-            (Some(_), ..) => suspended("no other site is known to be announced"),
-            (None, blind, alone) => {
-                let gap = self
-                    .gap
-                    .map(|gap| Announcement::because(AdviceCause::NoSharedState, gap));
-                let blind = || blind.map(|why| Announcement::because(AdviceCause::Blind, why));
-                gap.or_else(blind)
-                    .or_else(|| alone.map(|why| Announcement::because(AdviceCause::Alone, why)))?
-            }
-        })
-    }
-}
+        if !self.is_serving {
+            return Some(Announcement::of(AdviceCause::NotServing));
+        }
+        if let Some(drain) = self.drain {
+            return Some(self.advice_while_drained(drain));
+        }
+        if let Some(gap) = self.gap {
+            return Some(Announcement::because(AdviceCause::NoSharedState, gap));
+        }
+        if let Some(why) = self.blind {
+            return Some(Announcement::because(AdviceCause::Blind, why));
+        }
 
-/// The advice for a site without a blocker.
-pub(super) fn unobstructed(has_settled: bool) -> Announcement {
-    Announcement::of(if has_settled {
-        AdviceCause::Serving
-    } else {
-        AdviceCause::Settling
-    })
+        self.alone
+            .map(|why| Announcement::because(AdviceCause::Alone, why))
+    }
+
+    /// Withdraws a drained site, or suspends the drain if the site may be the last one.
+    fn advice_while_drained(&self, drain: &SiteDrain) -> Announcement {
+        // This applies even with `even_if_last`, because a site without the shared store would not
+        // learn that its drain was released.
+        if self.alone.is_some() {
+            let why = "without the shared store, it cannot see the other sites";
+            return Announcement::because(AdviceCause::DrainSuspended, why);
+        }
+
+        if self.is_covered || drain.even_if_last {
+            Announcement::because(AdviceCause::Drained, drain)
+        } else {
+            let why = "no other site is known to be announced";
+            Announcement::because(AdviceCause::DrainSuspended, why)
+        }
+    }
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The orders that drain and release a site.
+//! The drain of a site, as it is stored and as it is shown.
 
 use std::fmt;
 
@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::events::text::moment;
 
 /// The newest order for a site, as it is stored. A release is stored too, so that every site can
-/// list it in its history. Each site ends a drain by its own clock, so that no leader is needed for
-/// that.
+/// list it in its history. Each site ends a drain by its own clock, so that a drain expires even
+/// without a leader.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct SiteOrder {
     pub owner: String,
@@ -21,20 +21,14 @@ pub(crate) struct SiteOrder {
 }
 
 impl SiteOrder {
-    /// `None` for a release.
+    /// The drain that this order gives a site; `None` if the order is a release.
     pub(super) fn drain_of(&self, site: &str) -> Option<SiteDrain> {
-        let Self {
-            owner,
-            reason,
-            expires,
-            even_if_last,
-        } = self.clone();
         Some(SiteDrain {
             site: site.to_owned(),
-            owner,
-            reason,
-            expires: expires?,
-            even_if_last,
+            owner: self.owner.clone(),
+            reason: self.reason.clone(),
+            expires: self.expires?,
+            even_if_last: self.even_if_last,
         })
     }
 }
@@ -48,7 +42,7 @@ pub struct SiteDrain {
     pub owner: String,
     /// Reason that the operator gave.
     pub reason: String,
-    /// When it ends.
+    /// When the drain ends.
     pub expires: Timestamp,
     /// The site stays withdrawn even if no other site is announced.
     pub even_if_last: bool,
@@ -66,7 +60,7 @@ impl fmt::Display for SiteDrain {
     }
 }
 
-/// A drain or its end, for the log and the history.
+/// Describes a drain, or its end if `expires` is `None`, for the log and the history.
 pub fn describe_order(site: &str, expires: Option<Timestamp>) -> String {
     match expires {
         Some(expires) => format!("drain site {site} until {}", moment(expires)),

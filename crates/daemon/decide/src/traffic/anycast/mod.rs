@@ -1,14 +1,15 @@
 //! Decides whether a BGP speaker should announce this site's anycast address.
 //!
-//! Invariant: a site is withdrawn only for a cause that is its own. Blindness, the loss of etcd and
-//! the loss of regions can hit all sites together, so they never withdraw one.
+//! Invariant: a site is withdrawn only for a cause that affects this site alone. Blindness, the
+//! loss of etcd and the loss of regions can hit all sites together, so they never withdraw a site.
 //!
-//! `advice` has the rule, `drain` the order `pointsman site drain` and its guard, and `advise`
-//! keeps both current.
+//! `advice` has the rule, and `advise` applies it in each conclusion. `orders` carries out
+//! `pointsman site drain` and its release, whose types are in `drain`.
 
 mod advice;
 mod advise;
 mod drain;
+mod orders;
 mod state;
 
 pub use advice::{Announcement, ProcessState};

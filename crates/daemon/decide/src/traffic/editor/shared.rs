@@ -1,19 +1,18 @@
-//! Puts the orders that the leader has written into force at this site.
+//! Applies the orders that the leader has written to the shared state at this site.
 
-use pointsman_base::{Now, ServiceId};
+use pointsman_base::Now;
 use pointsman_order::Off;
 use pointsman_policy::{DrainTarget, Override};
-use pointsman_routing::StoredDial;
 use pointsman_store_protocol::StateKey;
 
+use super::{TrafficEditor, override_event};
 use crate::Event;
 use crate::databases::Oversight;
-use crate::traffic::editor::TrafficEditor;
 use crate::zones::publisher::Publisher;
 
 impl TrafficEditor<'_> {
-    /// Replaces what is in force here by what the copy has, apart from the orders that this site
-    /// still owes.
+    /// Replaces the orders that are in force here by those in this site's copy of the shared state.
+    /// Orders that this site has applied locally and has yet to deliver stay in force.
     pub(crate) fn resync(
         &mut self,
         oversight: &mut Oversight,
@@ -21,21 +20,22 @@ impl TrafficEditor<'_> {
         now: Now,
     ) {
         let config = &*self.setup.config;
-        let Some(sites) = self
-            .storage
-            .sites_mut()
-            .filter(|sites| sites.head().is_some())
-        else {
+        let Some(sites) = self.storage.sites_mut() else {
             return;
         };
+        if sites.head().is_none() {
+            return;
+        }
 
         sites.reread_dials();
         sites.reread_scopes(config);
-        for target in sites
+
+        // The drains in force here are included, so that those which the copy lacks are ended.
+        let drain_targets: Vec<DrainTarget> = sites
             .stored_drains()
             .chain(self.traffic.drains().keys().cloned())
-            .collect::<Vec<_>>()
-        {
+            .collect();
+        for target in drain_targets {
             self.take_over(oversight, publisher, StateKey::Drain(target.as_str()), now);
         }
 
@@ -44,10 +44,10 @@ impl TrafficEditor<'_> {
             self.take_over(oversight, publisher, StateKey::Health(region), now);
         }
 
-        config
-            .services
-            .ids()
-            .for_each(|service| self.take_over_dial(service));
+        for service in config.services.ids() {
+            self.apply_shared_dial(service);
+        }
+
         self.take_over(oversight, publisher, StateKey::Automation, now);
     }
 
@@ -62,21 +62,26 @@ impl TrafficEditor<'_> {
         let Some(sites) = self.storage.sites_mut() else {
             return;
         };
+        if !sites.take_reloaded() {
+            return;
+        }
 
-        if sites.take_reloaded() {
-            let stored = |region: &&str| sites.value_text(StateKey::Override(region)).is_some();
-            let regions: Vec<&str> = config.regions.names().filter(stored).collect();
-            regions.into_iter().for_each(|region| {
-                self.take_over(oversight, publisher, StateKey::Override(region), now)
-            });
-            config
-                .services
-                .ids()
-                .for_each(|service| self.take_over_dial(service));
+        let overridden_regions: Vec<&str> = config
+            .regions
+            .names()
+            .filter(|region| sites.value_text(StateKey::Override(region)).is_some())
+            .collect();
+        for region in overridden_regions {
+            self.take_over(oversight, publisher, StateKey::Override(region), now);
+        }
+
+        for service in config.services.ids() {
+            self.apply_shared_dial(service);
         }
     }
 
-    /// Puts one value of the shared state into force.
+    /// Applies the value that the shared state has for one key, or the absence of a value. Nothing
+    /// changes if the value is unreadable, or if this site has an undelivered order for the key.
     pub(crate) fn take_over(
         &mut self,
         oversight: &mut Oversight,
@@ -85,36 +90,25 @@ impl TrafficEditor<'_> {
         now: Now,
     ) {
         let config = &*self.setup.config;
-        let Some(sites) = self
-            .storage
-            .sites_mut()
-            .filter(|sites| !sites.holds_back(key))
-        else {
+        let Some(sites) = self.storage.sites_mut() else {
             return;
         };
+        if sites.holds_back(key) {
+            return;
+        }
 
-        let text = sites.value_text(key).map(str::to_owned);
-        let text = text.as_deref();
+        let owned_text = sites.value_text(key).map(str::to_owned);
+        let text = owned_text.as_deref();
         match key {
-            StateKey::Override(region) => self.take_over_override(region, text.and_then(read)),
-            StateKey::Dial(service) => {
-                let services = sites.services_of_dial(self.setup, service);
-                services
-                    .into_iter()
-                    .for_each(|service| self.take_over_dial(service));
+            StateKey::Override(region) => self.apply_shared_override(region, text.and_then(parse)),
+            StateKey::Dial(name) => {
+                for service in sites.services_of_dial(self.setup, name) {
+                    self.apply_shared_dial(service);
+                }
             }
             StateKey::Drain(target) => {
-                let Some(target) = DrainTarget::parse(target) else {
-                    return;
-                };
-                match text.and_then(read) {
-                    stored if stored.as_ref() == self.traffic.drains().get(&target) => {}
-                    Some(stored) => self.drain_part(target, stored),
-                    None => {
-                        let was_released = sites.was_released(key);
-                        let (owner, reason) = self.storage.ended_by(key, None);
-                        self.release_part(target, owner, reason, was_released);
-                    }
+                if let Some(target) = DrainTarget::parse(target) {
+                    self.apply_shared_drain(key, target, text.and_then(parse));
                 }
             }
             StateKey::Release(region) => {
@@ -126,16 +120,17 @@ impl TrafficEditor<'_> {
                 }
             }
             StateKey::Health(name) => sites.follow_health(config, name),
-            StateKey::Zone(_) => publisher
-                .zones
-                .share(key.to_string(), sites.written_value(key)),
-            StateKey::Automation => self.take_over_automation(text.and_then(read)),
+            StateKey::Zone(_) => {
+                let version = sites.written_value(key);
+                publisher.zones.share(key.to_string(), version);
+            }
+            StateKey::Automation => self.apply_shared_automation(text.and_then(parse)),
             StateKey::Other(key) => oversight.follow(key, text),
             _ => {}
         }
     }
 
-    fn take_over_override(&mut self, name: &str, stored: Option<Override>) {
+    fn apply_shared_override(&mut self, name: &str, stored: Option<Override>) {
         let Some(id) = self.setup.config.regions.id(name) else {
             return;
         };
@@ -143,33 +138,20 @@ impl TrafficEditor<'_> {
             return;
         }
 
-        self.storage
-            .set_local(StateKey::Override(name), stored.as_ref());
-        let region = name.to_owned();
+        let key = StateKey::Override(name);
+        self.storage.set_local(key, stored.as_ref());
+
         match stored {
             Some(stored) => {
-                let kind = stored.kind.as_str().to_owned();
-                let expires = stored.expires.at;
-                let owner = stored.owner.clone();
-                let reason = stored.reason.clone();
-                self.events.push(Event::Overridden {
-                    region,
-                    kind,
-                    owner,
-                    reason,
-                    expires,
-                });
+                self.events.push(override_event(name.to_owned(), &stored));
                 self.traffic.set_override(id, stored);
             }
             None => {
-                let kind = self
-                    .traffic
-                    .end_override(id)
-                    .map(|kind| kind.kind.as_str().to_owned());
-                let (owner, reason) = self.storage.ended_by(StateKey::Override(name), None);
+                let ended_override = self.traffic.end_override(id);
+                let (owner, reason) = self.storage.ended_by(key, None);
                 self.events.push(Event::Released {
-                    region,
-                    kind,
+                    region: name.to_owned(),
+                    kind: ended_override.map(|ended| ended.kind.as_str().to_owned()),
                     owner,
                     reason,
                 });
@@ -177,52 +159,34 @@ impl TrafficEditor<'_> {
         }
     }
 
-    fn take_over_dial(&mut self, id: ServiceId) {
-        let config = &*self.setup.config;
-        let name = config.services.name(id);
-        let stored = self
-            .storage
-            .sites_mut()
-            .and_then(|sites| sites.follow_dial(config, id));
-        let Some(StoredDial { dial, left, .. }) = stored else {
-            return;
-        };
-
-        let before = self.traffic.dial(id).cloned();
-        if !self.traffic.take_over(config, id, dial.clone(), left) {
+    fn apply_shared_drain(
+        &mut self,
+        key: StateKey<'_>,
+        target: DrainTarget,
+        stored: Option<Override>,
+    ) {
+        if stored.as_ref() == self.traffic.drains().get(&target) {
             return;
         }
 
-        self.keep_service(id);
-        let service = name.to_string();
-        match (before, dial.filter(|dial| !dial.shares.is_empty())) {
-            (before, Some(dial)) if before.as_ref() != Some(&dial) => {
-                self.events.push(Event::Dialled {
-                    service,
-                    shares: dial.shares,
-                    by: dial.by,
-                    reason: dial.reason,
-                });
+        match stored {
+            Some(stored) => self.drain_part(target, stored),
+            None => {
+                let sites = self.storage.sites();
+                let was_released = sites.is_some_and(|sites| sites.was_released(key));
+                let (owner, reason) = self.storage.ended_by(key, None);
+                self.release_part(target, owner, reason, was_released);
             }
-            (Some(_), None) => {
-                let token = self.traffic.ordered(id).0.map(|dial| dial.token);
-                let (by, reason) = self.storage.ended_by(StateKey::Dial(name), token);
-                self.events.push(Event::DialReleased {
-                    service,
-                    by,
-                    reason,
-                });
-            }
-            _ => {}
         }
     }
 
-    fn take_over_automation(&mut self, off: Option<Off>) {
+    fn apply_shared_automation(&mut self, off: Option<Off>) {
         if off == *self.off {
             return;
         }
 
         self.storage.set_local(StateKey::Automation, off.as_ref());
+
         let (owner, reason) = match &off {
             Some(off) => (Some(off.owner.clone()), off.reason.clone()),
             None => self.storage.ended_by(StateKey::Automation, None),
@@ -232,10 +196,11 @@ impl TrafficEditor<'_> {
             owner,
             reason,
         });
+
         *self.off = off;
     }
 }
 
-fn read<T: serde::de::DeserializeOwned>(text: &str) -> Option<T> {
+fn parse<T: serde::de::DeserializeOwned>(text: &str) -> Option<T> {
     serde_json::from_str(text).ok()
 }
