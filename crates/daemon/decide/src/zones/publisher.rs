@@ -1,7 +1,10 @@
 //! Compiles the table that is served from what each service answers.
 //!
 //! A table is immutable. Each conclusion in which an answer, a signature or the image of the zones
-//! has changed compiles one new table, which shares with the one before it all that is the same.
+//! has changed compiles one new table, which shares all unchanged parts with the previous table.
+
+mod generations;
+mod signatures;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,41 +13,17 @@ use pointsman_base::{Generation, IdSet, Index, Now, ServiceId};
 use pointsman_config::SwitchedBy;
 use pointsman_policy::{Choice, Eligibility, Pick};
 use pointsman_routing::{MovedServices, Setup, Traffic};
-use pointsman_sign::ZoneKeys;
-use pointsman_store_protocol::CEILING;
 use pointsman_table::{Answers, Compiler, Image, PoolSigner, Signed, SignedPart, Table, Unions};
-use pointsman_wire::Name;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use self::generations::restored_ceiling;
 use super::aliases::{Aliases, Given};
 use super::updates::{Compiled, conflicts};
 use crate::Event;
 use crate::storage::Storage;
 use crate::zones::serials::ZoneKeeper;
 
-/// Table generations are reserved in the store this many at a time: one write for many tables.
-const GENERATIONS_RESERVED: u64 = 1000;
-
-/// The highest table generation that a process has reserved in the store. A later process assumes
-/// that each process between them has reserved as many again, because that one may have been killed
-/// before the store had it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-struct Ceiling {
-    epoch: u64,
-    number: u64,
-}
-
-impl Ceiling {
-    /// A generation that no earlier process has published, and that is below all that this process
-    /// will publish. A process without a store leaves no ceiling, so a later process may repeat its
-    /// generations.
-    fn seen_by(self, epoch: u64) -> u64 {
-        self.number + GENERATIONS_RESERVED * epoch.saturating_sub(self.epoch + 1)
-    }
-}
-
-/// Everything that a table follows from.
+/// The inputs from which a table is compiled.
 #[derive(Clone, Copy)]
 pub(crate) struct Decided<'a> {
     pub(crate) setup: &'a Setup,
@@ -59,12 +38,46 @@ pub(crate) struct Decided<'a> {
 }
 
 impl<'a> Decided<'a> {
-    fn given(&self, id: ServiceId) -> Given<'a> {
+    fn answer_source(&self, id: ServiceId) -> Given<'a> {
         self.aliases.given(self.setup, self.traffic, id)
+    }
+
+    /// What secondary servers get for a service, and its TTL in seconds. `compiled` has the answers
+    /// that clients get.
+    ///
+    /// Secondary servers know nothing of health. If a name vanished there because all its regions
+    /// are unfit, it would stay away long after they are back, so they get the regions of last
+    /// resort instead. Their TTL is constant, so that probes do not create new versions of the
+    /// zone.
+    fn secondary_answers(&self, compiled: &[Answers], id: ServiceId) -> Option<(Answers, u32)> {
+        let Given {
+            service,
+            audience,
+            choice,
+        } = self.answer_source(id);
+
+        let is_alias_record = id.position() >= self.setup.config.services.len();
+        let last_resort = if is_alias_record {
+            &[]
+        } else {
+            self.traffic.last_resort(id)
+        };
+
+        let answers = if last_resort.is_empty() {
+            compiled.get(id.position())?.clone()
+        } else {
+            let all_regions = Choice {
+                addresses: choice.addresses.clone(),
+                ..Choice::of(Pick::All(last_resort.to_vec()), 0)
+            };
+            Answers::compile(service, audience, &all_regions)
+        };
+
+        Some((answers, self.aliases.secondary_ttl(id, service)))
     }
 }
 
-/// Compiles tables, and keeps what the next one shares with the last.
+/// Compiles tables, and keeps the parts that the next table can reuse.
 #[derive(Debug)]
 pub struct Publisher {
     epoch: u64,
@@ -76,9 +89,11 @@ pub struct Publisher {
     pub(crate) table: Option<Arc<Table>>,
     /// The zones with their updates.
     pub(crate) image: Arc<Image>,
-    /// The image that the newest table was made from, and the zones that it withholds.
-    served: (Arc<Image>, BTreeSet<u16>),
-    /// The compiled answers of each service. Empty: everything must be recompiled.
+    /// The image that the newest table was made from.
+    served_image: Arc<Image>,
+    /// The zones for which the newest table answers SERVFAIL.
+    withheld_zones: BTreeSet<u16>,
+    /// The compiled answers of each service. It is cleared to have all of them recompiled.
     answers: Vec<Answers>,
     compiler: Compiler,
     /// The versions of the zones as secondary servers see them.
@@ -87,8 +102,8 @@ pub struct Publisher {
     signed: Option<Arc<Signed>>,
     /// The signatures have changed and are not in the table yet.
     signatures_changed: bool,
-    /// By service: signatures over records of several regions that serve together.
-    united: Vec<Option<Arc<SignedPart>>>,
+    /// By service, the signatures that [`Self::sign_answers`] has made.
+    answer_signatures: Vec<Option<Arc<SignedPart>>>,
     unions: Unions,
     pools: PoolSigner,
 }
@@ -102,15 +117,13 @@ impl Publisher {
         image: Arc<Image>,
         storeless: bool,
     ) -> Self {
-        let stored = state
-            .get(CEILING)
-            .and_then(|value| Ceiling::deserialize(value).ok());
-        let ceiling = stored.unwrap_or_default().seen_by(epoch);
+        let ceiling = restored_ceiling(state, epoch);
         let mut zones = ZoneKeeper::new(state, epoch);
-        zones.take_over(setup, &image, &image, storeless);
+        zones.apply_setup(setup, &image, &image, storeless);
 
         Self {
-            served: (Arc::clone(&image), BTreeSet::new()),
+            served_image: Arc::clone(&image),
+            withheld_zones: BTreeSet::new(),
             image,
             epoch,
             generation: Generation(ceiling),
@@ -121,7 +134,7 @@ impl Publisher {
             zones,
             signed: None,
             signatures_changed: false,
-            united: Vec::new(),
+            answer_signatures: Vec::new(),
             unions: Unions::default(),
             pools: PoolSigner::default(),
         }
@@ -136,7 +149,8 @@ impl Publisher {
         image: Arc<Image>,
         storeless: bool,
     ) -> Vec<Event> {
-        self.zones.take_over(setup, &image, &self.image, storeless);
+        self.zones
+            .apply_setup(setup, &image, &self.image, storeless);
 
         self.image = image;
         self.signed = None;
@@ -146,12 +160,14 @@ impl Publisher {
 
     /// One event for each zone with updates that cannot be served.
     pub(crate) fn conflicts(&self) -> Vec<Event> {
-        zone_numbers(&self.image)
+        let zone_count = self.image.apexes().len() as u16;
+        (0..zone_count)
             .filter_map(|zone| conflict_event(&self.image, zone))
             .collect()
     }
 
-    /// Applies the same zone files with newer updates.
+    /// Applies the same zone files with newer updates. Returns an event for each zone whose
+    /// conflicts have changed and are not all resolved.
     #[must_use]
     pub(crate) fn amended(
         &mut self,
@@ -159,16 +175,21 @@ impl Publisher {
         Compiled { image, signed }: Compiled,
         storeless: bool,
     ) -> Vec<Event> {
-        let mut events = Vec::new();
-        let changed = image
+        let changed_apexes = image
             .updates()
-            .changed_names(self.image.updates(), usize::MAX)
-            .into_iter();
-        for zone in changed.filter_map(|apex| image.zone(apex)) {
+            .changed_names(self.image.updates(), usize::MAX);
+
+        let mut events = Vec::new();
+        for apex in changed_apexes {
+            let Some(zone) = image.zone(apex) else {
+                continue;
+            };
+
             self.zones
-                .amended(setup, zone, &image, &self.image, storeless);
-            let is_news = image.conflicts_digest(zone) != self.image.conflicts_digest(zone);
-            events.extend(is_news.then(|| conflict_event(&image, zone)).flatten());
+                .apply_updates(setup, zone, &image, &self.image, storeless);
+            if image.conflicts_digest(zone) != self.image.conflicts_digest(zone) {
+                events.extend(conflict_event(&image, zone));
+            }
         }
 
         self.image = image;
@@ -181,74 +202,6 @@ impl Publisher {
         self.answers.clear();
     }
 
-    /// Applies signatures that were made for the image of the current setup; the next table has
-    /// them.
-    pub(crate) fn sign(&mut self, signed: Option<Arc<Signed>>) {
-        self.signed = signed;
-        self.signatures_changed = true;
-    }
-
-    /// The signatures that are in the table, or will be in the next one.
-    pub fn signed(&self) -> Option<&Arc<Signed>> {
-        self.signed.as_ref()
-    }
-
-    /// The keys of the signatures in the table.
-    pub fn keys_in_force(&self) -> Vec<Arc<ZoneKeys>> {
-        let signed = if self.signatures_changed {
-            None
-        } else {
-            self.signed.as_ref()
-        };
-        signed
-            .into_iter()
-            .flat_map(|signed| signed.keys())
-            .cloned()
-            .collect()
-    }
-
-    /// The signed zones that still wait for their keys.
-    pub(crate) fn keyless<'a>(&self, setup: &'a Setup) -> impl Iterator<Item = &'a Name> {
-        let signed = if setup.awaits_keys.is_empty() {
-            None
-        } else {
-            self.signed.as_ref()
-        };
-        let signed: BTreeSet<&Name> = signed
-            .into_iter()
-            .flat_map(|signed| signed.keys())
-            .map(|keys| keys.zone())
-            .collect();
-        setup
-            .awaits_keys
-            .iter()
-            .filter(move |zone| !signed.contains(zone))
-    }
-
-    /// The zones that this site cannot answer correctly. With SERVFAIL, resolvers ask another site.
-    fn unknown_zones(
-        &self,
-        &Decided {
-            setup,
-            lacks_orders,
-            ..
-        }: &Decided<'_>,
-    ) -> BTreeSet<u16> {
-        let zones = if lacks_orders {
-            setup.config.zones.as_slice()
-        } else {
-            &[]
-        };
-        let updated = zones
-            .iter()
-            .filter(|zone| !zone.updates.is_empty())
-            .map(|zone| &zone.name);
-        updated
-            .chain(self.keyless(setup))
-            .filter_map(|zone| self.image.zone(zone.as_wire()))
-            .collect()
-    }
-
     /// Compiles one table for everything that has changed; `None` if nothing has.
     #[must_use]
     pub(crate) fn compile(
@@ -257,204 +210,150 @@ impl Publisher {
         now: Now,
         storage: &mut Storage,
     ) -> Option<(Arc<Table>, Vec<Event>)> {
-        let Decided {
-            setup,
-            traffic,
-            aliases,
-            moved,
-            lacks_orders,
-            is_outdated,
-        } = *decided;
-        let services = setup.config.services.len();
-
-        // The services after those of the configuration answer for ALIAS records.
-        let image = Arc::clone(&self.image);
-        let all = services + image.aliases().len();
-        let viewers = |table: &Arc<Table>| {
-            table.viewers().map(Arc::as_ptr) == setup.viewers.as_ref().map(Arc::as_ptr)
-        };
-        let recompile_all = self.answers.len() != all || !self.table.as_ref().is_some_and(viewers);
-        let withheld = self.unknown_zones(decided);
-        let is_served = Arc::ptr_eq(&self.served.0, &image) && self.served.1 == withheld;
-        self.zones.withhold_shared(lacks_orders, is_outdated);
+        let recompile_all = self.must_recompile_all(decided.setup);
         let signatures_changed = std::mem::take(&mut self.signatures_changed);
-        let changed = self.sign_pools(decided, recompile_all || signatures_changed);
-        let is_same = changed.is_empty()
-            && moved.notes.is_empty()
-            && !recompile_all
-            && !signatures_changed
-            && is_served;
-        if is_same && !self.zones.has_news() {
+        let sign_all = recompile_all || signatures_changed;
+
+        let withheld_zones = self.zones_to_withhold(decided);
+        self.zones
+            .withhold_shared(decided.lacks_orders, decided.is_outdated);
+
+        let mut changed = decided.moved.answers.clone();
+        if sign_all {
+            self.restart_pool_signing(decided.setup, &mut changed);
+        } else {
+            self.sign_pool_slice(decided, &mut changed);
+        }
+
+        let services_changed = sign_all || !changed.is_empty() || !decided.moved.notes.is_empty();
+        let zones_changed = !Arc::ptr_eq(&self.served_image, &self.image)
+            || self.withheld_zones != withheld_zones
+            || self.zones.has_changes();
+        if !services_changed && !zones_changed {
             return None;
         }
 
-        let mut compiled = |id: ServiceId| {
-            let Given {
-                service,
-                audience,
-                choice,
-            } = decided.given(id);
-            let may_stay = |region| {
-                service.switched_by == SwitchedBy::Health
-                    && traffic.place_of(id, region).is_some_and(Eligibility::fit)
-            };
-            let choice = if self.signed.is_some() && !service.pools.is_empty() {
-                self.pools.choice(id, service, &choice, may_stay)
-            } else {
-                &*choice
-            };
-            self.compiler.answers(service, audience, choice)
+        self.compile_answers(decided, &changed, recompile_all);
+        self.sign_answers(decided, &changed, sign_all);
+        self.advance_generation(storage);
+        Some(self.assemble_table(decided, withheld_zones, now, storage))
+    }
+
+    /// The number of services in a table. The services of the configuration come first, and then
+    /// one for each ALIAS record.
+    fn service_count(&self, setup: &Setup) -> usize {
+        setup.config.services.len() + self.image.aliases().len()
+    }
+
+    /// Whether no compiled answer can be reused.
+    fn must_recompile_all(&self, setup: &Setup) -> bool {
+        let Some(table) = &self.table else {
+            return true;
         };
 
-        let next = self.generation.next();
+        let has_same_viewers =
+            table.viewers().map(Arc::as_ptr) == setup.viewers.as_ref().map(Arc::as_ptr);
+        self.answers.len() != self.service_count(setup) || !has_same_viewers
+    }
+
+    /// The zones that this site cannot answer correctly, because it lacks their dynamic updates or
+    /// their keys. It answers SERVFAIL for them, so that resolvers ask another site.
+    fn zones_to_withhold(&self, decided: &Decided<'_>) -> BTreeSet<u16> {
+        let mut withheld = BTreeSet::new();
+
+        if decided.lacks_orders {
+            for zone in &decided.setup.config.zones {
+                if !zone.updates.is_empty() {
+                    withheld.extend(self.image.zone(zone.name.as_wire()));
+                }
+            }
+        }
+
+        for apex in self.keyless(decided.setup) {
+            withheld.extend(self.image.zone(apex.as_wire()));
+        }
+
+        withheld
+    }
+
+    /// Compiles the answers of the `changed` services, or of all services.
+    fn compile_answers(
+        &mut self,
+        decided: &Decided<'_>,
+        changed: &IdSet<ServiceId>,
+        recompile_all: bool,
+    ) {
         if recompile_all {
-            self.answers = (0..all)
-                .map(ServiceId::from_position)
-                .map(compiled)
+            self.answers = (0..self.service_count(decided.setup))
+                .map(|position| self.compile_service(decided, ServiceId::from_position(position)))
                 .collect();
         } else {
             for id in changed.iter() {
-                self.answers[id.position()] = compiled(id);
+                self.answers[id.position()] = self.compile_service(decided, id);
             }
         }
+    }
 
-        self.unite(decided, &changed, recompile_all || signatures_changed);
-        if next.0 > self.ceiling {
-            self.ceiling = self.generation.0 + GENERATIONS_RESERVED;
-            let ceiling = Ceiling {
-                epoch: self.epoch,
-                number: self.ceiling,
-            };
-            storage.put_local(CEILING.to_owned(), &ceiling);
+    fn compile_service(&mut self, decided: &Decided<'_>, id: ServiceId) -> Answers {
+        let Given {
+            service,
+            audience,
+            choice,
+        } = decided.answer_source(id);
+        if self.signed.is_none() || service.pools.is_empty() {
+            return self.compiler.answers(service, audience, &choice);
         }
 
-        self.generation = next;
-        let mut table = Table::new(next, image.withholding(&withheld), self.answers.clone())
-            .with_dns_runtime(Arc::clone(&setup.dns_runtime))
-            .with_viewers(setup.viewers.clone())
-            .with_notes(traffic.notes());
-        let answers = &self.answers;
-
-        // Secondary servers know nothing of health. If a name vanished there because all its
-        // regions are unfit, it would stay away long after they are back. They also get a constant
-        // TTL, so that probes do not create new versions of the zone.
-        let given = |id: ServiceId| {
-            let Given {
-                service,
-                audience,
-                choice,
-            } = decided.given(id);
-            let last_resort = if id.position() < services {
-                traffic.last_resort(id)
-            } else {
-                &[]
-            };
-            let answers = match last_resort {
-                [] => answers.get(id.position())?.clone(),
-                regions => {
-                    let all = Choice {
-                        addresses: choice.addresses.clone(),
-                        ..Choice::of(Pick::All(regions.to_vec()), 0)
-                    };
-                    Answers::compile(service, audience, &all)
-                }
-            };
-
-            Some((answers, aliases.secondary_ttl(id, service)))
+        // A pool's new addresses can be served only once they are signed, so the pool signer
+        // decides what is served meanwhile.
+        let may_stay = |region| {
+            service.switched_by == SwitchedBy::Health
+                && decided
+                    .traffic
+                    .place_of(id, region)
+                    .is_some_and(Eligibility::fit)
         };
+        let signed_choice = self.pools.choice(id, service, &choice, may_stay);
+        self.compiler.answers(service, audience, signed_choice)
+    }
 
-        let (zones, events) = self.zones.settle(&image, &given, now, storage);
+    /// Builds the table from the compiled answers, and makes new versions of the zones for
+    /// secondary servers. Returns the table, and the events that report those versions.
+    fn assemble_table(
+        &mut self,
+        decided: &Decided<'_>,
+        withheld_zones: BTreeSet<u16>,
+        now: Now,
+        storage: &mut Storage,
+    ) -> (Arc<Table>, Vec<Event>) {
+        let image = self.image.withholding(&withheld_zones);
+        let mut table = Table::new(self.generation, image, self.answers.clone())
+            .with_dns_runtime(Arc::clone(&decided.setup.dns_runtime))
+            .with_viewers(decided.setup.viewers.clone())
+            .with_notes(decided.traffic.notes());
+
+        let secondary_answers = |id| decided.secondary_answers(&self.answers, id);
+        let (zones, events) = self
+            .zones
+            .settle(&self.image, &secondary_answers, now, storage);
+
         if let Some(signed) = &mut self.signed {
-            signed.renumber(&image, |zone| zones.moved_serial(zone));
-            table = table.with_signatures(Arc::clone(signed), self.united.clone());
+            signed.renumber(&self.image, |zone| zones.moved_serial(zone));
+            table = table.with_signatures(Arc::clone(signed), self.answer_signatures.clone());
         }
 
-        self.served = (image, withheld);
-        table = table.with_zones(zones);
-        let table = Arc::new(table);
+        let table = Arc::new(table.with_zones(zones));
+        self.served_image = Arc::clone(&self.image);
+        self.withheld_zones = withheld_zones;
         self.table = Some(Arc::clone(&table));
-        Some((table, events))
-    }
 
-    /// Signs some of the pools' new addresses, unless a flip waits. Returns all services whose
-    /// answers must be compiled.
-    fn sign_pools(&mut self, decided: &Decided<'_>, is_new: bool) -> IdSet<ServiceId> {
-        let services = &decided.setup.config.services;
-        let mut changed = decided.moved.answers.clone();
-        if is_new {
-            self.pools
-                .restart(&mut self.unions, self.signed.as_deref(), services);
-            services
-                .iter()
-                .filter(|(_, it)| !it.pools.is_empty())
-                .for_each(|(id, _)| changed.insert(id));
-        } else if decided.moved.picks.is_empty()
-            && let Some(signed) = self.signed.as_ref()
-        {
-            let wanted = |id| {
-                let Given {
-                    service, choice, ..
-                } = decided.given(id);
-                (service, choice.addresses.clone())
-            };
-            self.pools
-                .sign_slice(&mut self.unions, &self.image, signed, wanted)
-                .into_iter()
-                .for_each(|id| changed.insert(id));
-        }
-
-        changed
-    }
-
-    /// Whether new addresses of pools wait for their signatures.
-    pub fn is_signing(&self) -> bool {
-        self.signed.is_some() && self.pools.has_work()
-    }
-
-    /// Signs records for which no signature was made with the zone: those of regions that serve
-    /// together, and those of services with alias targets.
-    fn unite(&mut self, decided: &Decided<'_>, changed: &IdSet<ServiceId>, recompile_all: bool) {
-        let Some(signed) = self.signed.as_ref() else {
-            self.united = Vec::new();
-            return;
-        };
-
-        let image = &self.image;
-        let answers = &self.answers;
-        let unions = &mut self.unions;
-        let mut united = |id: ServiceId| {
-            let Given {
-                service, audience, ..
-            } = decided.given(id);
-
-            // Regions that are not served now are signed too, so that a flip needs no signing.
-            if !service.aliases.is_empty() {
-                for region in service.regions.iter() {
-                    let alone =
-                        Answers::compile(service, audience, &Choice::of(Pick::certain(*region), 0));
-                    unions.compile(image, signed, service, &alone);
-                }
-            }
-
-            unions.compile(image, signed, service, &answers[id.position()])
-        };
-
-        if recompile_all || self.united.len() != answers.len() {
-            self.united = (0..answers.len())
-                .map(ServiceId::from_position)
-                .map(united)
-                .collect();
-        } else {
-            for id in changed.iter() {
-                self.united[id.position()] = united(id);
-            }
-        }
+        (table, events)
     }
 
     /// Warnings for the operator who reloads zones: files that have changed under a serial that is
     /// not newer.
     pub fn stale_zones(&self, new: &Setup) -> Vec<String> {
-        self.zones.stale(new).collect()
+        self.zones.stale_serial_warnings(new)
     }
 
     pub(crate) fn table(&self) -> Option<&Arc<Table>> {
@@ -471,39 +370,13 @@ impl Publisher {
     }
 }
 
-fn zone_numbers(image: &Image) -> impl Iterator<Item = u16> + use<> {
-    0..image.apexes().len() as u16
-}
-
+/// Reports the conflicts between a zone's updates and its file; `None` if there are none.
 fn conflict_event(image: &Image, zone: u16) -> Option<Event> {
-    (image.names_in_conflict(zone) > 0).then(|| Event::UpdateConflicts {
+    if image.names_in_conflict(zone) == 0 {
+        return None;
+    }
+
+    Some(Event::UpdateConflicts {
         conflicts: conflicts(image, zone),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Each process publishes as many tables as it has reserved, and may be killed before the store
-    /// has the reservation.
-    #[test]
-    fn table_numbers_never_go_back() {
-        let mut rng = fastrand::Rng::with_seed(3);
-        for _ in 0..200 {
-            let mut kept = Ceiling::default();
-            let mut published = 0;
-            for epoch in 1..20 {
-                let base = kept.seen_by(epoch);
-                assert!(base >= published, "epoch {epoch}: {base} after {published}");
-                published = base + GENERATIONS_RESERVED;
-                if rng.bool() {
-                    kept = Ceiling {
-                        epoch,
-                        number: published,
-                    };
-                }
-            }
-        }
-    }
 }

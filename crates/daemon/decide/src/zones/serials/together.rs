@@ -7,8 +7,8 @@
 //! records. Until then nobody may fetch the zone there, so that a serial never has two contents.
 //!
 //! Dynamic updates are the same at all sites, and get their serials from the same leader when they
-//! are accepted. So the digest leaves them out, and a site publishes the newer one of the two
-//! serials. An update then needs no second write.
+//! are accepted. So the digest leaves them out, and a site publishes the shared serial or the
+//! last update's, whichever is newer. An update then needs no second write.
 
 mod agree;
 
@@ -38,23 +38,24 @@ pub(super) struct Basis {
     pub updates: Option<Serial>,
 }
 
-/// The records that this site has now.
+/// The records that this site has now, which may differ from those of the shared version.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Together {
+pub(super) struct LocalRecords {
     soa: Vec<u8>,
     basis: Basis,
     /// Whether the shared version is published here, and the file asks for no newer serial.
     pub is_agreed: bool,
+    /// The records at the names of services.
     dynamic: Vec<u8>,
     /// The digest of all records; `None` before the first conclusion.
     digest: Option<u64>,
     /// How the records differ from those of the published version; `None` if this process has
     /// published none.
-    since: Option<ZoneDifference>,
+    unpublished_change: Option<ZoneDifference>,
 }
 
-/// Two changes as one.
-pub(super) fn joined(first: ZoneDifference, second: ZoneDifference) -> ZoneDifference {
+/// Combines two successive changes into one.
+pub(super) fn join_changes(first: ZoneDifference, second: ZoneDifference) -> ZoneDifference {
     match (first, second) {
         (ZoneDifference::Whole, _) | (_, ZoneDifference::Whole) => ZoneDifference::Whole,
         (ZoneDifference::None, change) | (change, ZoneDifference::None) => change,
@@ -64,13 +65,14 @@ pub(super) fn joined(first: ZoneDifference, second: ZoneDifference) -> ZoneDiffe
                 mut added,
             },
             ZoneDifference::Records {
-                deleted: gone,
-                added: come,
+                deleted: also_deleted,
+                added: also_added,
             },
         ) => {
-            deleted.extend(gone);
-            added.extend(come);
-            // What was deleted and came back is no difference.
+            deleted.extend(also_deleted);
+            added.extend(also_added);
+
+            // A record that was deleted and added again has not changed.
             let (deleted, added) = difference(&deleted, &added);
             ZoneDifference::Records { deleted, added }
         }
@@ -78,9 +80,14 @@ pub(super) fn joined(first: ZoneDifference, second: ZoneDifference) -> ZoneDiffe
 }
 
 impl SharedVersion {
-    /// Whether updates up to this serial include all that the version has.
-    fn is_reached_by(&self, updates: Option<Serial>) -> bool {
-        self.updates
-            .is_none_or(|needed| updates.is_some_and(|updates| !needed.is_newer_than(updates)))
+    /// Whether a site has the records of this version, given the digest of its records and the
+    /// serial of its last dynamic update.
+    fn describes(&self, digest: u64, update_serial: Option<Serial>) -> bool {
+        let has_all_updates = match self.updates {
+            Some(needed) => update_serial.is_some_and(|applied| !needed.is_newer_than(applied)),
+            None => true,
+        };
+
+        self.digest == digest && has_all_updates
     }
 }

@@ -1,27 +1,19 @@
 //! Validates an update message, and commits the record sets that it changes.
 
-use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use pointsman_base::{Now, from_base64, listed};
-use pointsman_config::ZoneFile;
-use pointsman_routing::{Setup, Traffic};
-use pointsman_store_protocol::StateKey;
-use pointsman_store_protocol::updates::SetKey;
-use pointsman_table::{Found, Image};
+use pointsman_base::{Now, from_base64};
+use pointsman_config::{Config, ZoneFile};
+use pointsman_table::Image;
 use pointsman_transfer::Serial;
-use pointsman_update::{
-    Format, NameContents, Rrset, Sender, UpdateMessage, UpdatedSet, ZoneUpdates, refused,
-};
-use pointsman_wire::{Name, Rcode, RecordType, ShowName};
+use pointsman_update::{Format, NameContents, Rrset, Sender, UpdateMessage, UpdatedSet, refused};
+use pointsman_wire::{Name, Rcode, RecordType};
 
+use super::Updater;
+use super::draft::Draft;
 use crate::Event;
-use crate::storage::Storage;
 use crate::storage::update_log::UpdateLog;
-use crate::zones::aliases::Aliases;
-use crate::zones::publisher::Publisher;
-use crate::zones::serials::SharedVersion;
 
 /// Maximum size of the updated sets of one zone in the embedded store.
 const EMBEDDED_MAX: Capacity = Capacity {
@@ -34,17 +26,10 @@ const SHARED_MAX: Capacity = Capacity {
     records: 200_000,
     octets: 64 << 20,
 };
-/// The longest value in etcd, which takes 1.5 MiB at once.
+/// Maximum size of one value in etcd, which accepts requests of up to 1.5 MiB.
 const VALUE_OCTETS_MAX: usize = 1 << 20;
-/// Maximum number of commits that wait for the store.
-const WAITING_MAX: usize = 1024;
-/// Maximum number of sets that one order resets, so that it does not delay flips.
-const RESET_MAX: usize = 20_000;
-/// Maximum number of sets in one commit of such an order. With the longest names they fit into one
-/// value.
-const RESET_COMMIT_MAX: usize = 500;
-/// Versions that must fit after a serial that an update sets, before it is half the number space
-/// ahead of the file's.
+/// How many further versions must fit after a serial that an update sets, before the zone's serial
+/// is half the number space ahead of the file's. From there on, the file's would count as newer.
 const SERIAL_ROOM: u32 = 1 << 24;
 
 struct Capacity {
@@ -52,106 +37,32 @@ struct Capacity {
     octets: usize,
 }
 
-/// An update that was not carried out.
+/// Why an update was not carried out, and the response code for the client.
 pub(crate) struct Refusal {
     pub rcode: Rcode,
     pub why: String,
 }
 
-fn refusal(rcode: Rcode, why: impl Into<String>) -> Refusal {
-    Refusal {
-        rcode,
-        why: why.into(),
-    }
-}
-
-/// The next version of a zone's updates.
-struct Draft<'d> {
-    image: &'d Image,
-    number: u16,
-    before: ZoneUpdates,
-    after: ZoneUpdates,
-    /// The sets that differ, by name.
-    touched: BTreeMap<Vec<u8>, Vec<RecordType>>,
-}
-
-impl Draft<'_> {
-    fn put(&mut self, name: &[u8], rtype: RecordType, updated: Option<UpdatedSet>) {
-        self.after.set(name, rtype, updated);
-        let types = self.touched.entry(name.to_vec()).or_default();
-        if !types.contains(&rtype) {
-            types.push(rtype);
+impl Refusal {
+    fn new(rcode: Rcode, why: impl Into<String>) -> Self {
+        Self {
+            rcode,
+            why: why.into(),
         }
     }
 
-    /// Changes a set. One that is as in the file leaves no trace.
-    fn change(&mut self, name: &[u8], updated: UpdatedSet) {
-        let rtype = updated.set.rtype;
-        let file = self
-            .image
-            .file_sets(self.number, name)
-            .into_iter()
-            .find(|set| set.rtype == rtype);
-        let is_as_in_file = file.map_or(updated.set.records.is_empty(), |file| {
-            file.is_equivalent(&updated.set)
-        });
-        self.put(name, rtype, (!is_as_in_file).then_some(updated));
+    fn refused(why: impl Into<String>) -> Self {
+        Self::new(Rcode::REFUSED, why)
     }
 
-    /// The stored sets at a name that are not served because of a conflict.
-    fn withheld(&self, name: &[u8]) -> Vec<RecordType> {
-        let conflicts = self
-            .image
-            .merge(self.number, name, self.before.at(name))
-            .conflicts
-            .into_iter();
-        conflicts
-            .filter(|conflict| !conflict.is_served())
-            .map(|conflict| conflict.rtype)
-            .collect()
+    fn servfail(why: impl Into<String>) -> Self {
+        Self::new(Rcode::SERVFAIL, why)
     }
-
-    /// The first conflict that the changes cause.
-    fn conflict(&self) -> Option<String> {
-        self.touched.iter().find_map(|(name, types)| {
-            let [before, after] = [&self.before, &self.after]
-                .map(|zone| self.image.merge(self.number, name, zone.at(name)));
-            let is_new = |rtype: RecordType| {
-                types.contains(&rtype) || before.conflicts.iter().all(|old| old.rtype != rtype)
-            };
-            let conflict = after
-                .conflicts
-                .into_iter()
-                .find(|conflict| is_new(conflict.rtype))?;
-            Some(format!(
-                "{} {}: {}",
-                ShowName(name),
-                conflict.rtype,
-                conflict.reason
-            ))
-        })
-    }
-
-    fn keys(&self) -> Vec<SetKey> {
-        self.touched
-            .iter()
-            .flat_map(|(name, types)| types.iter().map(|rtype| (name.clone(), *rtype)))
-            .collect()
-    }
-}
-
-/// What a dynamic update reads and changes.
-pub(crate) struct Updater<'a> {
-    pub(crate) setup: &'a Setup,
-    pub(crate) storage: &'a Storage,
-    pub(crate) publisher: &'a Publisher,
-    pub(crate) aliases: &'a Aliases,
-    pub(crate) traffic: &'a Traffic,
-    pub(crate) updates: &'a mut UpdateLog,
 }
 
 impl Updater<'_> {
-    /// Carries out an update message, given in base 64.
+    /// Carries out an update message, given in base 64. Returns the events to report, which are
+    /// none if the message changes nothing.
     pub(crate) fn update(
         &mut self,
         zone: &str,
@@ -161,421 +72,178 @@ impl Updater<'_> {
     ) -> Result<Vec<Event>, Refusal> {
         let config = Arc::clone(&self.setup.config);
         let image = Arc::clone(self.publisher.image());
-        let number = Name::parse(zone)
-            .ok()
-            .and_then(|name| image.zone(name.as_wire()));
-        let file = number.and_then(|number| Some((number, config.zones.get(usize::from(number))?)));
+        let (number, file) = find_zone(&config, &image, zone)?;
+        let apex = &file.name;
+        let format = self.check_zone_takes_updates(file)?;
+        let request = decode_message(message)?;
 
-        // The site that took the message has the zone, so the client should try again after the
-        // reloads.
-        let (
-            number,
-            ZoneFile {
-                name: apex,
-                updates: rules,
-                primary,
-                ..
-            },
-        ) = file.ok_or_else(|| {
-            refusal(
-                Rcode::SERVFAIL,
-                format!(
-                    "the configuration at {} has no zone {zone}",
-                    config.site.name
-                ),
-            )
-        })?;
-        if let Some(primary) = primary
-            .as_ref()
-            .filter(|primary| !self.storage.is_shared() && **primary != config.site.name)
-        {
-            return Err(refusal(
-                Rcode::REFUSED,
-                format!("site {primary} takes the updates of {apex}"),
-            ));
+        let mut draft = self.start_draft(&image, number, apex, format, now);
+        let current_serial = self.newest_serial(number, apex);
+        let changes = self.evaluate(&draft, file, &request, sender, current_serial)?;
+
+        let requested_serial = changes.iter().find_map(|(_, set)| set.serial());
+        if let Some(requested_serial) = requested_serial {
+            check_requested_serial(&draft, apex, requested_serial, current_serial)?;
         }
 
-        let format = self
-            .format_for_updates()
-            .map_err(|why| refusal(Rcode::SERVFAIL, why))?;
-        if self.storage.lacks_orders() {
-            return Err(refusal(
-                Rcode::SERVFAIL,
-                "the leader site has no shared state; see `pointsman status`",
-            ));
-        }
-
-        if image.is_vacant(apex.as_wire()) {
-            return Err(refusal(
-                Rcode::SERVFAIL,
-                format!("{apex} could not be loaded"),
-            ));
-        }
-
-        let request = from_base64(message)
-            .ok_or(Rcode::FORMERR)
-            .and_then(|octets| UpdateMessage::read(&octets));
-        let request = request.map_err(|rcode| match rcode {
-            Rcode::REFUSED => refusal(
-                rcode,
-                "a message has at most 2000 changes and 2000 prerequisites",
-            ),
-            _ => refusal(rcode, "the message cannot be read"),
-        })?;
-        let mut draft = self.draft(&image, number, apex, format, now);
-        let serial = self.newest_serial(number, apex);
-        let known = |name: &Name| {
-            let sets = image
-                .merge(number, name.as_wire(), draft.before.at(name.as_wire()))
-                .sets;
-            NameContents {
-                sets: sets.iter().map(|set| set.with_serial(serial)).collect(),
-                given: self.given_at(name),
-            }
-        };
-
-        let types = |name: &Name| {
-            known(name)
-                .sets
-                .iter()
-                .map(|set| set.rtype)
-                .chain(draft.withheld(name.as_wire()))
-                .collect()
-        };
-
-        if let Some(why) = refused(rules, apex, sender, &request, &types) {
-            return Err(refusal(Rcode::REFUSED, why));
-        }
-
-        // A bug in the library that evaluates the update must not crash the daemon.
-        let changes = catch_unwind(AssertUnwindSafe(|| {
-            (self.setup.evaluate_update)(apex, &request, &known)
-        }));
-        let changes = changes
-            .unwrap_or(Err(Rcode::SERVFAIL))
-            .map_err(|rcode| refusal(rcode, meaning(rcode)))?;
         let by: Arc<str> = sender.to_string().into();
-
-        // A client that cleans up must not leave a withheld set behind, which would return with the
-        // next edit of the file.
-        for deletion in request.deletions() {
-            let name = deletion.name.as_wire();
-            for rtype in draft.withheld(name) {
-                let Some(old) = draft.after.get(name, rtype).cloned() else {
-                    continue;
-                };
-                if deletion.empties(&old.set) {
-                    draft.put(name, rtype, None);
-                }
-            }
-        }
-
-        let wanted = changes.iter().find_map(|(_, set)| set.serial());
-        let of_file = image
-            .file_sets(number, apex.as_wire())
-            .iter()
-            .find_map(Rrset::serial)
-            .unwrap_or(serial);
-        if let Some(wanted) =
-            wanted.filter(|wanted| !wanted.plus(SERIAL_ROOM).is_newer_than(of_file))
-        {
-            let why = format!(
-                "the serial {wanted} is so far ahead that {of_file} in the zone's file would count \
-                 as newer: raise the serial in the file first"
-            );
-            return Err(refusal(Rcode::REFUSED, why));
-        }
-
+        draft.delete_withheld_sets(&request);
         for (name, set) in changes {
-            draft.change(
-                name.as_wire(),
-                UpdatedSet {
-                    set,
-                    by: Arc::clone(&by),
-                    at: now.wall,
-                },
-            );
+            let updated = UpdatedSet {
+                set,
+                by: Arc::clone(&by),
+                at: now.wall,
+            };
+            draft.change(name.as_wire(), updated);
         }
-
         if draft.touched.is_empty() {
             return Ok(Vec::new());
         }
 
-        let sets = draft.touched.iter().flat_map(|(name, types)| {
-            types
-                .iter()
-                .map(|rtype| format!("{} {rtype}", ShowName(name)))
-        });
-        let sets = sets.collect();
-        if let Some(why) = draft.conflict().or_else(|| self.broken_alias(&draft, apex)) {
-            return Err(refusal(Rcode::REFUSED, why));
+        if let Some(why) = draft.first_new_conflict() {
+            return Err(Refusal::refused(why));
+        }
+        if let Some(why) = self.broken_alias(&draft, apex) {
+            return Err(Refusal::refused(why));
         }
 
-        let warnings = hidden_wildcards(&draft);
-        if (draft.before.format, format) == (Format::OneValue, Format::KeyPerSet) {
-            drop_needless_deletions(&mut draft);
+        // The events describe the message alone, without the cleanup of a changed format.
+        let sets = draft.describe_touched_sets();
+        let warnings = draft.hidden_wildcards();
+        if draft.before.format == Format::OneValue && format == Format::KeyPerSet {
+            draft.drop_needless_deletions();
         }
+        self.check_limits(&draft, apex).map_err(Refusal::refused)?;
 
-        self.check_limits(&draft, apex)
-            .map_err(|why| refusal(Rcode::REFUSED, why))?;
-        let serial =
-            self.publisher
-                .zones
-                .next_serial(number, wanted.unwrap_or(serial), serial, now);
-        draft.after.serial = serial;
-        self.commit(apex, &draft);
-        let updated = Event::ZoneUpdated {
+        let wanted = requested_serial.unwrap_or(current_serial);
+        let serial = self
+            .publisher
+            .zones
+            .next_serial(number, wanted, current_serial, now);
+        self.commit(apex, draft, serial);
+
+        let mut events = vec![Event::ZoneUpdated {
             zone: apex.to_string(),
             by: by.to_string(),
             serial: serial.0,
             sets,
-        };
-        Ok([updated].into_iter().chain(warnings).collect())
+        }];
+        events.extend(warnings);
+        Ok(events)
     }
 
-    /// Resets updated sets to the zone file: those of one name and type, of one name, or all.
-    pub(crate) fn reset_updates(
-        &mut self,
-        zone: &str,
-        name: Option<&str>,
-        rtype: Option<&str>,
-        owner: String,
-        now: Now,
-    ) -> Result<(String, Event), String> {
-        let parse = |text: &str| {
-            Name::parse(text).map_err(|why| format!("`{text}` is not a valid name: {why}"))
-        };
-        let apex = parse(zone)?;
-        let name = name.map(parse).transpose()?;
-        let known = |text: &str| {
-            RecordType::parse(text.as_bytes())
-                .ok_or_else(|| format!("`{text}` is not a record type"))
-        };
-        let rtype = rtype.map(known).transpose()?;
-        let format = self.format_for_updates()?;
-        let image = Arc::clone(self.publisher.image());
-
-        // The updates of a zone that is no longer configured stay stored, and can be removed too.
-        let number = image.zone(apex.as_wire()).unwrap_or(u16::MAX);
-        let stored = self
-            .updates
-            .newest()
-            .get(apex.as_wire())
-            .cloned()
-            .unwrap_or_default();
-        let sets: Box<dyn Iterator<Item = (&[u8], &UpdatedSet)>> = match &name {
-            Some(name) => Box::new(
-                stored
-                    .at(name.as_wire())
-                    .iter()
-                    .map(|set| (name.as_wire(), set)),
-            ),
-            None => Box::new(stored.iter()),
-        };
-
-        let sets = sets.map(|(name, updated)| (name, updated.set.rtype));
-        let mut sets = sets.filter(|(_, other)| rtype.is_none_or(|rtype| rtype == *other));
-        let gone: Vec<(&[u8], RecordType)> = sets.by_ref().take(RESET_MAX).collect();
-        if gone.is_empty() {
-            return Err(format!("no update has set such a record in {apex}"));
+    /// Checks that this site can accept an update of the zone now. Returns the format in which the
+    /// update is stored.
+    fn check_zone_takes_updates(&self, file: &ZoneFile) -> Result<Format, Refusal> {
+        let apex = &file.name;
+        if let Some(primary) = &file.primary
+            && !self.storage.is_shared()
+            && *primary != self.setup.config.site.name
+        {
+            return Err(Refusal::refused(format!(
+                "site {primary} takes the updates of {apex}"
+            )));
         }
 
-        let mut serial = self.newest_serial(number, &apex);
-        for sets in gone.chunks(RESET_COMMIT_MAX) {
-            let mut draft = self.draft(&image, number, &apex, format, now);
-            sets.iter()
-                .for_each(|(name, rtype)| draft.put(name, *rtype, None));
-            serial = self
-                .publisher
-                .zones
-                .next_serial(number, serial, serial, now);
-            draft.after.serial = serial;
-            self.commit(&apex, &draft);
-        }
-
-        let event = Event::ZoneUpdated {
-            zone: apex.to_string(),
-            by: owner,
-            serial: serial.0,
-            sets: Vec::new(),
-        };
-        let rest = if sets.next().is_some() {
-            "; more are left: repeat the command"
-        } else {
-            ""
-        };
-        let count = gone.len();
-        Ok((
-            format!(
-                "{count} updated record sets of {apex} are removed, so that its file applies{rest}"
-            ),
-            event,
-        ))
-    }
-
-    fn draft<'d>(
-        &self,
-        image: &'d Image,
-        number: u16,
-        apex: &Name,
-        format: Format,
-        now: Now,
-    ) -> Draft<'d> {
-        let before = self
-            .updates
-            .newest()
-            .get(apex.as_wire())
-            .cloned()
-            .unwrap_or_default();
-        let mut after = before.clone();
-        after.format = format;
-        after.at = Some(now.wall);
-        Draft {
-            image,
-            number,
-            before,
-            after,
-            touched: BTreeMap::new(),
-        }
-    }
-
-    fn commit(&mut self, apex: &Name, draft: &Draft<'_>) {
-        let round = self.storage.update_round();
-        self.updates
-            .commit(apex, draft.after.clone(), draft.keys(), round);
-    }
-
-    /// The format in which updates are stored now.
-    ///
-    /// # Errors
-    /// Why no update can be stored and served.
-    fn format_for_updates(&self) -> Result<Format, String> {
-        if let Some(why) = self.storage.store_trouble().or(self.storage.storeless()) {
-            return Err(format!("the update cannot be stored: {why}"));
-        }
-
-        if self.updates.waiting() >= WAITING_MAX {
-            return Err(format!(
-                "overload: {WAITING_MAX} updates are waiting for the store"
+        let format = self.format_for_updates().map_err(Refusal::servfail)?;
+        if self.storage.lacks_orders() {
+            return Err(Refusal::servfail(
+                "the leader site has no shared state; see `pointsman status`",
             ));
         }
+        if self.publisher.image().is_vacant(apex.as_wire()) {
+            return Err(Refusal::servfail(format!("{apex} could not be loaded")));
+        }
 
-        let Some(sites) = self.storage.sites() else {
-            return Ok(Format::KeyPerSet);
+        Ok(format)
+    }
+
+    /// Checks the sender's permissions, and evaluates the message against the newest records.
+    /// Returns the new contents of each set that the message changes.
+    fn evaluate(
+        &self,
+        draft: &Draft<'_>,
+        file: &ZoneFile,
+        request: &UpdateMessage,
+        sender: &Sender,
+        serial: Serial,
+    ) -> Result<Vec<(Name, Rrset)>, Refusal> {
+        let contents_at = |name: &Name| self.contents_at(draft, name, serial);
+
+        // Deleting all sets of a name needs permission for each type there, withheld ones included.
+        let types_at = |name: &Name| {
+            let served = contents_at(name).sets.into_iter().map(|set| set.rtype);
+            served.chain(draft.withheld_types(name.as_wire())).collect()
         };
-        if sites.all_read_set_keys(&self.setup.config.sites) {
-            return Ok(Format::KeyPerSet);
+        if let Some(why) = refused(&file.updates, &file.name, sender, request, &types_at) {
+            return Err(Refusal::refused(why));
         }
 
-        if self
-            .updates
-            .newest()
-            .iter()
-            .all(|(_, zone)| zone.format == Format::OneValue)
-        {
-            return Ok(Format::OneValue);
-        }
+        // A bug in the library that evaluates the update must not crash the daemon.
+        let evaluation = catch_unwind(AssertUnwindSafe(|| {
+            (self.setup.evaluate_update)(&file.name, request, &contents_at)
+        }));
+        evaluation
+            .unwrap_or(Err(Rcode::SERVFAIL))
+            .map_err(|rcode| Refusal::new(rcode, describe_rcode(rcode)))
+    }
 
-        match sites.outdated_sites() {
-            outdated if outdated.is_empty() => Ok(Format::KeyPerSet),
-            outdated => Err(format!(
-                "the release at {} cannot read the stored updates: upgrade it",
-                listed(&outdated)
-            )),
+    /// The records of a name before the update. A SOA record among them has this serial.
+    fn contents_at(&self, draft: &Draft<'_>, name: &Name, serial: Serial) -> NameContents {
+        let updated_sets = draft.before.at(name.as_wire());
+        let merged = draft
+            .image
+            .merge(draft.number, name.as_wire(), updated_sets);
+
+        NameContents {
+            sets: merged
+                .sets
+                .iter()
+                .map(|set| set.with_serial(serial))
+                .collect(),
+            given: self.service_sets_at(name),
         }
     }
 
-    /// The highest serial that a zone has had or is about to get.
-    fn newest_serial(&self, number: u16, apex: &Name) -> Serial {
-        let accepted = self
-            .updates
-            .newest()
-            .get(apex.as_wire())
-            .map(|zone| zone.serial);
-        let counted = self
-            .storage
-            .sites()
-            .and_then(|sites| sites.value(StateKey::Zone(&apex.to_string())));
-        let counted = counted.map(|version: SharedVersion| version.serial);
-        let serials = self
-            .publisher
-            .zones
-            .serial(number)
-            .into_iter()
-            .chain(accepted)
-            .chain(counted);
-        serials.reduce(Serial::newest).unwrap_or_default()
-    }
-
-    /// The sets that a service gives at exactly this name, in all of its regions together.
-    fn given_at(&self, name: &Name) -> Vec<Rrset> {
-        let Some(service) = self.setup.service_named(name) else {
-            return Vec::new();
-        };
-
-        let service = self
-            .aliases
-            .given(self.setup, self.traffic, service)
-            .service;
-        let mut sets: BTreeMap<RecordType, Vec<Vec<u8>>> = BTreeMap::new();
-        for (rtype, rdatas) in service.answers.values().flat_map(|records| records.sets()) {
-            let records = sets.entry(rtype).or_default();
-            records.extend(rdatas.iter().map(|rdata| rdata.to_vec()));
-            records.sort_unstable();
-            records.dedup();
-        }
-
-        sets.into_iter()
-            .map(|(rtype, records)| Rrset {
-                rtype,
-                ttl: 0,
-                records,
-            })
-            .collect()
-    }
-
-    /// Why the changes would leave an alias without a usable target.
+    /// Why the changes would leave an alias without a usable target. A target that is unusable
+    /// already does not count.
     fn broken_alias(&self, draft: &Draft<'_>, apex: &Name) -> Option<String> {
-        let adds_alias = draft
+        let changes_alias = draft
             .touched
             .values()
             .any(|types| types.contains(&RecordType::ALIAS));
-        let newest = self.updates.newest();
-        let may_have_targets = draft
-            .image
-            .local_targets()
-            .iter()
-            .any(|(zone, _)| *zone == draft.number)
+        let served_targets = draft.image.local_targets();
+        let zone_may_have_targets = served_targets.iter().any(|(zone, _)| *zone == draft.number)
             || self.updates.has_unserved_alias();
-        if !adds_alias && !may_have_targets {
+        if !changes_alias && !zone_may_have_targets {
             return None;
         }
 
-        let before = self.publisher.image().with_updates(newest);
-        let mut updates = newest.clone();
+        let mut updates = self.updates.newest().clone();
         updates.set(apex.as_wire(), Some(draft.after.clone()));
+        let before = self.publisher.image().with_updates(self.updates.newest());
         let after = before.with_updates(&updates);
-        let was_broken = |target: &Name| {
-            before.local_targets().iter().any(|(_, old)| old == target)
-                && before.alias_problem(target).is_some()
-        };
-        let targets = after
-            .local_targets()
-            .iter()
-            .filter(|(zone, _)| adds_alias || *zone == draft.number);
-        let mut problems = targets.filter_map(|(_, target)| {
-            if was_broken(target) {
-                None
-            } else {
-                after.alias_problem(target)
+
+        for (zone, target) in after.local_targets() {
+            // A changed ALIAS record may point into any of our zones.
+            if !changes_alias && *zone != draft.number {
+                continue;
             }
-        });
-        problems.next().map(|problem| {
-            format!(
-                "the target of an alias would not be usable: {}",
-                problem.message
-            )
-        })
+
+            let was_target = before.local_targets().iter().any(|(_, old)| old == target);
+            if was_target && before.alias_problem(target).is_some() {
+                continue;
+            }
+
+            if let Some(problem) = after.alias_problem(target) {
+                return Some(format!(
+                    "the target of an alias would not be usable: {}",
+                    problem.message
+                ));
+            }
+        }
+
+        None
     }
 
     /// Refuses changes that make a zone larger than the store allows.
@@ -587,6 +255,8 @@ impl Updater<'_> {
         } else {
             (EMBEDDED_MAX, "the embedded store")
         };
+
+        // A zone that is over a limit already may change as long as it does not grow.
         if after.records > max.records.max(before.records)
             || after.octets > max.octets.max(before.octets)
         {
@@ -598,9 +268,9 @@ impl Updater<'_> {
             ));
         }
 
-        if !self.storage.is_shared()
-            || UpdateLog::listed_octets(&draft.after, &draft.keys()) <= VALUE_OCTETS_MAX
-        {
+        let exceeds_etcd_value = self.storage.is_shared()
+            && UpdateLog::listed_octets(&draft.after, &draft.touched_keys()) > VALUE_OCTETS_MAX;
+        if !exceeds_etcd_value {
             return Ok(());
         }
 
@@ -620,49 +290,63 @@ impl Updater<'_> {
     }
 }
 
-/// Earlier releases kept a deleted set even if the file has none.
-fn drop_needless_deletions(draft: &mut Draft<'_>) {
-    let before = draft.before.clone();
-    let deleted = before
-        .iter()
-        .filter(|(_, updated)| updated.set.records.is_empty());
-    for (name, updated) in deleted {
-        if draft.after.get(name, updated.set.rtype) == Some(updated) {
-            draft.change(name, updated.clone());
-        }
+/// The number and the configuration of the zone with this name.
+fn find_zone<'a>(
+    config: &'a Config,
+    image: &Image,
+    zone: &str,
+) -> Result<(u16, &'a ZoneFile), Refusal> {
+    if let Ok(apex) = Name::parse(zone)
+        && let Some(number) = image.zone(apex.as_wire())
+        && let Some(file) = config.zones.get(usize::from(number))
+    {
+        return Ok((number, file));
     }
+
+    // The site that received the message has the zone, so the sites' configurations differ.
+    // SERVFAIL tells the client to try again, which works once all sites are reloaded.
+    Err(Refusal::servfail(format!(
+        "the configuration at {} has no zone {zone}",
+        config.site.name
+    )))
 }
 
-/// Warnings about names that a wildcard service stops answering for, because a new name is below
-/// them.
-fn hidden_wildcards(draft: &Draft<'_>) -> Vec<Event> {
-    let has_records = |name: &&Vec<u8>| {
-        draft
-            .after
-            .at(name)
-            .iter()
-            .any(|updated| !updated.set.records.is_empty())
+fn decode_message(base64: &str) -> Result<UpdateMessage, Refusal> {
+    let message = match from_base64(base64) {
+        Some(octets) => UpdateMessage::read(&octets),
+        None => Err(Rcode::FORMERR),
     };
 
-    let hidden = draft.touched.keys().filter(has_records).filter_map(|name| {
-        let parent = pointsman_wire::parent(name)?;
-        let Found::Node(node) = draft.image.locate(parent, false) else {
-            return None;
-        };
+    message.map_err(|rcode| match rcode {
+        Rcode::REFUSED => {
+            Refusal::refused("a message has at most 2000 changes and 2000 prerequisites")
+        }
+        _ => Refusal::new(rcode, "the message cannot be read"),
+    })
+}
 
-        (node.name() != parent && draft.image.service_at(&node).is_some()).then(|| {
-            Event::WildcardHidden {
-                name: ShowName(name).to_string(),
-                parent: ShowName(parent).to_string(),
-                wildcard: ShowName(node.name()).to_string(),
-            }
-        })
-    });
-    hidden.take(10).collect()
+/// Refuses a serial in an update if it is too far ahead of the one in the zone's file. Serials wrap
+/// around, so the file's serial would soon count as the newer one.
+fn check_requested_serial(
+    draft: &Draft<'_>,
+    apex: &Name,
+    requested: Serial,
+    current: Serial,
+) -> Result<(), Refusal> {
+    let file_sets = draft.image.file_sets(draft.number, apex.as_wire());
+    let file_serial = file_sets.iter().find_map(Rrset::serial).unwrap_or(current);
+    if requested.plus(SERIAL_ROOM).is_newer_than(file_serial) {
+        return Ok(());
+    }
+
+    Err(Refusal::refused(format!(
+        "the serial {requested} is so far ahead that {file_serial} in the zone's file would count \
+         as newer: raise the serial in the file first"
+    )))
 }
 
 /// What a response code of the evaluation means.
-fn meaning(rcode: Rcode) -> &'static str {
+fn describe_rcode(rcode: Rcode) -> &'static str {
     match rcode {
         Rcode::NXDOMAIN => "a prerequisite requires a name that does not exist",
         Rcode::YXDOMAIN => "a prerequisite forbids a name that exists",

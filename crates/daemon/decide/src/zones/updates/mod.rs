@@ -1,25 +1,32 @@
 //! Dynamic updates, from the order to the table.
 //!
 //! ```text
-//!   order ─► accept ─► Ledger::newest ─► write ─► Ledger::stored ─► compiled ─► served ─► answer
+//!   order ─► accept ─► newest updates ─► write ─► stored updates ─► compiled ─► served ─► answer
 //!                                    the leader's writes ──┘
 //! ```
+//! `UpdateLog` holds both the newest and the stored updates.
+//!
 //! The site that takes orders judges each update against the newest records, including those that
 //! are not stored yet (`accept`). Every site serves only what is stored, so no client or secondary
 //! server sees a version that a crash could take back.
 
 mod accept;
 mod describe;
+mod draft;
+mod reset;
 mod serve;
+mod updater;
 
 use std::sync::Arc;
 
 use pointsman_config::Config;
+use pointsman_store_protocol::updates::set_entry;
+use pointsman_store_protocol::{is_copy_key, state_key_of_copy};
 use pointsman_table::{Image, Signed};
 use pointsman_update::Updates;
 
-pub(crate) use self::accept::Updater;
 pub use self::describe::{conflicts, overridden, zone_text};
+pub(crate) use self::updater::Updater;
 use crate::storage::update_log::{Progress, UpdateLog};
 
 /// Maximum number of names that a conclusion compiles and signs itself, which takes a few
@@ -31,37 +38,38 @@ pub const INLINE_NAMES_MAX: usize = 64;
 /// # Errors
 /// A value cannot be read.
 pub fn read_updates(state: &[(String, String)]) -> Result<Updates, String> {
-    let copy = state.iter().filter_map(|(key, text)| {
-        Some((
-            pointsman_store_protocol::state_key_of_copy(key)?,
-            serde_json::from_str::<String>(text).ok()?.into(),
-        ))
-    });
-    let (ledger, unreadable) = if state
-        .iter()
-        .any(|(key, _)| pointsman_store_protocol::is_copy_key(key))
-    {
-        UpdateLog::restore(copy)
+    // A site with a shared store has the updates in its copy of the shared state. Each value of the
+    // copy is a JSON string that holds the shared value's text.
+    let has_copy = state.iter().any(|(key, _)| is_copy_key(key));
+    let (log, error) = if has_copy {
+        UpdateLog::restore(state.iter().filter_map(|(key, json)| {
+            let shared_key = state_key_of_copy(key)?;
+            let text: String = serde_json::from_str(json).ok()?;
+            Some((shared_key, text.into()))
+        }))
     } else {
         UpdateLog::restore(state.iter().map(|(key, text)| (key.as_str(), text.into())))
     };
 
-    unreadable.map_or_else(|| Ok(ledger.stored().clone()), Err)
+    match error {
+        Some(error) => Err(error),
+        None => Ok(log.stored().clone()),
+    }
 }
 
 /// The updated sets as keys and values of an embedded store.
 pub fn write_updates(updates: &Updates) -> Vec<(String, String)> {
-    let sets = updates.iter().flat_map(|(apex, zone)| {
-        zone.iter().map(move |(name, updated)| {
-            pointsman_store_protocol::updates::set_entry(
-                apex,
-                zone,
-                &(name.to_vec(), updated.set.rtype),
-            )
-        })
-    });
-    sets.filter_map(|(key, value)| Some((key, value?.to_string())))
-        .collect()
+    let mut entries = Vec::new();
+    for (apex, zone) in updates.iter() {
+        for (name, updated) in zone.iter() {
+            let set_key = (name.to_vec(), updated.set.rtype);
+            if let (key, Some(value)) = set_entry(apex, zone, &set_key) {
+                entries.push((key, value.to_string()));
+            }
+        }
+    }
+
+    entries
 }
 
 /// Compiled zones with their signatures.
@@ -74,7 +82,7 @@ pub struct Compiled {
 }
 
 impl Compiled {
-    /// The same zone files with these updates. The work depends on the names that differ.
+    /// The same zone files with these updates. The cost grows with the number of changed names.
     #[must_use]
     pub fn with_updates(&self, updates: &Updates, config: &Config) -> Self {
         let image = self.image.with_updates(updates);
@@ -82,6 +90,7 @@ impl Compiled {
         if let Some(signed) = &mut signed {
             Arc::make_mut(signed).follow(&image, &config.services);
         }
+
         Self { image, signed }
     }
 }
@@ -99,6 +108,7 @@ pub struct Amendment {
 /// The result of an [`Amendment`].
 #[derive(Debug)]
 pub struct Amended {
+    /// The zones from which the work started. The result applies only while they are served.
     pub(crate) base: Compiled,
     pub(crate) new: Compiled,
     pub(crate) progress: Progress,

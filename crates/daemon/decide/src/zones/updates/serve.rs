@@ -9,10 +9,8 @@ use pointsman_store_protocol::{Changes, Key, STATE, StateKey};
 use pointsman_update::Updates;
 
 use super::{Amendment, Compiled};
-use crate::storage::Pending;
-use crate::storage::Storage;
-use crate::storage::update_log::Progress;
-use crate::storage::update_log::UpdateLog;
+use crate::storage::update_log::{Progress, UpdateLog};
+use crate::storage::{Pending, Storage};
 use crate::zones::publisher::Publisher;
 
 impl UpdateLog {
@@ -20,13 +18,18 @@ impl UpdateLog {
         self.stored()
     }
 
+    /// The work that compiles the stored updates; `None` if the served zones have them all.
     pub(crate) fn amendment(
         &self,
         setup: &Setup,
         publisher: &Publisher,
         storage: &Storage,
     ) -> Option<Amendment> {
-        (!publisher.image().updates().is_copy_of(self.stored())).then(|| Amendment {
+        if publisher.image().updates().is_copy_of(self.stored()) {
+            return None;
+        }
+
+        Some(Amendment {
             base: Compiled {
                 image: Arc::clone(publisher.image()),
                 signed: publisher.signed().cloned(),
@@ -37,6 +40,7 @@ impl UpdateLog {
         })
     }
 
+    /// The position in the store that the stored updates have reached.
     pub(crate) fn progress(&self, storage: &Storage) -> Progress {
         Progress {
             commits: self.durable(),
@@ -46,17 +50,22 @@ impl UpdateLog {
 
     /// The updates in a site's copy. Values that cannot be read were reported with the copy.
     pub(crate) fn of_copy(sites: &Sites) -> Self {
-        Self::restore(sites.written_texts().map(|(key, text)| (key, text.into()))).0
+        let entries = sites.written_texts().map(|(key, text)| (key, text.into()));
+        let (log, _unreadable) = Self::restore(entries);
+        log
     }
 
-    /// Applies the updates among changes that the copy has already.
+    /// Applies the dynamic updates among changes of the shared state. The site's copy must have
+    /// these changes already.
     pub(crate) fn follow_copy(&mut self, sites: &Sites, changes: &Changes) {
         let updates = changes
             .iter()
-            .filter(|(key, _)| matches!(Key::parse(key), Key::State(key) if key.is_update()));
-        let updates = updates.filter_map(|(key, text)| {
-            Some((key.strip_prefix(STATE)?, text.as_ref().map(Into::into)))
-        });
+            .filter(|(key, _)| matches!(Key::parse(key), Key::State(key) if key.is_update()))
+            .filter_map(|(key, text)| {
+                let state_key = key.strip_prefix(STATE)?;
+                Some((state_key, text.as_ref().map(Into::into)))
+            });
+
         self.follow(updates, &|key| sites.written_text(StateKey::parse(key)));
     }
 

@@ -11,219 +11,224 @@ use pointsman_table::ZoneDifference;
 use pointsman_transfer::{Serial, difference, soa_with_serial};
 use pointsman_update::{Format, Updates};
 
-use super::{SharedVersion, Together, joined};
-use crate::Event;
+use super::{LocalRecords, SharedVersion, join_changes};
+use crate::zones::serials::versions::{Settled, VersionReport, change_counts, version_digest};
 use crate::zones::serials::{
-    Pending, PublishedVersions, SERIALS_RESERVED, VersionedZone, ZoneKeeper, change_counts,
-    extended, key, next_serial, serial_of, version_event, whole,
+    Pending, PublishedVersions, SERIALS_RESERVED, VersionedZone, ZoneKeeper, next_serial,
+    serial_of, state_key,
 };
 
-impl Together {
-    /// Processes the zone's file, if it was reloaded, and the current records of services. Returns
-    /// the digest of all.
-    fn take_in(&mut self, pending: Option<Pending>, dynamic: Vec<u8>) -> u64 {
+impl LocalRecords {
+    /// Applies the zone's pending records, if it has any, and the current records of services.
+    /// Returns the digest that is compared with the shared version's.
+    fn refresh(&mut self, pending: Option<Pending>, dynamic: Vec<u8>) -> u64 {
         let (deleted, added) = difference(&self.dynamic, &dynamic);
-        let same = pending.is_none() && deleted.is_empty() && added.is_empty();
-        if same && let Some(digest) = self.digest {
+        let is_unchanged = pending.is_none() && deleted.is_empty() && added.is_empty();
+        if is_unchanged && let Some(digest) = self.digest {
             return digest;
         }
 
         self.dynamic = dynamic;
         let mut change = ZoneDifference::Records { deleted, added };
         if let Some(pending) = pending {
-            change = joined(change, pending.change);
+            change = join_changes(change, pending.change);
             self.soa = pending.soa;
             self.basis = pending.basis;
         }
+        if let Some(earlier) = self.unpublished_change.take() {
+            self.unpublished_change = Some(join_changes(earlier, change));
+        }
 
-        self.since = self.since.take().map(|since| joined(since, change));
-        let digest = whole(self.basis.digest, &self.basis.soa, &self.dynamic);
+        let digest = version_digest(self.basis.digest, &self.basis.soa, &self.dynamic);
         self.digest = Some(digest);
         digest
+    }
+
+    /// The serial that the zone's own SOA record asks for.
+    fn wanted_serial(&self) -> Serial {
+        serial_of(&self.basis.soa).unwrap_or_default()
     }
 }
 
 impl ZoneKeeper {
-    /// At the leader, queues the new versions of zones.
+    /// At the leader, queues a new shared version for each zone whose records are not those of its
+    /// newest one. `updates` has all dynamic updates that were accepted.
     pub(crate) fn count_versions(&self, sites: &mut Sites, updates: &Updates, now: Now) {
-        for (key, version) in self.uncounted(|key| sites.value(StateKey::parse(key)), updates, now)
-        {
+        let mut new_versions = Vec::new();
+        for &number in &self.disagreeing {
+            let Some(versioned) = self.zones_by_number.get(usize::from(number)) else {
+                continue;
+            };
+
+            let key = state_key(&versioned.state.name);
+            let stored = sites.value(StateKey::parse(&key));
+            if let Some(version) = versioned.next_shared_version(stored, updates, now) {
+                new_versions.push((key, version));
+            }
+        }
+
+        for (key, version) in new_versions {
             sites.share(StateKey::parse(&key), Some(&version));
         }
     }
 
-    /// Applies the version that the sites share, or that they share none. `key`: the zone's state
-    /// key.
+    /// Records the version that the sites share under a zone's state key, or that they share none.
     pub(crate) fn share(&mut self, key: String, version: Option<SharedVersion>) {
-        let before = match version {
+        let previous = match version {
             Some(version) => self.shared.insert(key.clone(), version),
             None => self.shared.remove(&key),
         };
-        if before != version {
+
+        if previous != version {
             self.shared_changed.insert(key);
         }
-    }
-
-    /// Whether a zone may have another version although no answer has changed.
-    pub(crate) fn has_news(&self) -> bool {
-        self.moved || !self.shared_changed.is_empty()
-    }
-
-    /// What the leader has to write: the next version of each zone whose records are not those of
-    /// the newest one. `newest`: the version that was handed to the store last, by the zone's state
-    /// key. `updates`: all that were accepted.
-    pub(crate) fn uncounted(
-        &self,
-        newest: impl Fn(&str) -> Option<SharedVersion>,
-        updates: &Updates,
-        now: Now,
-    ) -> Vec<(String, SharedVersion)> {
-        let disagreeing = self
-            .disagreeing
-            .iter()
-            .filter_map(|zone| self.zones_by_number.get(usize::from(*zone)));
-        let next = disagreeing.filter_map(|versioned| {
-            let key = key(&versioned.state.name);
-            let digest = versioned.together.digest?;
-            let updates = updates
-                .get(versioned.state.name.as_wire())
-                .filter(|zone| zone.format == Format::KeyPerSet);
-            let updates = updates.map(|zone| zone.serial);
-            let with_updates =
-                |serial: Serial| updates.map_or(serial, |updates| serial.newest(updates));
-            let wanted = serial_of(&versioned.together.basis.soa).unwrap_or_default();
-            let stored = newest(&key);
-
-            // A store that has lost its newest content must not bring back serials that were
-            // published.
-            let newest =
-                stored.filter(|newest| !versioned.has_published_after(with_updates(newest.serial)));
-            let is_current = |newest: SharedVersion| {
-                newest.digest == digest
-                    && newest.is_reached_by(updates)
-                    && !wanted.is_newer_than(with_updates(newest.serial))
-            };
-            let first = with_updates(wanted);
-            let serial = match newest {
-                Some(newest) if is_current(newest) => return None,
-                // The first update of a zone has made this version.
-                None if stored.is_none()
-                    && versioned.policy == SerialPolicy::Keep
-                    && !versioned.has_published_after(first) =>
-                {
-                    first
-                }
-                _ => {
-                    let last = newest.map_or(versioned.published.ceiling, |newest| newest.serial);
-                    next_serial(versioned.policy, wanted, with_updates(last), now)
-                }
-            };
-
-            Some((
-                key,
-                SharedVersion {
-                    serial,
-                    digest,
-                    updates,
-                },
-            ))
-        });
-        next.collect()
     }
 }
 
 impl VersionedZone {
-    /// Whether this site has published a newer version than this one.
+    /// The version that the leader has to write for its records; `None` if `stored` describes them
+    /// already. `stored` is the version that was handed to the store last.
+    fn next_shared_version(
+        &self,
+        stored: Option<SharedVersion>,
+        updates: &Updates,
+        now: Now,
+    ) -> Option<SharedVersion> {
+        let digest = self.local.digest?;
+        let wanted = self.local.wanted_serial();
+        let update_serial = updates
+            .get(self.state.name.as_wire())
+            .filter(|zone| zone.format == Format::KeyPerSet)
+            .map(|zone| zone.serial);
+        let with_updates = |serial| newest_with_updates(serial, update_serial);
+        let serial_after = |last| next_serial(self.policy, wanted, with_updates(last), now);
+
+        let serial = match stored {
+            // The store has lost its newest content. Serials that were published must not return.
+            Some(stored) if self.has_published_after(with_updates(stored.serial)) => {
+                serial_after(self.published.ceiling)
+            }
+            Some(stored) => {
+                let is_current = stored.describes(digest, update_serial)
+                    && !wanted.is_newer_than(with_updates(stored.serial));
+                if is_current {
+                    return None;
+                }
+
+                serial_after(stored.serial)
+            }
+            // The zone's first update has made this version, and has given it its serial.
+            None if self.policy == SerialPolicy::Keep
+                && !self.has_published_after(with_updates(wanted)) =>
+            {
+                with_updates(wanted)
+            }
+            None => serial_after(self.published.ceiling),
+        };
+
+        Some(SharedVersion {
+            serial,
+            digest,
+            updates: update_serial,
+        })
+    }
+
+    /// Whether this site has published a version with a newer serial than this one.
     fn has_published_after(&self, serial: Serial) -> bool {
         self.published.digest != 0 && self.published.serial.is_newer_than(serial)
     }
 
-    /// Publishes the version that the sites share if this site has its records; returns whether
-    /// anything has changed.
-    pub(in crate::zones::serials) fn agree(
+    /// Publishes the version that the sites share if this site has its records. Otherwise suspends
+    /// transfers of the zone.
+    pub(in crate::zones::serials) fn follow_shared_version(
         &mut self,
         pending: Option<Pending>,
         dynamic: Vec<u8>,
         shared: Option<SharedVersion>,
-    ) -> (bool, Option<Event>) {
+    ) -> Settled {
         let by_update = pending.as_ref().is_some_and(|pending| pending.by_update);
-        let digest = self.together.take_in(pending, dynamic);
-        let updates = self.together.basis.updates;
-        let with_updates =
-            |serial: Serial| updates.map_or(serial, |updates| serial.newest(updates));
-        let agreed =
-            shared.filter(|version| version.digest == digest && version.is_reached_by(updates));
-        let agreed = agreed
-            .map(|version| with_updates(version.serial))
-            .filter(|serial| !self.has_published_after(*serial));
-        let wanted = serial_of(&self.together.basis.soa).unwrap_or_default();
-        self.together.is_agreed = agreed.is_some_and(|serial| !wanted.is_newer_than(serial));
-        let Some(serial) = agreed else {
-            let why = match shared {
-                None => "no site has counted its serial yet".to_owned(),
-                Some(shared) => {
-                    let serial = with_updates(shared.serial);
-                    format!("its records are not those that the sites share under serial {serial}")
-                }
-            };
+        let digest = self.local.refresh(pending, dynamic);
+        let update_serial = self.local.basis.updates;
 
-            let why = self.barred.clone().or(Some(why));
-
-            // After a restart the state has the serial of the file.
-            let serial = with_updates(self.state.serial);
-            let serial = if self.has_published_after(serial) {
-                self.published.serial
-            } else {
-                serial
-            };
-            let is_news = self.state.withheld != why || self.state.serial != serial;
-            let state = Arc::make_mut(&mut self.state);
-            state.withheld = why;
-
-            // Answers show the serial of each update, although no server may fetch that version
-            // here.
-            if state.serial != serial {
-                state.serial = serial;
-                state.soa = soa_with_serial(&state.soa, serial);
-                self.together.since = None;
-            }
-
-            return (is_news, None);
+        let Some(shared) = shared else {
+            return self.suspend_transfers("no site has counted its serial yet".to_owned());
         };
 
+        let serial = newest_with_updates(shared.serial, update_serial);
+        if !shared.describes(digest, update_serial) || self.has_published_after(serial) {
+            return self.suspend_transfers(format!(
+                "its records are not those that the sites share under serial {serial}"
+            ));
+        }
+
+        self.local.is_agreed = !self.local.wanted_serial().is_newer_than(serial);
+        self.publish_shared_version(serial, digest, by_update)
+    }
+
+    /// Suspends transfers for this reason, unless the zone has a blocker of its own.
+    fn suspend_transfers(&mut self, why: String) -> Settled {
+        self.local.is_agreed = false;
+        let withheld = Some(self.transfer_blocker.clone().unwrap_or(why));
+
+        // After a restart the state has the serial of the file, which may be below the published
+        // one.
+        let mut serial = newest_with_updates(self.state.serial, self.local.basis.updates);
+        if self.has_published_after(serial) {
+            serial = self.published.serial;
+        }
+
+        let has_changed = self.state.withheld != withheld || self.state.serial != serial;
+        let state = Arc::make_mut(&mut self.state);
+        state.withheld = withheld;
+
+        // Answers show the serial of each update, although no server may fetch that version here.
+        if state.serial != serial {
+            state.serial = serial;
+            state.soa = soa_with_serial(&state.soa, serial);
+            self.local.unpublished_change = None;
+        }
+
+        Settled::without_event(has_changed)
+    }
+
+    /// Resumes transfers, and publishes this site's records under the shared serial unless it has
+    /// done so already.
+    fn publish_shared_version(&mut self, serial: Serial, digest: u64, by_update: bool) -> Settled {
         let old = Arc::clone(&self.state);
         Arc::make_mut(&mut self.state)
             .withheld
-            .clone_from(&self.barred);
-        let since = self.together.since.replace(ZoneDifference::None);
-        if since.is_some() && old.serial == serial {
-            return (old.withheld != self.barred, None);
+            .clone_from(&self.transfer_blocker);
+
+        let change = self.local.unpublished_change.replace(ZoneDifference::None);
+        if change.is_some() && old.serial == serial {
+            return Settled::without_event(old.withheld != self.transfer_blocker);
         }
 
-        let soa = self.together.soa.clone();
-        let dynamic = self.together.dynamic.clone();
-        let ceiling = serial.plus(SERIALS_RESERVED);
-        self.publish(
-            PublishedVersions {
-                serial,
-                ceiling,
-                digest,
-                sealed: false,
-                epoch: None,
-            },
-            &soa,
-            dynamic,
-        );
-        let records = since.as_ref().and_then(change_counts);
-        let from = since.is_some().then_some(old.serial);
-        if let Some(change) = since {
-            let history = extended(&old, &self.state, change);
-            Arc::make_mut(&mut self.state).history = Arc::new(history);
+        let published = PublishedVersions {
+            serial,
+            ceiling: serial.plus(SERIALS_RESERVED),
+            digest,
+            sealed: false,
+            epoch: None,
+        };
+        let soa = self.local.soa.clone();
+        self.publish(published, &soa, self.local.dynamic.clone());
+
+        let mut report = VersionReport {
+            by_update,
+            ..VersionReport::default()
+        };
+        if let Some(change) = change {
+            report.previous_serial = Some(old.serial);
+            report.record_counts = change_counts(&change);
+            self.extend_history(&old, change);
         }
 
-        (
-            true,
-            Some(version_event(&self.state, from, records, None, by_update)),
-        )
+        Settled::new_version(&self.state, report)
     }
+}
+
+/// The newer one of a serial and that of the zone's last dynamic update, if it has had any.
+fn newest_with_updates(serial: Serial, update_serial: Option<Serial>) -> Serial {
+    update_serial.map_or(serial, |update_serial| serial.newest(update_serial))
 }
