@@ -10,6 +10,7 @@ mod returned_writer;
 mod shared_database;
 pub(crate) mod stall;
 pub(crate) mod start;
+pub(crate) mod summary;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -10,6 +10,7 @@ use pointsman_routing::trigger::TriggerState;
 
 use crate::events::text::moment;
 use crate::situation::Situation;
+use crate::triggers::summary::{TriggerPhase, TriggerSummary};
 use crate::triggers::{Triggers, Watch};
 
 /// Why a trigger does not start its workflow.
@@ -91,18 +92,27 @@ impl Triggers {
         workflow: usize,
         now: Mono,
     ) -> (String, String) {
-        let (state, description) = self.describe_leader_triggers(situation, workflow, now);
-        match self
+        let mut summary = self.describe_leader_triggers(situation, workflow, now);
+        let stalled = self
             .watches_of(workflow)
             .iter()
-            .find(|watch| watch.stalled_since().is_some())
+            .find(|watch| watch.stalled_since().is_some());
+        let explains_stall = || match summary.phase {
+            TriggerPhase::Blocked => true,
+            TriggerPhase::Ran => situation.has_leader(),
+            _ => false,
+        };
+
+        if let Some(watch) = stalled
+            && !explains_stall()
         {
-            Some(watch) if state != "blocked" && (state != "ran" || !situation.has_leader()) => (
-                "blocked".to_owned(),
-                self.stall_cause(situation, watch, now),
-            ),
-            _ => (state, description),
+            summary = TriggerSummary {
+                phase: TriggerPhase::Blocked,
+                description: self.stall_cause(situation, watch, now),
+            };
         }
+
+        summary.into_texts()
     }
 
     /// The state and description of a workflow's triggers, as the leader sees them.
@@ -111,7 +121,7 @@ impl Triggers {
         situation: Situation<'_>,
         workflow: usize,
         now: Mono,
-    ) -> (String, String) {
+    ) -> TriggerSummary {
         let use_ = &situation.setup.config.workflows[workflow];
         let sites = if !use_.when.is_empty() || !use_.returns.is_empty() {
             situation.sites
@@ -120,7 +130,13 @@ impl Triggers {
         };
         let elsewhere = sites
             .and_then(|sites| sites.trigger_elsewhere(&situation.setup.workflows[workflow].name));
-        elsewhere.unwrap_or_else(|| self.describe_own_triggers(situation, workflow, now))
+        match elsewhere {
+            Some((label, description)) => TriggerSummary {
+                phase: TriggerPhase::from_label(label),
+                description,
+            },
+            None => self.summarize_local_triggers(situation, workflow, now),
+        }
     }
 
     /// The state and description of this site's own triggers for a workflow.
@@ -130,6 +146,17 @@ impl Triggers {
         workflow: usize,
         now: Mono,
     ) -> (String, String) {
+        self.summarize_local_triggers(situation, workflow, now)
+            .into_texts()
+    }
+
+    /// The phase of the most urgent of this site's triggers for a workflow, and a text about all.
+    pub(crate) fn summarize_local_triggers(
+        &self,
+        situation: Situation<'_>,
+        workflow: usize,
+        now: Mono,
+    ) -> TriggerSummary {
         let watches = self
             .watches_of(workflow)
             .iter()
@@ -138,34 +165,37 @@ impl Triggers {
             .chain(self.describe_returns(situation.setup, workflow))
             .collect();
         watches.extend(self.followers.describe(workflow));
-        let pressing = ["blocked", "holding", "ran", "idle"];
-        watches.sort_by_key(|(state, _)| pressing.iter().position(|it| it == state));
-        let Some((state, _)) = watches.first().cloned() else {
+        watches.sort_by(|left, right| left.phase.cmp(&right.phase));
+
+        let Some(most_urgent) = watches.first() else {
             let use_ = &situation.setup.config.workflows[workflow];
             let by_hand = use_.schedules.is_empty() && use_.token.is_none();
-            return (
-                "manual".to_owned(),
-                if by_hand {
-                    "started by an operator"
-                } else {
-                    ""
-                }
-                .to_owned(),
-            );
+            let description = if by_hand {
+                "started by an operator"
+            } else {
+                ""
+            };
+            return TriggerSummary {
+                phase: TriggerPhase::Manual,
+                description: description.to_owned(),
+            };
         };
 
-        let description: Vec<_> = watches
-            .into_iter()
-            .map(|(_, description)| description)
+        let descriptions: Vec<&str> = watches
+            .iter()
+            .map(|summary| summary.description.as_str())
             .filter(|description| !description.is_empty())
             .collect();
-        (state, description.join("; "))
+        TriggerSummary {
+            phase: most_urgent.phase.clone(),
+            description: descriptions.join("; "),
+        }
     }
 }
 
 impl Situation<'_> {
     /// The state of one trigger, and a text about it.
-    pub(crate) fn describe_watch(&self, watch: &Watch, now: Mono) -> (String, String) {
+    pub(crate) fn describe_watch(&self, watch: &Watch, now: Mono) -> TriggerSummary {
         let trigger = watch.trigger(self.setup);
         let state = &watch.state;
         let region = self.setup.config.regions.name(trigger.region);
@@ -208,7 +238,10 @@ impl Situation<'_> {
             }
         };
 
-        (state.as_str().to_owned(), description)
+        TriggerSummary {
+            phase: state.into(),
+            description,
+        }
     }
 }
 

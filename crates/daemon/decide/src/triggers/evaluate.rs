@@ -20,6 +20,7 @@ use crate::safety::refusal::BlockerKind;
 use crate::safety::workflow_start::Initiator;
 use crate::situation::Situation;
 use crate::triggers::Triggers;
+use crate::triggers::summary::TriggerSummary;
 use crate::workflows::planner::Planner;
 
 /// How long a forecast is reused. Thousands of triggers may wait for one region, and what a
@@ -228,7 +229,7 @@ impl Triggers {
 
         let watch = &self.watches[position];
         let config = &situation.setup.config;
-        let (state, description) = situation.describe_watch(watch, now.mono);
+        let TriggerSummary { phase, description } = situation.describe_watch(watch, now.mono);
         let workflow = &situation.setup.workflows[watch.workflow].name;
         let region = config.regions.name(watch.trigger(situation.setup).region);
         let about = watch.notified_as.clone().unwrap_or_else(|| {
@@ -254,7 +255,7 @@ impl Triggers {
             format!("{workflow} is no longer blocked: {description}")
         };
 
-        let notice = Notice::new(&about, &state, &message, is_over).for_workflow(workflow);
+        let notice = Notice::new(&about, phase.label(), &message, is_over).for_workflow(workflow);
         let watch = &mut self.watches[position];
         watch.notified_as = if is_over { None } else { Some(about) };
         watch.blocked = None;
@@ -349,7 +350,10 @@ impl Triggers {
         let setup = situation.setup;
         let situation = watch.narrow(situation);
         if watch.state != *before {
-            let (state, mut description) = situation.describe_watch(watch, now.mono);
+            let TriggerSummary {
+                phase,
+                mut description,
+            } = situation.describe_watch(watch, now.mono);
             if description.is_empty() && self.watches_of(watch.workflow).len() > 1 {
                 description = situation.describe_health(watch.trigger(setup).region);
             }
@@ -358,7 +362,7 @@ impl Triggers {
             outputs.push(
                 Event::Trigger {
                     workflow,
-                    state,
+                    state: phase.label().to_owned(),
                     description,
                 }
                 .into(),

@@ -23,6 +23,7 @@ use crate::events::notice::{Notice, Output};
 use crate::situation::Situation;
 use crate::storage::Storage;
 use crate::triggers::Triggers;
+use crate::triggers::summary::{TriggerPhase, TriggerSummary};
 use crate::workflows::planner::Planner;
 
 /// The triggers with `returns` of all workflows.
@@ -79,12 +80,12 @@ pub(crate) enum ReturnState {
 }
 
 impl ReturnState {
-    fn as_str(&self) -> &'static str {
+    fn phase(&self) -> TriggerPhase {
         match self {
-            Self::Idle => "idle",
-            Self::Holding | Self::Queued(_) => "holding",
-            Self::Blocked(_) => "blocked",
-            Self::Started | Self::Spent(_) => "ran",
+            Self::Idle => TriggerPhase::Idle,
+            Self::Holding | Self::Queued(_) => TriggerPhase::Holding,
+            Self::Blocked(_) => TriggerPhase::Blocked,
+            Self::Started | Self::Spent(_) => TriggerPhase::Ran,
         }
     }
 
@@ -210,7 +211,7 @@ impl Triggers {
         &self,
         setup: &Setup,
         workflow: usize,
-    ) -> impl Iterator<Item = (String, String)> {
+    ) -> impl Iterator<Item = TriggerSummary> {
         let config = &setup.config;
         config.workflows[workflow]
             .returns
@@ -222,7 +223,10 @@ impl Triggers {
                     .watches
                     .get(&key)
                     .map_or(&ReturnState::Idle, |watch| &watch.state);
-                (state.as_str().to_owned(), state.describe(&key))
+                TriggerSummary {
+                    phase: state.phase(),
+                    description: state.describe(&key),
+                }
             })
     }
 
@@ -271,7 +275,7 @@ impl Triggers {
         watch.state = state;
         if situation.storage.decides() {
             if has_changed {
-                let state = watch.state.as_str().to_owned();
+                let state = watch.state.phase().label().to_owned();
                 let description = watch.state.describe(&key);
                 outputs.push(
                     Event::Trigger {
@@ -366,7 +370,8 @@ fn notify_blocked_return(key: &Key, watch: &mut Watch, now: Mono) -> Option<Noti
         cluster,
         region,
     } = key;
-    let state = watch.state.as_str();
+    let phase = watch.state.phase();
+    let state = phase.label();
     if !matches!(watch.state, ReturnState::Blocked(_)) {
         watch.blocked_since = None;
         if let Some(about) = watch.notified_as.take() {

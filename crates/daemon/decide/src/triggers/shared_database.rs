@@ -15,6 +15,7 @@ use pointsman_workflow::{
 };
 
 use super::Triggers;
+use super::summary::{TriggerPhase, TriggerSummary};
 use crate::safety::refusal::BlockerKind;
 use crate::safety::workflow_start::Initiator;
 use crate::{Planner, Situation, Storage};
@@ -30,7 +31,7 @@ pub(super) struct Followers {
     /// the first one.
     stranded: BTreeMap<(ClusterId, RegionId), (Vec<usize>, String)>,
     /// The state of each that has not started, as for a trigger, and the reason.
-    waits: BTreeMap<usize, (&'static str, String)>,
+    waits: BTreeMap<usize, (TriggerPhase, String)>,
     /// For each database, the promotion that has no followers left.
     completed: BTreeMap<ClusterId, u64>,
     /// The time of the last review, and the journal's index then.
@@ -47,17 +48,17 @@ impl Followers {
         self.report(follower, why);
     }
 
-    pub(super) fn describe(&self, workflow: usize) -> Option<(String, String)> {
-        let (state, why) = self.waits.get(&workflow)?;
-        Some((
-            (*state).to_owned(),
-            format!("its writer has moved, but {why}"),
-        ))
+    pub(super) fn describe(&self, workflow: usize) -> Option<TriggerSummary> {
+        let (phase, why) = self.waits.get(&workflow)?;
+        Some(TriggerSummary {
+            phase: phase.clone(),
+            description: format!("its writer has moved, but {why}"),
+        })
     }
 
     fn report(&mut self, follower: &Follower<'_>, why: &str) {
         self.waits
-            .insert(follower.workflow, ("blocked", why.to_owned()));
+            .insert(follower.workflow, (TriggerPhase::Blocked, why.to_owned()));
         let entry = self
             .stranded
             .entry((follower.cluster, follower.direction.deactivate));
@@ -133,7 +134,7 @@ impl Triggers {
                         None => drop(
                             self.followers
                                 .waits
-                                .insert(follower.workflow, ("holding", why)),
+                                .insert(follower.workflow, (TriggerPhase::Holding, why)),
                         ),
                     }
                     continue;

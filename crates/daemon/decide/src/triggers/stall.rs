@@ -23,6 +23,7 @@ use crate::safety::refusal::{BlockerKind, overriding_all};
 use crate::safety::workflow_start::Initiator;
 use crate::situation::Situation;
 use crate::triggers::Triggers;
+use crate::triggers::summary::TriggerPhase;
 use crate::triggers::{NOTIFY_BLOCKED_AFTER, Outage, Watch};
 use crate::view::StallView;
 
@@ -199,9 +200,8 @@ impl Triggers {
         let is_blocked = if situation.storage.decides() {
             matches!(watch.state, TriggerState::Blocked { .. })
         } else {
-            self.describe_leader_triggers(situation, watch.workflow, Mono::default())
-                .0
-                == "blocked"
+            let summary = self.describe_leader_triggers(situation, watch.workflow, Mono::default());
+            summary.phase == TriggerPhase::Blocked
         };
 
         let has_failed = situation
@@ -320,10 +320,10 @@ impl Triggers {
         }
 
         let description = if situation.storage.decides() {
-            situation.describe_watch(watch, now).1
+            situation.describe_watch(watch, now).description
         } else {
             self.describe_leader_triggers(situation, watch.workflow, now)
-                .1
+                .description
         };
         let health = situation.agreed(trigger.region).last_health();
         if description.is_empty() {
