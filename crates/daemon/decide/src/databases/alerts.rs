@@ -54,8 +54,11 @@ pub(crate) struct Alerts {
 #[derive(Debug)]
 struct Tracked {
     problem: Problem,
+    /// When the problem was first seen.
     since: Now,
+    /// The problem has outlasted its grace period.
     raised: bool,
+    /// Since when the rounds have not shown the problem.
     absent_since: Option<Mono>,
 }
 
@@ -76,33 +79,19 @@ impl Alerts {
         now: Now,
     ) -> Vec<AlertChange> {
         self.first_update.get_or_insert(now.mono);
-        let mut changes = Vec::new();
-        self.tracked.retain(|kind, tracked| {
-            if problems
-                .iter()
-                .any(|problem| AlertKind::of(problem) == *kind)
-            {
-                return true;
-            }
 
-            let is_over = now
-                .mono
-                .since(*tracked.absent_since.get_or_insert(now.mono))
-                >= RESOLVED_AFTER;
-            changes.extend((tracked.raised && is_over).then_some(AlertChange::Resolved(*kind)));
-            tracked.raised && !is_over
-        });
+        let mut changes = self.resolve_absent(problems, now.mono);
         for problem in problems {
             let kind = AlertKind::of(problem);
-            let new = || Tracked {
+            let tracked = self.tracked.entry(kind).or_insert_with(|| Tracked {
                 problem: problem.clone(),
                 since: now,
                 raised: false,
                 absent_since: None,
-            };
-            let tracked = self.tracked.entry(kind).or_insert_with(new);
+            });
             tracked.problem = problem.clone();
             tracked.absent_since = None;
+
             if !tracked.raised && now.mono.since(tracked.since.mono) >= grace(kind) {
                 tracked.raised = true;
                 changes.push(AlertChange::Raised(kind));
@@ -110,6 +99,29 @@ impl Alerts {
         }
 
         changes
+    }
+
+    /// Forgets the problems that are not in `present`: at once if they have raised no alert, and
+    /// otherwise after [`RESOLVED_AFTER`].
+    fn resolve_absent(&mut self, present: &[Problem], now: Mono) -> Vec<AlertChange> {
+        let mut resolved = Vec::new();
+        self.tracked.retain(|&kind, tracked| {
+            if present.iter().any(|problem| AlertKind::of(problem) == kind) {
+                return true;
+            }
+            if !tracked.raised {
+                return false;
+            }
+
+            let absent_since = *tracked.absent_since.get_or_insert(now);
+            let is_resolved = now.since(absent_since) >= RESOLVED_AFTER;
+            if is_resolved {
+                resolved.push(AlertChange::Resolved(kind));
+            }
+            !is_resolved
+        });
+
+        resolved
     }
 
     /// The problem behind an alert that is raised, and when it was first seen.
@@ -125,13 +137,13 @@ impl Alerts {
             .is_some_and(|tracked| tracked.absent_since.is_none())
     }
 
-    /// Whether this problem has been absent long enough to resolve an alert, also one of an earlier
-    /// process.
+    /// Whether this problem has been absent long enough to resolve an alert, even if an earlier
+    /// process has raised that alert.
     pub(super) fn is_resolved(&self, kind: AlertKind, now: Mono) -> bool {
         !self.tracked.contains_key(&kind)
             && self
                 .first_update
-                .is_some_and(|at| now.since(at) >= RESOLVED_AFTER)
+                .is_some_and(|first| now.since(first) >= RESOLVED_AFTER)
     }
 }
 

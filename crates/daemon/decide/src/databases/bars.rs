@@ -1,4 +1,5 @@
-//! Collects what the bars of a cluster are planned from.
+//! Collects the promotions of a cluster, from which its bars are planned. A bar is an etcd key that
+//! forbids a region to run the writer.
 
 use pointsman_base::Now;
 use pointsman_promotion::{OpenPromotion, WriterHistory};
@@ -15,10 +16,10 @@ impl Oversight {
         cluster: &str,
         now: Now,
     ) -> WriterHistory {
-        let history = &self.history;
-        let current = history.last(situation.engine, cluster);
-        let promotion = current.or_else(|| history.stored(cluster)).cloned();
+        let current = self.history.last(situation.engine, cluster);
+        let promotion = current.or_else(|| self.history.stored(cluster)).cloned();
         let superseded = current.is_none() && promotion.is_some();
+
         WriterHistory {
             promotion,
             superseded,
@@ -28,32 +29,39 @@ impl Oversight {
 }
 
 impl Situation<'_> {
+    /// The promotions that the execution which holds a cluster has not completed yet; `None` if no
+    /// execution holds the cluster.
     fn open_promotions(&self, cluster: &str, now: Now) -> Option<Vec<OpenPromotion>> {
         let id = self.engine.holder(cluster)?.id;
         let plan = self.engine.plan(id)?;
         let view = self.engine.execution(&id.0, now)?;
-        let completed = self
+        let completed_stage = self
             .engine
             .last_promotion(cluster)
-            .filter(|last| last.execution == *id);
-        let open = plan.all_stages().filter_map(|stage| {
-            let op = stage
-                .op
-                .database()
-                .filter(|op| op.cluster == cluster && op.role == DatabaseRole::Writer)?;
+            .filter(|promotion| promotion.execution == *id)
+            .map(|promotion| &promotion.stage);
+
+        let mut open = Vec::new();
+        for stage in plan.all_stages() {
+            let Some(op) = stage.op.database() else {
+                continue;
+            };
+            let promotes = op.cluster == cluster && op.role == DatabaseRole::Writer;
+            if !promotes || completed_stage == Some(&stage.name) {
+                continue;
+            }
+
             let attempted = view
                 .stages
                 .iter()
-                .any(|it| it.name == stage.name && it.attempts > 0);
-            let open = OpenPromotion {
+                .any(|progress| progress.name == stage.name && progress.attempts > 0);
+            open.push(OpenPromotion {
                 region: op.region.clone(),
                 by: format!("{id}/{}", stage.name),
                 attempted,
-            };
-            completed
-                .is_none_or(|last| last.stage != stage.name)
-                .then_some(open)
-        });
-        Some(open.collect())
+            });
+        }
+
+        Some(open)
     }
 }

@@ -1,52 +1,45 @@
 //! One watched database: its place in the configuration, and what its servers have last reported.
 
+mod restore_fences;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use pointsman_base::{ClusterId, Mono, ServiceId};
 use pointsman_cluster::{DatabaseFacts, NodeView, Round};
 use pointsman_routing::Setup;
-use pointsman_workflow::{
-    DatabaseOp, DatabaseRole, NodeRole, Owed, OwedFence, Promotion, databases,
-};
+use pointsman_workflow::{DatabaseOp, NodeRole, Promotion, databases};
 
+use super::Successor;
 use super::alerts::Alerts;
-use super::{Assessment, Successor};
 use crate::databases::replication::Replication;
 use crate::situation::nodes;
 use crate::situation::nodes::facts;
 
-/// Time before a second obligation is opened for a server that still accepts writes. It doubles up
-/// to the maximum.
-const REOPEN_AFTER: Duration = Duration::from_secs(30);
-const REOPEN_AFTER_MAX: Duration = Duration::from_secs(600);
-/// How long another server must be the only writer before the recorded promotion is dropped.
-const SUPERSEDED_AFTER: Duration = Duration::from_secs(30);
-
+/// The state of one database. Servers are identified by their position in the configuration.
 #[derive(Debug)]
 pub(crate) struct Database {
-    pub scope: Scope,
+    pub scope: DatabaseConfig,
     pub alerts: Alerts,
-    /// The newest round, in the order of the servers; empty before the first.
-    probed: Vec<Probed>,
+    /// The state of each server in the newest round; empty before the first round.
+    probed: Vec<ProbedServer>,
     /// What the servers have answered in that round.
     views: Vec<NodeView>,
     /// The regions whose servers answer only other sites.
-    hidden: BTreeMap<String, Hidden>,
-    /// Since when only other sites have had any reply from a region. A server's crash does not end
-    /// that.
-    pub(super) cut_off: BTreeMap<String, Mono>,
+    hidden: BTreeMap<String, HiddenRegion>,
+    /// For each region, since when only other sites have had any reply from it. A refused
+    /// connection counts as a reply, so the time is kept when a server there crashes.
+    pub(super) cut_off_since: BTreeMap<String, Mono>,
     /// When an agent's call to this cluster last ended. Earlier rounds may not show its effect.
     last_call: Option<Mono>,
-    /// For each server whose fence was to be restored: when the obligation was opened, and the wait
-    /// for the next one.
-    restored: BTreeMap<usize, (Mono, Duration)>,
+    /// For each server, the last obligation that was opened to restore its fence.
+    fence_backoffs: BTreeMap<usize, restore_fences::Backoff>,
+    /// Since when the only writer has been another server than the promoted one.
     superseded_since: Option<Mono>,
 }
 
 /// What the configuration says about a database.
 #[derive(Debug)]
-pub(crate) struct Scope {
+pub(crate) struct DatabaseConfig {
     pub id: ClusterId,
     /// The servers and how to log in. Its role and region have no meaning.
     pub op: DatabaseOp,
@@ -58,32 +51,47 @@ pub(crate) struct Scope {
 
 /// What one server has reported.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Probed {
+pub(crate) struct ProbedServer {
     pub role: NodeRole,
-    /// Its timeline and its position in the log; zero if it does not answer.
-    pub progress: (u32, u64),
+    /// Zero if the server does not answer.
+    pub progress: LogProgress,
     pub(super) streaming: bool,
     /// It is a standby that streams from a server that does not answer.
-    hears_silent: bool,
+    has_silent_sender: bool,
+}
+
+/// How much of the log a server has. A later timeline is ahead of any position in an earlier one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub(crate) struct LogProgress {
+    pub timeline: u32,
+    pub received: u64,
 }
 
 /// A region whose servers answer other sites, but not this one.
 #[derive(Debug)]
-pub(crate) struct Hidden {
+pub(crate) struct HiddenRegion {
+    /// The sites that get an answer.
     pub(super) seen_by: Vec<String>,
-    /// Those of these sites that see a writer there.
-    pub(super) writes_for: Vec<String>,
-    /// The reports of these sites cannot merely be out of date.
+    /// The sites that see a writer there.
+    pub(super) writer_seen_by: Vec<String>,
+    /// The disagreement has lasted too long to be explained by outdated reports.
     pub(super) has_lasted: bool,
-    /// Enough sites for a loss get no answer.
+    /// As many sites as a loss needs get no answer.
     pub(super) is_agreed_absent: bool,
+}
+
+impl HiddenRegion {
+    /// Whether another site sees a writer in the region.
+    pub(super) fn has_writer(&self) -> bool {
+        !self.writer_seen_by.is_empty()
+    }
 }
 
 /// How a round differs from the one before.
 #[derive(Debug, Default)]
-pub(super) struct RoundNews {
+pub(super) struct RoundChanges {
     /// A role has changed, or replication has started or stopped.
-    pub(super) changed: bool,
+    pub(super) roles_changed: bool,
     /// Servers that answer again, or have begun to accept writes.
     pub(super) returned: Vec<usize>,
 }
@@ -91,28 +99,26 @@ pub(super) struct RoundNews {
 impl Database {
     /// Every database that a workflow moves, by name.
     pub(super) fn all(setup: &Setup) -> BTreeMap<String, Self> {
-        let scopes = databases(&setup.config, &setup.workflows)
-            .into_iter()
-            .filter_map(|op| {
-                let id = setup.config.clusters.id(&op.cluster)?;
-                Some((
-                    id,
-                    Scope {
-                        id,
-                        op,
-                        workflows: Vec::new(),
-                        services: BTreeSet::new(),
-                    },
-                ))
-            });
-        let mut scopes: BTreeMap<ClusterId, Scope> = scopes.collect();
+        let mut scopes = BTreeMap::new();
+        for op in databases(&setup.config, &setup.workflows) {
+            let Some(id) = setup.config.clusters.id(&op.cluster) else {
+                continue;
+            };
+            let scope = DatabaseConfig {
+                id,
+                op,
+                workflows: Vec::new(),
+                services: BTreeSet::new(),
+            };
+            scopes.insert(id, scope);
+        }
+
         for (position, workflow) in setup.workflows.iter().enumerate() {
             for cluster in workflow.clusters() {
-                let Some(scope) = scopes.get_mut(&cluster) else {
-                    continue;
-                };
-                scope.workflows.push(position);
-                scope.services.extend(workflow.services());
+                if let Some(scope) = scopes.get_mut(&cluster) {
+                    scope.workflows.push(position);
+                    scope.services.extend(workflow.services());
+                }
             }
         }
 
@@ -122,32 +128,32 @@ impl Database {
             .collect()
     }
 
-    fn new(scope: Scope) -> Self {
+    fn new(scope: DatabaseConfig) -> Self {
         Self {
             scope,
             alerts: Alerts::default(),
             probed: Vec::new(),
             views: Vec::new(),
             hidden: BTreeMap::new(),
-            cut_off: BTreeMap::new(),
+            cut_off_since: BTreeMap::new(),
             last_call: None,
-            restored: BTreeMap::new(),
+            fence_backoffs: BTreeMap::new(),
             superseded_since: None,
         }
     }
 
     /// Continues from the state under the previous configuration, if the servers are the same.
-    pub(super) fn resume(self, before: Option<Self>) -> Self {
-        match before.filter(|before| before.scope.op.nodes == self.scope.op.nodes) {
-            Some(before) => Self {
+    pub(super) fn resume(self, previous: Option<Self>) -> Self {
+        match previous {
+            Some(previous) if previous.scope.op.nodes == self.scope.op.nodes => Self {
                 scope: self.scope,
-                ..before
+                ..previous
             },
-            None => self,
+            _ => self,
         }
     }
 
-    pub(crate) fn probed(&self) -> &[Probed] {
+    pub(crate) fn probed(&self) -> &[ProbedServer] {
         &self.probed
     }
 
@@ -158,219 +164,171 @@ impl Database {
         }
     }
 
+    /// Whether a standby or another site reaches a writer that does not answer this site.
     pub(super) fn has_hidden_writer(&self) -> bool {
-        self.probed.iter().any(|server| server.hears_silent) || self.writes_for_other_sites()
+        self.probed.iter().any(|server| server.has_silent_sender) || self.writes_for_other_sites()
     }
 
-    pub(super) fn only_standbys_hear_writer(&self) -> bool {
-        let lets_applications_in =
-            |server: &Probed| matches!(server.role, NodeRole::Writer | NodeRole::Stuck);
+    /// Whether no site reaches a writer, although a standby is still connected to one.
+    pub(super) fn only_standbys_reach_writer(&self) -> bool {
+        let admits_applications =
+            |server: &ProbedServer| matches!(server.role, NodeRole::Writer | NodeRole::Stuck);
         self.has_hidden_writer()
             && !self.writes_for_other_sites()
-            && !self.probed.iter().any(lets_applications_in)
+            && !self.probed.iter().any(admits_applications)
     }
 
-    /// Whether the writer works, and too few sites for a loss fail to reach it.
+    /// Whether another site sees a writer that this site does not reach, and the sites do not agree
+    /// on its loss.
     pub(super) fn writes_for_other_sites(&self) -> bool {
         self.hidden
             .values()
-            .any(|it| !it.writes_for.is_empty() && !it.is_agreed_absent)
+            .any(|region| region.has_writer() && !region.is_agreed_absent)
     }
 
-    pub(crate) fn hidden(&self) -> &BTreeMap<String, Hidden> {
+    pub(crate) fn hidden(&self) -> &BTreeMap<String, HiddenRegion> {
         &self.hidden
     }
 
-    /// Completes the newest round. A second writer counts even if only another site sees it.
-    pub(super) fn set_hidden(&mut self, hidden: BTreeMap<String, Hidden>) {
-        let sighted = || {
-            hidden
-                .iter()
-                .filter(|(_, it)| it.has_lasted && !it.writes_for.is_empty())
-        };
-        if sighted().count() + self.having(NodeRole::Writer).count() > 1 {
-            for (region, _) in sighted() {
-                let mut servers = self.scope.op.nodes.iter().zip(&mut self.probed);
-                if let Some((_, server)) =
-                    servers.find(|(node, it)| node.region == *region && !it.role.answers())
-                {
-                    server.role = NodeRole::Writer;
-                }
+    /// Adds what other sites see to the newest round. A second writer counts even if only another
+    /// site sees it, so that it is fenced.
+    pub(super) fn set_hidden(&mut self, hidden: BTreeMap<String, HiddenRegion>) {
+        let writer_regions = hidden
+            .iter()
+            .filter(|(_, region)| region.has_lasted && region.has_writer())
+            .map(|(name, _)| name);
+
+        let writers = writer_regions.clone().count() + self.with_role(NodeRole::Writer).count();
+        if writers > 1 {
+            for region in writer_regions {
+                self.assume_writer_in(region);
             }
         }
 
         self.hidden = hidden;
     }
 
+    /// Marks the first server of a region that does not answer as a writer. Other sites report
+    /// roles by region, so the actual server is not known.
+    fn assume_writer_in(&mut self, region: &str) {
+        for (node, server) in self.scope.op.nodes.iter().zip(&mut self.probed) {
+            if node.region == region && !server.role.answers() {
+                server.role = NodeRole::Writer;
+                return;
+            }
+        }
+    }
+
     pub(super) fn call_ended(&mut self, now: Mono) {
         self.last_call = Some(now);
     }
 
-    /// Processes a round; `None` if it began before the last call ended.
-    pub(super) fn take_round(&mut self, round: &Round, now: Mono) -> Option<RoundNews> {
-        let nodes = &self.scope.op.nodes;
-        if self.last_call.is_some_and(|call| now - round.took < call)
-            || round.views.len() != nodes.len()
-        {
+    /// Records a round. Returns `None` and ignores the round if it began before the last call
+    /// ended, or has another number of servers than the configuration.
+    pub(super) fn record_round(&mut self, round: &Round, now: Mono) -> Option<RoundChanges> {
+        let is_outdated = self.last_call.is_some_and(|call| now - round.took < call);
+        if is_outdated || round.views.len() != self.scope.op.nodes.len() {
             return None;
         }
 
-        let any_silent = round
-            .views
-            .iter()
-            .any(|view| nodes::role(view) == NodeRole::Silent);
-        let sender_answers = |standby: &DatabaseFacts| {
-            let mut answering = nodes
-                .iter()
-                .zip(&round.views)
-                .filter_map(|(node, view)| Some((node, facts(view)?)));
-            answering.any(|(node, facts)| match &standby.sender {
-                Some((host, port)) => {
-                    (&node.target.address.host, node.target.address.port) == (host, *port)
-                }
-                None => standby.source.as_ref() == Some(&facts.name),
-            })
-        };
-
-        let probed = round.views.iter().map(|view| {
-            let streams = facts(view).filter(|facts| facts.standby && facts.streaming);
-            Probed {
-                role: nodes::role(view),
-                progress: facts(view).map_or((0, 0), |facts| (facts.timeline, facts.received)),
-                streaming: streams.is_some(),
-                hears_silent: any_silent && streams.is_some_and(|standby| !sender_answers(standby)),
-            }
-        });
-        let probed: Vec<Probed> = probed.collect();
-        let mut news = RoundNews::default();
-        for (at, server) in probed.iter().enumerate() {
-            // Not the earlier `role`, which may be another site's.
-            let before = self.views.get(at).map(nodes::role);
-            news.changed |= before.is_some_and(|role| {
-                (role, self.probed[at].streaming) != (server.role, server.streaming)
-            });
-            let was = before.unwrap_or(NodeRole::Silent);
-            if was != server.role
-                && server.role.answers()
-                && (!was.answers() || server.role == NodeRole::Writer)
-            {
-                news.returned.push(at);
-            }
-        }
+        let probed = self.servers_in(round);
+        let changes = self.changes_to(&probed);
 
         self.probed = probed;
         self.views.clone_from(&round.views);
-        Some(news)
+        Some(changes)
     }
 
-    /// The servers that a promotion has made the writer.
+    fn servers_in(&self, round: &Round) -> Vec<ProbedServer> {
+        let is_any_silent = round
+            .views
+            .iter()
+            .any(|view| nodes::role(view) == NodeRole::Silent);
+
+        let mut servers = Vec::with_capacity(round.views.len());
+        for view in &round.views {
+            let streaming_standby = facts(view).filter(|facts| facts.standby && facts.streaming);
+            let has_silent_sender = is_any_silent
+                && streaming_standby.is_some_and(|standby| !self.sender_answers(standby, round));
+            let progress = facts(view).map(|facts| LogProgress {
+                timeline: facts.timeline,
+                received: facts.received,
+            });
+
+            servers.push(ProbedServer {
+                role: nodes::role(view),
+                progress: progress.unwrap_or_default(),
+                streaming: streaming_standby.is_some(),
+                has_silent_sender,
+            });
+        }
+
+        servers
+    }
+
+    /// Whether the server that a standby streams from has answered in this round.
+    fn sender_answers(&self, standby: &DatabaseFacts, round: &Round) -> bool {
+        let mut servers = self.scope.op.nodes.iter().zip(&round.views);
+        servers.any(|(node, view)| {
+            let Some(facts) = facts(view) else {
+                return false;
+            };
+            let address = &node.target.address;
+            match &standby.sender {
+                Some((host, port)) => address.host == *host && address.port == *port,
+                None => standby.source.as_ref() == Some(&facts.name),
+            }
+        })
+    }
+
+    /// Compares a new round with the recorded one.
+    fn changes_to(&self, probed: &[ProbedServer]) -> RoundChanges {
+        let mut changes = RoundChanges::default();
+        for (position, server) in probed.iter().enumerate() {
+            // The role in `self.probed` may come from another site, so this site's own view is
+            // used.
+            let recorded_role = self.views.get(position).map(nodes::role);
+            if let Some(role) = recorded_role
+                && (role != server.role || self.probed[position].streaming != server.streaming)
+            {
+                changes.roles_changed = true;
+            }
+
+            let old_role = recorded_role.unwrap_or(NodeRole::Silent);
+            let answers_again = server.role.answers() && !old_role.answers();
+            let became_writer = server.role == NodeRole::Writer && old_role != NodeRole::Writer;
+            if answers_again || became_writer {
+                changes.returned.push(position);
+            }
+        }
+
+        changes
+    }
+
+    /// The servers that count as the writer after a promotion.
     pub(crate) fn successor(&self, promotion: &Promotion) -> Successor {
         let op = &self.scope.op;
 
-        // Patroni and Sentinels move the writer within its region.
-        let server = if op.patroni.is_none() && op.sentinels.is_none() {
-            promotion.server.as_ref()
-        } else {
-            None
-        };
-
-        // After a change of its address, it may be any server of that region.
-        let server =
-            server.filter(|server| op.nodes.iter().any(|node| node.target.address == **server));
-        let servers = op.nodes.iter().enumerate().filter(|(_, node)| {
-            node.region == promotion.region
-                && server.is_none_or(|server| *server == node.target.address)
+        // Any server of the promoted region counts if Patroni or Sentinels move the writer within
+        // that region, or if the configuration no longer has the promoted server's address.
+        let moves_within_region = op.patroni.is_some() || op.sentinels.is_some();
+        let promoted_address = promotion.server.as_ref().filter(|&address| {
+            !moves_within_region && op.nodes.iter().any(|node| node.target.address == *address)
         });
+
+        let mut servers = Vec::new();
+        for (position, node) in op.nodes.iter().enumerate() {
+            if node.region == promotion.region
+                && promoted_address.is_none_or(|address| *address == node.target.address)
+            {
+                servers.push(position);
+            }
+        }
+
         Successor {
-            servers: servers.map(|(at, _)| at).collect(),
+            servers,
             has_token: promotion.token.is_some(),
         }
-    }
-
-    /// The servers for which an obligation is to be opened now. An agent may settle one without
-    /// fencing, so a server that keeps accepting writes gets the next one only after a wait.
-    pub(super) fn take_restorable(
-        &mut self,
-        last: &Promotion,
-        assessment: &Assessment,
-        now: Mono,
-    ) -> Vec<usize> {
-        let timeline = self
-            .successor(last)
-            .servers
-            .iter()
-            .map(|at| self.probed[*at].progress.0)
-            .max();
-        let probed = &self.probed;
-        let is_fenced_or_standby =
-            |at: usize| matches!(probed[at].role, NodeRole::Fenced | NodeRole::Standby);
-        self.restored
-            .retain(|at, _| assessment.may_restore && !is_fenced_or_standby(*at));
-
-        // A server that has followed the successor and was then promoted by hand had no fence.
-        // Patroni also begins timelines in a region that was replaced, so there only the agent can
-        // tell.
-        let op = &self.scope.op;
-        let has_followed = |at: usize| match (op.mysql.is_some() || op.redis, op.elects_locally()) {
-            (true, _) => Some(probed[at].progress.0) >= timeline,
-            (false, false) => Some(probed[at].progress.0) > timeline,
-            (false, true) => false,
-        };
-        let mut due: Vec<usize> = assessment
-            .restore
-            .iter()
-            .copied()
-            .filter(|at| !has_followed(*at))
-            .collect();
-        due.retain(|at| {
-            let wait = match self.restored.get(at) {
-                Some((opened, wait)) if now.since(*opened) < *wait => return false,
-                Some((_, wait)) => (*wait * 2).min(REOPEN_AFTER_MAX),
-                None => REOPEN_AFTER,
-            };
-            self.restored.insert(*at, (now, wait));
-            true
-        });
-        due
-    }
-
-    /// Whether another server has been the only writer for long enough to drop the recorded
-    /// promotion.
-    pub(super) fn stays_superseded(&mut self, assessment: &Assessment, now: Mono) -> bool {
-        self.superseded_since = assessment
-            .superseded
-            .then(|| self.superseded_since.unwrap_or(now));
-        self.superseded_since
-            .is_some_and(|since| now.since(since) >= SUPERSEDED_AFTER)
-    }
-
-    /// The obligation that restores the fence of a server.
-    pub(super) fn restoring_fence(&self, promotion: &Promotion, server: usize) -> Owed {
-        let nodes = &self.scope.op.nodes;
-        let mut op = DatabaseOp {
-            role: DatabaseRole::Writer,
-            region: promotion.region.clone(),
-            ..self.scope.op.clone()
-        };
-
-        // The first server of the region is the one that an operation promotes.
-        let first = nodes
-            .iter()
-            .position(|node| node.region == promotion.region);
-        if let Some((first, promoted)) =
-            first.zip(self.successor(promotion).servers.first().copied())
-        {
-            op.nodes.swap(first, promoted);
-        }
-
-        op.fence_of(
-            &nodes[server],
-            OwedFence {
-                undone: true,
-                promotion: promotion.token,
-                ..OwedFence::default()
-            },
-        )
     }
 
     /// What to call a server in messages.
@@ -383,7 +341,24 @@ impl Database {
     }
 
     /// The positions of the servers that have this role.
-    pub(crate) fn having(&self, role: NodeRole) -> impl Iterator<Item = usize> {
-        (0..self.probed.len()).filter(move |at| self.probed[*at].role == role)
+    pub(crate) fn with_role(&self, role: NodeRole) -> impl Iterator<Item = usize> {
+        (0..self.probed.len()).filter(move |&server| self.probed[server].role == role)
+    }
+
+    /// Whether a server in a region has this role.
+    pub(super) fn has_role_in(&self, region: &str, role: NodeRole) -> bool {
+        self.with_role(role)
+            .any(|server| self.region_of(server) == region)
+    }
+
+    /// Whether a server answers as a standby or as a fenced primary, so that it accepts no writes.
+    pub(crate) fn is_fenced_or_standby(&self, server: usize) -> bool {
+        self.probed[server].is_fenced_or_standby()
+    }
+}
+
+impl ProbedServer {
+    fn is_fenced_or_standby(&self) -> bool {
+        matches!(self.role, NodeRole::Fenced | NodeRole::Standby)
     }
 }

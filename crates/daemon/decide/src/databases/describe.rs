@@ -7,18 +7,22 @@ use super::database::Database;
 use super::{AlertKind, Problem};
 
 /// The impact and the cause of a problem, as full sentences.
-pub(crate) fn problem(database: &Database, problem: &Problem, last: Option<&Promotion>) -> String {
+pub(crate) fn problem(
+    database: &Database,
+    problem: &Problem,
+    last_promotion: Option<&Promotion>,
+) -> String {
     let cluster = &database.scope.op.cluster;
     match problem {
         Problem::NoWriter => {
             format!(
                 "Applications cannot write to `{cluster}`: {}.",
-                roles(database, 0..database.probed().len())
+                all_roles(database)
             )
         }
         Problem::UnreachableWriter => format!(
             "Applications may be unable to connect to `{cluster}`: {}.",
-            roles(database, 0..database.probed().len())
+            all_roles(database)
         ),
         Problem::CrashingWriter => {
             format!("Writes to `{cluster}` fail repeatedly: its writer keeps crashing.")
@@ -28,8 +32,8 @@ pub(crate) fn problem(database: &Database, problem: &Problem, last: Option<&Prom
             names(database, servers.iter().copied())
         ),
         Problem::ReplacedWriter(server) => {
-            let promoted = last
-                .map(|last| database.successor(last).servers)
+            let promoted = last_promotion
+                .map(|promotion| database.successor(promotion).servers)
                 .unwrap_or_default();
             format!(
                 "Writes to `{cluster}` can be lost: {} accepts writes, but the last promotion \
@@ -39,13 +43,14 @@ pub(crate) fn problem(database: &Database, problem: &Problem, last: Option<&Prom
             )
         }
         Problem::MisdirectedClients(routes) => {
-            let each = routes
+            let routes: Vec<String> = routes
                 .iter()
-                .map(|route| format!("`{}` to {}", route.service, route.region));
+                .map(|route| format!("`{}` to {}", route.service, route.region))
+                .collect();
             format!(
                 "Clients cannot write to `{cluster}`: DNS points {}, but the writer is in {}.",
-                each.collect::<Vec<_>>().join(", "),
-                names(database, database.having(NodeRole::Writer))
+                routes.join(", "),
+                names(database, database.with_role(NodeRole::Writer))
             )
         }
         Problem::UnfencedServers(servers) => format!(
@@ -57,7 +62,7 @@ pub(crate) fn problem(database: &Database, problem: &Problem, last: Option<&Prom
             "Reads from `{cluster}` in {} return old data: nothing arrives there from the writer \
              in {}.",
             names(database, servers.iter().copied()),
-            names(database, database.having(NodeRole::Writer))
+            names(database, database.with_role(NodeRole::Writer))
         ),
         Problem::DivergedStandbys(servers) => format!(
             "Reads from `{cluster}` in {} may return wrong data, and a failover needs an approval: \
@@ -80,25 +85,27 @@ pub(crate) fn problem(database: &Database, problem: &Problem, last: Option<&Prom
 /// Sentences that name the sites which reach a server that this site does not, each followed by a
 /// space.
 pub(crate) fn disagreement(database: &Database, site: &str) -> String {
-    let each = database.hidden().iter().map(|(region, hidden)| {
-        let (does, sites) = if hidden.writes_for.is_empty() {
-            ("answers", &hidden.seen_by)
+    let mut sentences = String::new();
+    for (region, hidden) in database.hidden() {
+        let (state, sites) = if hidden.has_writer() {
+            ("accepts writes", &hidden.writer_seen_by)
         } else {
-            ("accepts writes", &hidden.writes_for)
+            ("answers", &hidden.seen_by)
         };
-        format!(
-            "The sites disagree: {region} {does} as seen from {}, but does not answer {site}. ",
+        sentences += &format!(
+            "The sites disagree: {region} {state} as seen from {}, but does not answer {site}. ",
             sites.join(", ")
-        )
-    });
-    each.collect()
+        );
+    }
+
+    sentences
 }
 
 /// The end of an alert. `database` is `None` if the configuration no longer has it.
 pub(crate) fn resolved(database: Option<&Database>, cluster: &str, kind: AlertKind) -> String {
     let state = match database {
         None => "no workflow moves this database any more".to_owned(),
-        Some(database) => roles(database, 0..database.probed().len()),
+        Some(database) => all_roles(database),
     };
     format!(
         "The alert {} for `{cluster}` is resolved: {state}.",
@@ -106,22 +113,24 @@ pub(crate) fn resolved(database: Option<&Database>, cluster: &str, kind: AlertKi
     )
 }
 
-pub(super) fn undone(database: &Database, server: usize, last: &Promotion) -> String {
+/// A server that a promotion has replaced accepts writes again.
+pub(super) fn fence_undone(database: &Database, server: usize, promotion: &Promotion) -> String {
     let cluster = &database.scope.op.cluster;
     let server = database.name_of(server);
     format!(
         "{server} accepts writes to `{cluster}` although {} was promoted; fencing it again",
-        last.region
+        promotion.region
     )
 }
 
-pub(super) fn superseded(database: &Database, last: &Promotion) -> String {
+/// The writer has been moved by hand since the last promotion.
+pub(super) fn superseded(database: &Database, promotion: &Promotion) -> String {
     format!(
         "the writer of `{}` was moved without a workflow ({}); the promotion of {} is no longer \
          enforced",
         database.scope.op.cluster,
-        roles(database, 0..database.probed().len()),
-        last.region
+        all_roles(database),
+        promotion.region
     )
 }
 
@@ -132,22 +141,31 @@ fn names(database: &Database, servers: impl Iterator<Item = usize>) -> String {
         .join(" and ")
 }
 
+fn all_roles(database: &Database) -> String {
+    roles(database, 0..database.probed().len())
+}
+
 fn roles(database: &Database, servers: impl IntoIterator<Item = usize>) -> String {
-    let each = servers.into_iter().map(|server| {
-        if let Some(NodeView::Denied(why)) = database.replication().views.get(server) {
-            return format!("{} rejects the check ({why})", database.name_of(server));
-        }
+    let clauses: Vec<String> = servers
+        .into_iter()
+        .map(|server| role(database, server))
+        .collect();
+    clauses.join(", ")
+}
 
-        let role = match database.probed()[server].role {
-            NodeRole::Writer => "accepts writes",
-            NodeRole::Stuck => "is a primary that cannot commit",
-            NodeRole::Fenced => "is fenced",
-            NodeRole::Standby => "is a standby",
-            NodeRole::Refuses => "refuses connections",
-            NodeRole::Silent => "does not answer",
-        };
+/// A clause such as "eu-west is a standby".
+fn role(database: &Database, server: usize) -> String {
+    if let Some(NodeView::Denied(why)) = database.replication().views.get(server) {
+        return format!("{} rejects the check ({why})", database.name_of(server));
+    }
 
-        format!("{} {role}", database.name_of(server))
-    });
-    each.collect::<Vec<_>>().join(", ")
+    let role = match database.probed()[server].role {
+        NodeRole::Writer => "accepts writes",
+        NodeRole::Stuck => "is a primary that cannot commit",
+        NodeRole::Fenced => "is fenced",
+        NodeRole::Standby => "is a standby",
+        NodeRole::Refuses => "refuses connections",
+        NodeRole::Silent => "does not answer",
+    };
+    format!("{} {role}", database.name_of(server))
 }

@@ -1,54 +1,66 @@
-//! Finds where a database that works is not what it was: other data, lower durability, or slots
-//! that a move has left.
+//! Finds the problems of a database whose writer works: standbys with other data, lowered
+//! durability, and replication slots that a move has left behind.
 
 use super::Problem;
 use crate::databases::replication::Replication;
 use crate::situation::log_positions::Positions;
-use crate::situation::nodes::facts;
 
 impl Replication<'_> {
-    /// `has_moved`: a promotion is on record. Before that, slots on a standby are the operator's
-    /// own. `is_alerting`: diverged standbys are reported already. One that stops answering has not
-    /// been repaired.
-    pub(super) fn differences(
+    /// The standbys that a recorded rewind separates from the writer. `is_reported`: the last round
+    /// had this problem too.
+    pub(super) fn diverged_standbys(
         self,
         positions: &Positions,
-        has_moved: bool,
-        is_alerting: bool,
-    ) -> Vec<Problem> {
-        let Some(writer) = self.only_writer() else {
-            return Vec::new();
-        };
+        writer: usize,
+        is_reported: bool,
+    ) -> Option<Problem> {
+        let mut diverged = Vec::new();
+        for server in self.servers() {
+            let counts = match self.facts(server) {
+                Some(facts) => facts.standby,
+                // A diverged standby that stops answering has not been repaired.
+                None => is_reported,
+            };
+            if counts && self.has_diverged(positions, server, writer) {
+                diverged.push(server);
+            }
+        }
 
-        let standbys = || {
-            self.views
-                .iter()
-                .enumerate()
-                .filter_map(|(at, view)| Some((at, facts(view).filter(|it| it.standby)?)))
-        };
-        let mut problems = Vec::new();
+        (!diverged.is_empty()).then_some(Problem::DivergedStandbys(diverged))
+    }
 
-        let diverged: Vec<usize> = (0..self.views.len())
-            .filter(|at| {
-                facts(&self.views[*at]).map_or(is_alerting, |it| it.standby)
-                    && self.has_diverged(positions, *at, writer)
-            })
-            .collect();
-        problems.extend((!diverged.is_empty()).then_some(Problem::DivergedStandbys(diverged)));
+    /// A MySQL writer that lacks the semi-synchronous replication that it is meant to have.
+    pub(super) fn asynchronous_writer(
+        self,
+        positions: &Positions,
+        writer: usize,
+    ) -> Option<Problem> {
+        let actual = self.facts(writer)?.semi_sync.as_ref()?;
+        if actual.is_active() {
+            return None;
+        }
 
-        let own = facts(&self.views[writer])
-            .and_then(|it| it.semi_sync.as_ref())
-            .filter(|it| !it.is_active());
-        let lowered = own.zip(positions.semi_sync(&self.op.cluster));
-        problems.extend(
-            lowered.map(|(own, wanted)| Problem::Asynchronous(writer, own.as_writer(wanted))),
-        );
+        let wanted = positions.semi_sync(&self.op.cluster)?;
+        Some(Problem::Asynchronous(writer, actual.as_writer(wanted)))
+    }
 
+    /// The replication slots on standbys that have no consumer.
+    pub(super) fn idle_slots(self) -> Option<Problem> {
         // A manager keeps slots on its standbys, and advances them.
-        let idle = standbys()
-            .filter(|(_, it)| has_moved && !self.op.is_managed() && !it.idle_slots.is_empty());
-        let idle: Vec<_> = idle.map(|(at, it)| (at, it.idle_slots.clone())).collect();
-        problems.extend((!idle.is_empty()).then_some(Problem::IdleSlots(idle)));
-        problems
+        if self.op.is_managed() {
+            return None;
+        }
+
+        let mut idle = Vec::new();
+        for server in self.servers() {
+            if let Some(facts) = self.facts(server)
+                && facts.standby
+                && !facts.idle_slots.is_empty()
+            {
+                idle.push((server, facts.idle_slots.clone()));
+            }
+        }
+
+        (!idle.is_empty()).then_some(Problem::IdleSlots(idle))
     }
 }

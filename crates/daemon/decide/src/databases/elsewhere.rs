@@ -1,7 +1,7 @@
 //! Compares this site's view of each database with those of the other sites.
 //!
-//! An answer proves more than silence. So one site that sees a writer is enough to make a promotion
-//! ask, and to have a second writer fenced.
+//! An answer proves more than silence. So if a single site sees a writer, a promotion asks for
+//! approval, and a second writer is fenced.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use pointsman_sites::{DatabaseRoles, RegionRoles, Sites};
 use pointsman_workflow::{Engine, NodeRole, Plan};
 
 use super::Oversight;
-use super::database::{Database, Hidden};
+use super::database::{Database, HiddenRegion};
 
 /// Maximum number of databases whose roles a site reports, so that its report fits into one request
 /// to etcd.
@@ -31,6 +31,71 @@ fn report_lifetime(config: &Config, database: &Database) -> Duration {
     schedule.interval + schedule.timeout + lease
 }
 
+/// The role of each region in the newest round: the highest role of its servers.
+fn region_roles(database: &Database) -> RegionRoles {
+    let mut roles = RegionRoles::new();
+    for (server, probed) in database.probed().iter().enumerate() {
+        let region = database.region_of(server).to_owned();
+        let role = roles.entry(region).or_insert(probed.role);
+        *role = probed.role.max(*role);
+    }
+
+    roles
+}
+
+/// Finds the regions that answer only other sites, and updates since when each has been cut off
+/// from this site. `roles` is this site's view.
+fn find_hidden_regions(
+    database: &mut Database,
+    roles: &RegionRoles,
+    config: &Config,
+    sites: &Sites,
+    now: Mono,
+) -> BTreeMap<String, HiddenRegion> {
+    let cluster = &database.scope.op.cluster;
+    let previous_cut_offs = std::mem::take(&mut database.cut_off_since);
+
+    let mut hidden = BTreeMap::new();
+    for (region, &role) in roles {
+        if role.answers() {
+            continue;
+        }
+
+        // A region in which a standby answers this site is hidden only if another site sees a
+        // writer there.
+        let seen_by = sites.others_seeing(cluster, region, NodeRole::answers);
+        let writer_seen_by = sites.others_seeing(cluster, region, |role| role == NodeRole::Writer);
+        let has_standby = database.has_role_in(region, NodeRole::Standby);
+        let is_hidden = !seen_by.is_empty() && (!has_standby || !writer_seen_by.is_empty());
+
+        // A crashing writer alternates between answering the other sites and refusing their
+        // connections. This site is cut off throughout, so the time must not start again.
+        let is_cut_off =
+            is_hidden || (role == NodeRole::Silent && refuses_other_sites(sites, cluster, region));
+        let since = previous_cut_offs.get(region).copied().unwrap_or(now);
+        if is_cut_off {
+            database.cut_off_since.insert(region.clone(), since);
+        }
+
+        if is_hidden {
+            let hidden_region = HiddenRegion {
+                seen_by,
+                writer_seen_by,
+                has_lasted: now.since(since) >= report_lifetime(config, database),
+                is_agreed_absent: sites.agree_on_absence(config, cluster, region),
+            };
+            hidden.insert(region.clone(), hidden_region);
+        }
+    }
+
+    hidden
+}
+
+fn refuses_other_sites(sites: &Sites, cluster: &str, region: &str) -> bool {
+    let refused = sites.others_seeing(cluster, region, |role| role == NodeRole::Refuses);
+    !refused.is_empty()
+}
+
 impl Oversight {
     /// Publishes the newest round of a database, and adds what only other sites see.
     pub(super) fn compare_with_sites(
@@ -44,61 +109,20 @@ impl Oversight {
             return;
         };
 
-        let mut roles = RegionRoles::new();
-        for (server, probed) in database.probed().iter().enumerate() {
-            let role = roles
-                .entry(database.region_of(server).to_owned())
-                .or_insert(probed.role);
-            *role = probed.role.max(*role);
-        }
-
-        let mut hidden = BTreeMap::new();
-        let cut_off = std::mem::take(&mut database.cut_off);
-        for (region, role) in roles.iter().filter(|(_, role)| !role.answers()) {
-            let seen_by = sites.others_seeing(cluster, region, NodeRole::answers);
-            let writes_for = sites.others_seeing(cluster, region, |role| role == NodeRole::Writer);
-            let has_standby = database
-                .having(NodeRole::Standby)
-                .any(|at| database.region_of(at) == region);
-            let is_hidden = !seen_by.is_empty() && (!has_standby || !writes_for.is_empty());
-            let refuses_others = || {
-                !sites
-                    .others_seeing(cluster, region, |role| role == NodeRole::Refuses)
-                    .is_empty()
-            };
-            let since = cut_off.get(region).copied().unwrap_or(now);
-            if is_hidden || (*role == NodeRole::Silent && refuses_others()) {
-                database.cut_off.insert(region.clone(), since);
-            }
-            if !is_hidden {
-                continue;
-            }
-
-            let has_lasted = now.since(since) >= report_lifetime(config, database);
-            let is_agreed_absent = sites.agree_on_absence(config, cluster, region);
-            hidden.insert(
-                region.clone(),
-                Hidden {
-                    seen_by,
-                    writes_for,
-                    has_lasted,
-                    is_agreed_absent,
-                },
-            );
-        }
-
-        if hidden.values().any(|it| it.has_lasted) {
-            self.partly_hidden.insert(cluster.to_owned())
+        let roles = region_roles(database);
+        let hidden = find_hidden_regions(database, &roles, config, sites, now);
+        if hidden.values().any(|region| region.has_lasted) {
+            self.partly_hidden.insert(cluster.to_owned());
         } else {
-            self.partly_hidden.remove(cluster)
-        };
-
+            self.partly_hidden.remove(cluster);
+        }
         database.set_hidden(hidden);
-        if self
-            .reported
-            .get(cluster)
-            .map_or(self.reported.len() < REPORTED_MAX, |known| *known != roles)
-        {
+
+        let must_publish = match self.reported.get(cluster) {
+            Some(reported) => *reported != roles,
+            None => self.reported.len() < REPORTED_MAX,
+        };
+        if must_publish {
             Arc::make_mut(&mut self.reported).insert(cluster.to_owned(), roles);
         }
     }
@@ -108,8 +132,7 @@ impl Oversight {
         Arc::clone(&self.reported)
     }
 
-    /// The regions in which only other sites see a writer, each with those sites. During a crash
-    /// loop, some site has always just seen the writer.
+    /// The regions in which only other sites see a writer, each with those sites.
     pub(crate) fn sighted_writers(
         &self,
         cluster: &str,
@@ -119,18 +142,19 @@ impl Oversight {
             return Vec::new();
         };
 
-        let has_crashed = |region: &str| {
-            is_crashing
-                && database
-                    .having(NodeRole::Refuses)
-                    .any(|at| database.region_of(at) == region)
-        };
-        let writers = database.hidden().iter().filter(|(region, hidden)| {
-            !hidden.writes_for.is_empty() && (hidden.has_lasted || !has_crashed(region))
-        });
-        writers
-            .map(|(region, hidden)| (region.clone(), hidden.writes_for.clone()))
-            .collect()
+        let mut sighted = Vec::new();
+        for (region, hidden) in database.hidden() {
+            // During a crash loop, some site has always just seen the writer. If the server now
+            // refuses this site's connections, such a report counts only once it has lasted.
+            let may_predate_crash = is_crashing
+                && !hidden.has_lasted
+                && database.has_role_in(region, NodeRole::Refuses);
+            if hidden.has_writer() && !may_predate_crash {
+                sighted.push((region.clone(), hidden.writer_seen_by.clone()));
+            }
+        }
+
+        sighted
     }
 
     /// Why a trigger should not start this plan at this site yet. `lost_at`: when the sites agreed
@@ -142,8 +166,11 @@ impl Oversight {
         lost_at: Timestamp,
         now: Now,
     ) -> Option<String> {
-        plan.clusters().find_map(|cluster| {
-            let database = self.databases.get(cluster)?;
+        for cluster in plan.clusters() {
+            let Some(database) = self.databases.get(cluster) else {
+                continue;
+            };
+
             let target = plan.writer_target();
             if let Some(hidden) = database.hidden().get(target) {
                 return Some(format!(
@@ -153,24 +180,27 @@ impl Oversight {
                 ));
             }
 
-            // The promotion would ask because of a report that is about to expire.
-            let source = database
-                .hidden()
-                .get(&plan.deactivate)
-                .filter(|it| !it.writes_for.is_empty())?;
-            (now.wall.duration_since(lost_at).unsigned_abs() < report_lifetime(config, database))
-                .then(|| {
-                    format!(
-                        "waiting for {} to confirm that `{cluster}` still accepts writes",
-                        listed(&source.writes_for)
-                    )
-                })
-        })
+            // Another site's report of a writer may date from before the loss. The promotion would
+            // ask for approval because of that report, although it is about to expire.
+            let since_loss = now.wall.duration_since(lost_at).unsigned_abs();
+            if let Some(source) = database.hidden().get(&plan.deactivate)
+                && source.has_writer()
+                && since_loss < report_lifetime(config, database)
+            {
+                return Some(format!(
+                    "waiting for {} to confirm that `{cluster}` still accepts writes",
+                    listed(&source.writer_seen_by)
+                ));
+            }
+        }
+
+        None
     }
 
     /// Whether only other sites reach some database in a region.
     pub(crate) fn misses_database_in(&self, region: &str) -> bool {
-        self.missed().any(|(_, missed)| missed == region)
+        self.lasting_hidden_regions()
+            .any(|(_, hidden)| hidden == region)
     }
 
     /// Whether the other sites could fence the writer of a cluster, while this site would have to
@@ -183,34 +213,44 @@ impl Oversight {
                 .is_some_and(Database::writes_for_other_sites)
     }
 
-    /// Whether only other sites reach a server that an execution promotes, a writer that a waiting
-    /// execution has to fence, or one of several writers.
+    /// Whether only other sites reach a server that the leader site has to act on.
     pub(crate) fn misses_needed_server(&self, engine: &Engine) -> bool {
-        self.missed().any(|(database, region)| {
-            let holder = engine.holder(&database.scope.op.cluster);
-            let needs_fence =
-                holder.as_ref().is_some_and(|it| !it.runs) && database.writes_for_other_sites();
-            let plan = holder.and_then(|holder| engine.plan(holder.id));
-            let writers: Vec<&str> = database
-                .having(NodeRole::Writer)
-                .map(|at| database.region_of(at))
-                .collect();
-            plan.is_some_and(|plan| {
-                plan.writer_target() == region || (needs_fence && plan.deactivate == region)
-            }) || (writers.len() > 1 && writers.contains(&region))
+        self.lasting_hidden_regions().any(|(database, region)| {
+            is_needed_by_execution(engine, database, region)
+                || has_one_of_several_writers(database, region)
         })
     }
 
-    fn missed(&self) -> impl Iterator<Item = (&Database, &str)> {
+    /// The regions that only other sites have reached for some time, each with its database.
+    fn lasting_hidden_regions(&self) -> impl Iterator<Item = (&Database, &str)> {
         self.partly_hidden
             .iter()
             .filter_map(|cluster| self.databases.get(cluster))
             .flat_map(|database| {
-                let lasting = database
+                database
                     .hidden()
                     .iter()
-                    .filter(|(_, hidden)| hidden.has_lasted);
-                lasting.map(move |(region, _)| (database, region.as_str()))
+                    .filter(|(_, hidden)| hidden.has_lasted)
+                    .map(move |(region, _)| (database, region.as_str()))
             })
     }
+}
+
+/// Whether the execution that holds a database promotes a server in a region, or waits for an
+/// operator and has to fence a working writer there.
+fn is_needed_by_execution(engine: &Engine, database: &Database, region: &str) -> bool {
+    let Some(holder) = engine.holder(&database.scope.op.cluster) else {
+        return false;
+    };
+    let Some(plan) = engine.plan(holder.id) else {
+        return false;
+    };
+
+    let needs_fence = !holder.runs && database.writes_for_other_sites();
+    plan.writer_target() == region || (needs_fence && plan.deactivate == region)
+}
+
+fn has_one_of_several_writers(database: &Database, region: &str) -> bool {
+    database.with_role(NodeRole::Writer).count() > 1
+        && database.has_role_in(region, NodeRole::Writer)
 }

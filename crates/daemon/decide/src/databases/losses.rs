@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use pointsman_base::Timestamp;
 use pointsman_store_protocol::LOSSES;
 use pointsman_workflow::{
-    Call, CountedLoss, DatabaseOp, DatabaseRole, ExecutionId, ExecutionView, LOST_AT_LEAST,
-    LOST_TRANSACTIONS,
+    ARCHIVE_GAP, Call, CountedLoss, DatabaseOp, DatabaseRole, ExecutionId, ExecutionView,
+    LOST_AT_LEAST, LOST_TRANSACTIONS,
 };
 use serde_json::Value;
 
@@ -34,11 +34,12 @@ const ESTIMATES: [(&str, &str); 3] = [
 pub(super) struct Losses {
     counted: Stored<Vec<CountedLoss>>,
     /// Outcomes with a count or an estimate that have not been reported yet.
-    heard: Vec<Heard>,
+    unreported: Vec<AppliedCall>,
 }
 
+/// A call that has taken effect, and what its agent has reported.
 #[derive(Debug)]
-struct Heard {
+struct AppliedCall {
     call: Call,
     detail: String,
     outputs: BTreeMap<String, String>,
@@ -57,7 +58,7 @@ impl Losses {
     pub(super) fn read(state: &BTreeMap<String, Value>) -> Self {
         Self {
             counted: Stored::read(LOSSES, state),
-            heard: Vec::new(),
+            unreported: Vec::new(),
         }
     }
 
@@ -75,8 +76,8 @@ impl Losses {
         }
     }
 
-    /// Keeps a count; returns `false` if it repeats an earlier one.
-    fn keep(&mut self, execution: &ExecutionId, loss: CountedLoss) -> bool {
+    /// Stores a count; returns `false` if it repeats an earlier one.
+    fn record(&mut self, execution: &ExecutionId, loss: CountedLoss) -> bool {
         let mut counts = self.counted.get(&execution.0).cloned().unwrap_or_default();
         if counts.iter().any(|earlier| loss.repeats(earlier)) {
             return false;
@@ -86,99 +87,142 @@ impl Losses {
         counts.drain(..counts.len().saturating_sub(COUNTS_MAX));
         self.counted.set(&execution.0, Some(counts));
         if self.counted.iter().count() > EXECUTIONS_MAX {
-            let oldest = self
-                .counted
-                .iter()
-                .min_by_key(|(_, counts)| counts.last().map(|loss| loss.at));
-            let oldest = oldest.map(|(id, _)| id.to_owned()).unwrap_or_default();
-            self.counted.set(&oldest, None);
+            self.drop_oldest_execution();
         }
 
         true
     }
 
-    /// Processes one outcome, and says what to report about it.
-    fn take(&mut self, heard: &Heard, op: &DatabaseOp, at: Timestamp) -> Vec<LossMessage> {
-        let Heard {
-            call,
-            detail,
-            outputs,
-        } = heard;
-        let cluster = &op.cluster;
-        let execution = &call.execution;
-        let incident = |kind: &str| format!("{execution}-{kind}-{}", call.token.index);
-        let mut notices = Vec::new();
-        let estimates = ESTIMATES
+    fn drop_oldest_execution(&mut self) {
+        let oldest = self
+            .counted
             .iter()
-            .filter_map(|(key, unit)| Some((outputs.get(*key)?, *unit)));
-        let estimates: Vec<_> = estimates.collect();
-
-        // An operator who has approved the promotion has seen the estimate in the question.
-        if !estimates.is_empty() && op.role == DatabaseRole::Writer && !call.approved {
-            let harmless = estimates
-                .iter()
-                .all(|(amount, _)| amount.parse() == Ok(0.0));
-            let amounts: Vec<_> = estimates
-                .iter()
-                .map(|(amount, unit)| format!("{amount} {unit}"))
-                .collect();
-            let lack = if harmless {
-                String::new()
-            } else {
-                format!(", and it lacks at least {}", amounts.join(" and "))
-            };
-            let unless = if op.patroni.as_ref().is_some_and(|it| it.spans_regions) {
-                ", unless Patroni discards those commits first"
-            } else {
-                ""
-            };
-            let message = format!(
-                "Recent writes to `{cluster}` may be lost: {execution} promoted {} without an \
-                 operator{lack}. The exact loss is counted when the old writer can be \
-                 reached{unless}.\n{detail}",
-                op.region,
-            );
-            notices.push(LossMessage {
-                incident: incident("estimate"),
-                message,
-                harmless,
-            });
+            .min_by_key(|(_, counts)| counts.last().map(|loss| loss.at))
+            .map(|(execution, _)| execution.to_owned());
+        if let Some(execution) = oldest {
+            self.counted.set(&execution, None);
         }
+    }
 
-        let Some(transactions) = outputs
-            .get(LOST_TRANSACTIONS)
-            .and_then(|count| count.parse().ok())
-        else {
-            return notices;
-        };
+    /// Stores the count of lost transactions that a call has reported, if there is one. Returns a
+    /// message if the count is to be reported.
+    fn record_count(
+        &mut self,
+        applied: &AppliedCall,
+        op: &DatabaseOp,
+        now: Timestamp,
+    ) -> Option<LossMessage> {
+        let detail = &applied.detail;
+        let execution = &applied.call.execution;
+        let transactions = applied.outputs.get(LOST_TRANSACTIONS)?.parse().ok()?;
 
         let fence = op.owed.as_deref();
         let region = fence
             .and_then(|fence| fence.within.clone())
             .unwrap_or_else(|| op.region.clone());
         let loss = CountedLoss {
-            cluster: cluster.clone(),
+            cluster: op.cluster.clone(),
             region: (op.role == DatabaseRole::Reader).then_some(region),
             server: fence.and_then(|fence| fence.server.clone()),
             transactions,
-            at_least: outputs.contains_key(LOST_AT_LEAST),
+            at_least: applied.outputs.contains_key(LOST_AT_LEAST),
             detail: detail.clone(),
-            at,
+            at: now,
         };
         let message = format!("{} ({execution}).\n{detail}", loss.summary());
-
-        // A count of zero is not reported for a planned move. It is reported after an estimate.
         let harmless = transactions == 0 && !loss.at_least;
-        let is_news = !harmless || fence.is_some_and(|fence| !fence.undone);
-        if self.keep(execution, loss) && is_news {
-            notices.push(LossMessage {
-                incident: incident("loss"),
-                message,
-                harmless,
-            });
+
+        if !self.record(execution, loss) {
+            return None;
         }
 
-        notices
+        // A count of zero is not reported for a planned move. It is reported if it comes from a
+        // fence that the promotion could not set, because the loss was only estimated until then.
+        let follows_estimate = fence.is_some_and(|fence| !fence.undone);
+        if harmless && !follows_estimate {
+            return None;
+        }
+
+        Some(LossMessage {
+            incident: applied.incident("loss"),
+            message,
+            harmless,
+        })
+    }
+}
+
+impl AppliedCall {
+    /// The key that identifies one kind of message about this call in the channels.
+    fn incident(&self, kind: &str) -> String {
+        let execution = &self.call.execution;
+        format!("{execution}-{kind}-{}", self.call.token.index)
+    }
+
+    /// The message about the loss that a promotion without an operator has estimated.
+    fn estimate_message(&self, op: &DatabaseOp) -> Option<LossMessage> {
+        // An operator who has approved the promotion has seen the estimate in the question.
+        if op.role != DatabaseRole::Writer || self.call.approved {
+            return None;
+        }
+
+        let mut amounts = Vec::new();
+        let mut harmless = true;
+        for (key, unit) in ESTIMATES {
+            if let Some(amount) = self.outputs.get(key) {
+                amounts.push(format!("{amount} {unit}"));
+                harmless &= amount.parse() == Ok(0.0);
+            }
+        }
+        if amounts.is_empty() {
+            return None;
+        }
+
+        let lack = if harmless {
+            String::new()
+        } else {
+            format!(", and it lacks at least {}", amounts.join(" and "))
+        };
+        let unless = if op
+            .patroni
+            .as_ref()
+            .is_some_and(|patroni| patroni.spans_regions)
+        {
+            ", unless Patroni discards those commits first"
+        } else {
+            ""
+        };
+
+        let cluster = &op.cluster;
+        let execution = &self.call.execution;
+        let detail = &self.detail;
+        let message = format!(
+            "Recent writes to `{cluster}` may be lost: {execution} promoted {} without an \
+             operator{lack}. The exact loss is counted when the old writer can be \
+             reached{unless}.\n{detail}",
+            op.region,
+        );
+        Some(LossMessage {
+            incident: self.incident("estimate"),
+            message,
+            harmless,
+        })
+    }
+
+    /// The message about a rejoin that has found data which the writer lacks.
+    fn rejoin_message(&self, cluster: &str) -> LossMessage {
+        let gap = self.outputs.get(ARCHIVE_GAP);
+        let impact = match gap {
+            Some(gap) => format!("The WAL archive of `{cluster}` lacks {gap}"),
+            None => format!("A server of `{cluster}` had data that the writer lacks"),
+        };
+
+        let detail = &self.detail;
+        LossMessage {
+            incident: self.incident("kept"),
+            message: format!("{impact}: {detail} ({})", self.call.execution),
+            // Lost commits have an incident of their own already.
+            harmless: gap.is_none(),
+        }
     }
 }
 

@@ -1,9 +1,9 @@
 //! Keeps watching every database that a workflow moves, also after the execution has ended.
 //!
 //! ```text
-//!  round of probes ─► KnownRoles ─► assess ─┬─► problems ─► alerts ─► status, metrics, log, channels
-//!  journal ─► last promotion ─────┘         └─► obligations that restore a fence
-//!  round of probes ─► Replication ─► protection, and the triggers that wait for a return
+//!  probes ─► KnownRoles ─► assess ─┬─► problems ─► alerts ─► status, metrics, log, channels
+//!  journal ─► last promotion ─┘    └─► obligations that restore a fence
+//!  probes ─► Replication ─► protection, and the triggers that wait for a return
 //!  agents' outcomes ─► losses ─► reports, channels
 //! ```
 //! Every site assesses what it sees, and what the others report (`elsewhere`).
@@ -11,17 +11,20 @@
 
 pub(crate) mod alerts;
 mod bars;
+mod call_context;
 pub(crate) mod database;
 pub(crate) mod describe;
 mod differences;
 mod elsewhere;
+mod heartbeats;
 mod history;
 mod losses;
+mod notify;
 mod protection;
 mod replication;
 mod returned;
+mod review;
 mod rewinds;
-
 mod streaming_standbys;
 mod watch;
 
@@ -32,49 +35,44 @@ use pointsman_cluster::RewindRecord;
 use pointsman_sites::DatabaseRoles;
 use pointsman_store_protocol::REWINDS;
 use pointsman_workflow::{Engine, Promotion};
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub use self::alerts::AlertView;
-pub(crate) use self::returned::add_rejoins;
+pub(crate) use self::call_context::add_rejoins;
 pub use crate::events::database::{AlertKind, DatabaseEvent};
 pub use losses::add_stored_losses;
 pub use pointsman_promotion::oversight::{
     Assessment, KnownRoles, Problem, Route, Server, Successor, assess,
 };
-pub use protection::ProtectionView;
-pub use replication::Unprotected;
+pub use protection::{ProtectionView, Unprotected};
 pub(super) use returned::AfterPromotion;
-
-use pointsman_base::Timestamp;
 
 use self::database::Database;
 use self::history::History;
 use self::losses::Losses;
+use self::notify::{NOTIFIED, Notified};
 use self::protection::Protection;
 use super::Setup;
 use crate::storage::map::{StateChange, Stored};
 
-/// Prefix of the state keys of alerts that the channels were notified of; `CLUSTER/KIND` follows.
-const NOTIFIED: &str = "alert/";
-
-/// What the triggers are about to do. An alert waits while the repair is on its way.
+/// What the triggers are about to do. An alert is delayed while a trigger is about to fix its
+/// problem.
 pub(crate) trait PendingMoves {
     /// Whether a trigger of the workflow waits for the end of its hold-down, and has not run for
     /// this outage yet.
     fn holds_down(&self, setup: &Setup, engine: &Engine, workflow: usize) -> bool;
-    /// Whether a trigger takes care of the region's servers.
+    /// Whether a trigger is rejoining the region's servers to the writer, or is about to.
     fn will_rejoin(&self, cluster: &str, region: &str) -> bool;
 }
 
-/// The state of the watch over all databases.
+/// What this site knows about all databases that workflows move.
 #[derive(Debug)]
 pub struct Oversight {
     databases: BTreeMap<String, Database>,
     /// Clusters with a round that has not been assessed.
-    probed: BTreeSet<String>,
+    with_new_round: BTreeSet<String>,
     /// Clusters to which a call has ended since the last conclusion.
-    called: BTreeSet<String>,
+    with_ended_call: BTreeSet<String>,
     /// Counts the rounds that have shown a change of roles or replication.
     role_changes: u64,
     history: History,
@@ -85,18 +83,10 @@ pub struct Oversight {
     rebuilt: Vec<rewinds::Rebuilt>,
     protection: Protection,
     followers: Stored<streaming_standbys::Followers>,
-    /// What this site tells the others.
+    /// The roles that this site reports to the other sites.
     reported: DatabaseRoles,
     /// Clusters with a region that only other sites have reached for some time.
     partly_hidden: BTreeSet<String>,
-}
-
-/// An alert that the channels were notified of, and that has not been resolved there.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct Notified {
-    cluster: String,
-    kind: AlertKind,
-    since: Timestamp,
 }
 
 impl Oversight {
@@ -104,19 +94,24 @@ impl Oversight {
         self.databases.get(cluster)
     }
 
-    /// Starts from the stored state: the one that the sites share, and this site's `own`.
+    /// The names of the databases that are watched.
+    pub fn watched_databases(&self) -> impl Iterator<Item = &str> {
+        self.databases.keys().map(String::as_str)
+    }
+
+    /// Starts from the stored state: the part that the sites share, and this site's local part.
     pub(super) fn new(
         setup: &Setup,
         state: &BTreeMap<String, Value>,
-        own: &BTreeMap<String, Value>,
+        local_state: &BTreeMap<String, Value>,
     ) -> Self {
         let mut oversight = Self {
             databases: Database::all(setup),
-            protection: Protection::read(own),
-            probed: BTreeSet::new(),
-            called: BTreeSet::new(),
+            protection: Protection::read(local_state),
+            with_new_round: BTreeSet::new(),
+            with_ended_call: BTreeSet::new(),
             role_changes: 0,
-            followers: Stored::read(streaming_standbys::KEY, own),
+            followers: Stored::read(streaming_standbys::KEY, local_state),
             reported: DatabaseRoles::default(),
             partly_hidden: BTreeSet::new(),
             history: History::read(state),
@@ -125,6 +120,7 @@ impl Oversight {
             rewinds: Stored::read(REWINDS, state),
             rebuilt: Vec::new(),
         };
+
         oversight.forget_unwatched();
         oversight
     }
@@ -145,14 +141,15 @@ impl Oversight {
         self.rewinds.follow(key, text);
     }
 
+    /// Applies a new configuration. A database whose servers are unchanged keeps its state.
     pub(super) fn reconfigure(&mut self, setup: &Setup) {
-        let mut before = std::mem::take(&mut self.databases);
-        let resumed = Database::all(setup).into_iter().map(|(name, database)| {
-            let database = database.resume(before.remove(&name));
-            (name, database)
-        });
-        self.databases = resumed.collect();
-        self.probed.clear();
+        let mut previous = std::mem::take(&mut self.databases);
+        for (name, database) in Database::all(setup) {
+            let database = database.resume(previous.remove(&name));
+            self.databases.insert(name, database);
+        }
+
+        self.with_new_round.clear();
         self.forget_unwatched();
     }
 
@@ -164,6 +161,7 @@ impl Oversight {
         Arc::make_mut(&mut self.reported).retain(|cluster, _| is_watched(cluster));
     }
 
+    /// The last promotion of a cluster; `None` if there was none, or it is superseded.
     pub(crate) fn last_promotion<'a>(
         &'a self,
         engine: &'a Engine,
@@ -177,7 +175,13 @@ impl Oversight {
         self.role_changes
     }
 
-    fn take_changes(&mut self) -> Vec<StateChange> {
+    fn take_local_changes(&mut self) -> Vec<StateChange> {
+        let mut changes = self.protection.unprotected.take_changes();
+        changes.extend(self.followers.take_changes());
+        changes
+    }
+
+    fn take_shared_changes(&mut self) -> Vec<StateChange> {
         [
             self.history.take_changes(),
             self.losses.take_changes(),

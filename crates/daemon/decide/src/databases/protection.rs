@@ -3,6 +3,7 @@
 //!
 //! Each site judges from its own probes and keeps the time in its own state.
 
+mod judge;
 mod update;
 
 use std::collections::BTreeMap;
@@ -12,14 +13,15 @@ use pointsman_base::{Now, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::replication::{Finding, Unprotected};
+use self::judge::Finding;
+pub use self::judge::Unprotected;
 use crate::storage::map::Stored;
 
 /// Prefix of the state keys that say since when a database is unprotected; the cluster's name
 /// follows.
 const KEY: &str = "unprotected/";
-/// How long a change must last. Servers are probed at slightly different times, so a single round
-/// may show a lag.
+/// How long a change of the protection must last before it counts. Servers are probed at slightly
+/// different times, so a single round may show a lag.
 const CHANGES_AFTER: Duration = Duration::from_secs(3);
 
 /// Whether a database could survive the loss of its writer's region, as shown.
@@ -50,7 +52,7 @@ pub(super) struct Protection {
 struct Tracked {
     finding: Finding,
     /// Since when the rounds have contradicted `finding`.
-    contradicted: Option<Now>,
+    contradicted_since: Option<Now>,
 }
 
 /// A period without protection that has not ended.
@@ -73,51 +75,42 @@ impl Protection {
         self.unprotected.retain(is_watched);
     }
 
-    /// Processes the finding of one round.
-    pub(super) fn update(&mut self, cluster: &str, finding: Finding, now: Now) {
-        let is_protected = finding.reason.is_none();
+    /// Processes the finding of one round. A change between protected and unprotected counts only
+    /// after [`CHANGES_AFTER`], and is then dated back to its beginning.
+    fn update(&mut self, cluster: &str, finding: Finding, now: Now) {
+        let is_protected = finding.is_protected();
+
         let mut since = now;
-        let contradicted = self
-            .tracked
-            .get_mut(cluster)
-            .filter(|it| it.finding.reason.is_none() != is_protected);
-        if let Some(tracked) = contradicted {
-            since = *tracked.contradicted.get_or_insert(now);
+        if let Some(tracked) = self.tracked.get_mut(cluster)
+            && tracked.finding.is_protected() != is_protected
+        {
+            since = *tracked.contradicted_since.get_or_insert(now);
             if now.mono.since(since.mono) < CHANGES_AFTER {
                 return;
             }
         }
 
-        if self.unprotected.get(cluster).is_none() != is_protected {
-            self.unprotected.set(
-                cluster,
-                (!is_protected).then_some(Period { since: since.wall }),
-            );
+        let has_open_period = self.unprotected.get(cluster).is_some();
+        if is_protected && has_open_period {
+            self.unprotected.set(cluster, None);
+        } else if !is_protected && !has_open_period {
+            let period = Period { since: since.wall };
+            self.unprotected.set(cluster, Some(period));
         }
 
-        self.tracked.insert(
-            cluster.to_owned(),
-            Tracked {
-                finding,
-                contradicted: None,
-            },
-        );
+        let tracked = Tracked {
+            finding,
+            contradicted_since: None,
+        };
+        self.tracked.insert(cluster.to_owned(), tracked);
     }
 
-    /// Discards what earlier rounds have found in favour of a database, without waiting for
-    /// [`CHANGES_AFTER`].
+    /// Marks a measured database as unprotected at once, without waiting for [`CHANGES_AFTER`].
     fn end(&mut self, cluster: &str, now: Now) {
         if self.tracked.remove(cluster).is_some() {
-            let description =
-                "the writer has moved, and no standby is known to follow it yet".to_owned();
-            self.update(
-                cluster,
-                Finding {
-                    reason: Some(Unprotected::NotStreaming),
-                    description,
-                },
-                now,
-            );
+            let description = "the writer has moved, and no standby is known to follow it yet";
+            let finding = Finding::unprotected(Unprotected::NotStreaming, description);
+            self.update(cluster, finding, now);
         }
     }
 
@@ -125,7 +118,7 @@ impl Protection {
         let finding = self.tracked.get(cluster).map(|tracked| &tracked.finding);
         ProtectionView {
             cluster: cluster.to_owned(),
-            protected: finding.map(|finding| finding.reason.is_none()),
+            protected: finding.map(Finding::is_protected),
             reason: finding.and_then(|finding| finding.reason),
             since: self.unprotected.get(cluster).map(|period| period.since),
             why: finding

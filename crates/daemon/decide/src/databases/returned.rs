@@ -2,9 +2,7 @@
 //! the new writer.
 
 use pointsman_routing::Setup;
-use pointsman_workflow::{
-    DatabaseOp, Engine, ExecutionId, NodeRole, ObligationId, Plan, Return, triggered_rejoins,
-};
+use pointsman_workflow::{Engine, NodeRole, ObligationId, Plan, Return};
 
 use crate::databases::Oversight;
 
@@ -29,17 +27,16 @@ impl Oversight {
     /// The return that an operator handles by starting this plan; `None` if no trigger with
     /// `returns` has such a plan.
     pub(crate) fn return_of(&self, setup: &Setup, engine: &Engine, plan: &Plan) -> Option<Return> {
-        let cluster = setup
-            .config
-            .clusters
-            .name(setup.return_trigger_of(plan)?.cluster)
-            .to_string();
-        let last = engine
+        let trigger = setup.return_trigger_of(plan)?;
+        let cluster = setup.config.clusters.name(trigger.cluster).to_string();
+
+        let last_promotion = engine
             .last_promotion(&cluster)
             .or(self.history.stored(&cluster));
-        let promotion = last
-            .and_then(|last| last.execution.number())
+        let promotion = last_promotion
+            .and_then(|promotion| promotion.execution.number())
             .unwrap_or_default();
+
         Some(Return {
             cluster,
             region: plan.activate.clone(),
@@ -51,16 +48,12 @@ impl Oversight {
     pub(crate) fn has_writer(&self, cluster: &str, region: &str) -> bool {
         self.databases
             .get(cluster)
-            .map(|database| database.replication())
-            .is_some_and(|round| {
-                round
-                    .only_writer()
-                    .is_some_and(|writer| round.region(writer) == region)
-            })
+            .is_some_and(|database| database.replication().only_writer_region() == Some(region))
     }
 
-    /// What the newest round says about a region; `None` if it has not returned, or the promoted
-    /// region does not have the only writer.
+    /// What the newest round shows about a region; `None` if the region has not returned, or the
+    /// promoted region does not have the only writer. With `even_if_stopped`, a server that refuses
+    /// connections counts as returned.
     pub(crate) fn after_promotion(
         &self,
         engine: &Engine,
@@ -68,72 +61,59 @@ impl Oversight {
         region: &str,
         even_if_stopped: bool,
     ) -> Option<AfterPromotion> {
-        let database = self.databases.get(cluster)?;
-        let last = self
-            .history
-            .last(engine, cluster)
-            .filter(|last| last.region != region)?;
-        let round = database.replication();
-        let waiting = round.waiting_writer();
-        let writer = round
-            .only_writer()
-            .or(waiting)
-            .filter(|writer| round.region(*writer) == last.region)?;
-        let promotion = last.execution.number()?;
+        let replication = self.databases.get(cluster)?.replication();
+        let promotion = self.history.last(engine, cluster)?;
+        let waiting_writer = replication.waiting_writer();
+        let writer = replication.only_writer().or(waiting_writer)?;
+        if promotion.region == region || promotion.region != replication.region(writer) {
+            return None;
+        }
+
         let returned = Return {
             cluster: cluster.to_owned(),
             region: region.to_owned(),
-            promotion,
+            promotion: promotion.execution.number()?,
         };
 
         // Only a standby that is connected directly can confirm commits.
-        let needs_direct = waiting.is_some() && engine.awaits_standbys(cluster);
-        let follows =
-            |at: usize| round.follows(at, writer) && !(needs_direct && round.cascades(at, writer));
-        let detached: Vec<usize> = round.in_region(region).filter(|at| !follows(*at)).collect();
-        if detached.is_empty() {
+        let must_be_direct = waiting_writer.is_some() && engine.awaits_standbys(cluster);
+        let follows_writer = |server: usize| {
+            replication.follows(server, writer)
+                && !(must_be_direct && replication.cascades(server, writer))
+        };
+        let detached_roles: Vec<NodeRole> = replication
+            .in_region(region)
+            .filter(|&server| !follows_writer(server))
+            .map(|server| replication.role(server))
+            .collect();
+        if detached_roles.is_empty() {
             return Some(AfterPromotion::Follows(returned));
         }
 
-        let has = |role| detached.iter().any(|at| round.role(*at) == role);
-
         // A stopped server cannot be fenced. The rejoin starts it as a standby, which meets the
         // obligation.
-        let counts_as_back = |at: &usize| even_if_stopped && round.role(*at) == NodeRole::Refuses;
-        let mut running = round.in_region(region).filter(|at| !counts_as_back(at));
-        let unfenced = running.find_map(|at| engine.fence_owed(cluster, &round.op.nodes[at]));
+        let is_stopped_but_back = |role: NodeRole| even_if_stopped && role == NodeRole::Refuses;
+        let unfenced = replication
+            .in_region(region)
+            .filter(|&server| !is_stopped_but_back(replication.role(server)))
+            .find_map(|server| engine.fence_owed(cluster, &replication.op.nodes[server]));
 
-        // While an obligation is open, a standby is probably the neighbour of a writer that is
-        // still down.
-        let has_returned = has(NodeRole::Fenced)
-            || (has(NodeRole::Standby) && unfenced.is_none())
-            || detached.iter().any(counts_as_back);
-        let writer = last.region.clone();
-        let is_awaited = waiting.is_some();
-        has_returned.then_some(AfterPromotion::Returned {
+        let has_returned = detached_roles.into_iter().any(|role| match role {
+            NodeRole::Fenced => true,
+            // While an obligation is open, a standby is probably the neighbour of a writer that is
+            // still down.
+            NodeRole::Standby => unfenced.is_none(),
+            _ => is_stopped_but_back(role),
+        });
+        if !has_returned {
+            return None;
+        }
+
+        Some(AfterPromotion::Returned {
             returned,
-            writer,
+            writer: promotion.region.clone(),
             unfenced,
-            is_awaited,
+            is_awaited: waiting_writer.is_some(),
         })
-    }
-}
-
-/// Adds to an operation the rejoins that will follow a promotion: by triggers, or as stages of this
-/// execution. Also adds the agents that pause PgBouncer.
-pub(crate) fn add_rejoins(
-    setup: &Setup,
-    engine: &Engine,
-    op: &mut DatabaseOp,
-    execution: Option<&ExecutionId>,
-) {
-    op.poolers = engine.poolers(&setup.config, op, execution);
-    if op.is_plain_postgres() && op.owed.is_none() {
-        op.rejoins = triggered_rejoins(&setup.config, &setup.workflows, op);
-        op.rejoins.extend(
-            execution
-                .into_iter()
-                .flat_map(|id| engine.rejoins_of(id, &op.cluster)),
-        );
     }
 }

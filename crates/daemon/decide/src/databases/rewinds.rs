@@ -1,5 +1,8 @@
 //! Shares the rewinds of databases between the sites, and ends them after a rebuild or by an
 //! operator's order.
+//!
+//! A rewind is a writer's log going backwards, as after a restore. Its standbys then count as
+//! diverged until they are rebuilt, or an operator confirms that they have the writer's data.
 
 use pointsman_base::{Now, no_such};
 use pointsman_order::{Refused, RefusedKind};
@@ -9,7 +12,7 @@ use super::Oversight;
 use crate::situation::log_positions::Positions;
 use crate::storage::Storage;
 
-/// A server that has the data of another one, by their configured addresses.
+/// A server that has become a copy of `source`. Both are named by their configured addresses.
 #[derive(Debug)]
 pub(super) struct Rebuilt {
     cluster: String,
@@ -18,7 +21,8 @@ pub(super) struct Rebuilt {
 }
 
 impl Oversight {
-    /// Follows the shared record. The leader site adds what only it has seen.
+    /// Applies the shared record of rewinds. The leader site adds the rewinds that only it has
+    /// seen.
     pub(crate) fn share_rewinds(
         &mut self,
         positions: &mut Positions,
@@ -36,48 +40,46 @@ impl Oversight {
         }
     }
 
-    pub(super) fn note_rebuilt(&mut self, call: &Call, outcome: &Outcome) {
+    /// Queues the servers that a rejoin has rebuilt for [`Self::settle_rebuilt`].
+    pub(super) fn queue_rebuilt(&mut self, call: &Call, outcome: &Outcome) {
         let (Op::Rejoin(op), Outcome::Applied { outputs, .. }) = (call.op.inner(), outcome) else {
             return;
         };
+        let Some(rebuilds) = outputs.get(REBUILT) else {
+            return;
+        };
 
-        let each = outputs
-            .get(REBUILT)
-            .into_iter()
-            .flat_map(|all| all.split(", "));
-        self.rebuilt
-            .extend(
-                each.filter_map(|one| one.split_once(" from "))
-                    .map(|(server, source)| Rebuilt {
-                        cluster: op.database.cluster.clone(),
-                        server: server.to_owned(),
-                        source: source.to_owned(),
-                    }),
-            );
+        for rebuild in rebuilds.split(", ") {
+            if let Some((server, source)) = rebuild.split_once(" from ") {
+                self.rebuilt.push(Rebuilt {
+                    cluster: op.database.cluster.clone(),
+                    server: server.to_owned(),
+                    source: source.to_owned(),
+                });
+            }
+        }
     }
 
+    /// Records that the queued servers no longer differ from their sources.
     pub(crate) fn settle_rebuilt(
         &mut self,
         positions: &mut Positions,
         storage: &Storage,
         now: Now,
     ) {
-        for Rebuilt {
-            cluster,
-            server,
-            source,
-        } in std::mem::take(&mut self.rebuilt)
-        {
-            self.share_rewinds(positions, storage, &cluster);
-            if let Some((database, rewinds)) = self
-                .databases
-                .get(&cluster)
-                .zip(positions.rewinds_mut(&cluster))
+        for rebuilt in std::mem::take(&mut self.rebuilt) {
+            // Start from the shared record, change it, and then share the result.
+            let cluster = &rebuilt.cluster;
+            self.share_rewinds(positions, storage, cluster);
+
+            if let Some(database) = self.databases.get(cluster)
+                && let Some(rewinds) = positions.rewinds_mut(cluster)
             {
-                rewinds.settle(&database.scope.op.addresses(), &server, &source, now.wall);
+                let servers = database.scope.op.addresses();
+                rewinds.settle(&servers, &rebuilt.server, &rebuilt.source, now.wall);
             }
 
-            self.share_rewinds(positions, storage, &cluster);
+            self.share_rewinds(positions, storage, cluster);
         }
     }
 
@@ -91,34 +93,30 @@ impl Oversight {
         server: &str,
         now: Now,
     ) -> Result<String, Refused> {
-        let missing = |what, name, known: Vec<&str>| {
-            RefusedKind::NotFound.because(no_such(what, name, &known))
+        let Some(database) = self.databases.get(cluster) else {
+            let known: Vec<&str> = self.watched_databases().collect();
+            return Err(RefusedKind::NotFound.because(no_such("database", cluster, &known)));
         };
-        let database = self
-            .databases
-            .get(cluster)
-            .ok_or_else(|| missing("database", cluster, self.watched_databases().collect()))?;
-        let servers = database.scope.op.addresses();
-        let standby = servers.iter().position(|known| known == server);
-        let standby = standby.ok_or_else(|| {
-            missing(
-                "server",
-                server,
-                servers.iter().map(String::as_str).collect(),
-            )
-        })?;
-        let round = database.replication();
-        let writer = round
+
+        let addresses = database.scope.op.addresses();
+        let Some(standby) = addresses.iter().position(|address| address == server) else {
+            let known: Vec<&str> = addresses.iter().map(String::as_str).collect();
+            return Err(RefusedKind::NotFound.because(no_such("server", server, &known)));
+        };
+
+        let replication = database.replication();
+        let followed_writer = replication
             .only_writer()
-            .filter(|writer| round.follows(standby, *writer))
-            .ok_or_else(|| {
-                RefusedKind::Conflict.because(format!(
+            .filter(|&writer| replication.follows(standby, writer));
+        let Some(writer) = followed_writer else {
+            return Err(RefusedKind::Conflict.because(format!(
                 "{server} is not seen to stream from the only writer of `{cluster}`: rebuild it as \
                  a standby first"
-            ))
-            })?;
-        let source = servers[writer].clone();
-        let what = format!("{server} counts as a copy of {source}, the writer of `{cluster}`");
+            )));
+        };
+
+        let source = addresses[writer].clone();
+        let reply = format!("{server} counts as a copy of {source}, the writer of `{cluster}`");
         self.rebuilt.push(Rebuilt {
             cluster: cluster.to_owned(),
             server: server.to_owned(),
@@ -126,11 +124,11 @@ impl Oversight {
         });
         self.settle_rebuilt(positions, storage, now);
 
-        // The reply waits for the next write, which must have the record.
-        self.rewinds
-            .take_changes()
-            .into_iter()
-            .for_each(|(key, value)| storage.remember(&key, value.as_ref()));
-        Ok(what)
+        // The reply is sent after the next write to the store, so that write must have the record.
+        for (key, value) in self.rewinds.take_changes() {
+            storage.remember(&key, value.as_ref());
+        }
+
+        Ok(reply)
     }
 }

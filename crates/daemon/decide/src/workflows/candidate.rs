@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::Now;
-use pointsman_cluster::{DatabaseFacts, NodeView};
-use pointsman_workflow::{DatabaseOp, DatabaseRole, ExecutionId};
+use pointsman_cluster::{DatabaseFacts, NodeView, Round};
+use pointsman_workflow::{DatabaseOp, DatabaseRole, ExecutionId, Plan};
 
 use crate::safety::harmful_orders::Stages;
 use crate::situation::Situation;
@@ -15,111 +15,129 @@ use crate::workflows::planner::Planner;
 impl Situation<'_> {
     /// Makes the best server of the stage's region its [`DatabaseOp::candidate`], as of the newest
     /// round.
+    ///
+    /// The plan fixes the server. If each attempt chose one, two attempts could present their
+    /// fencing tokens to different servers.
     pub(crate) fn choose_candidate(&self, op: &mut DatabaseOp) {
-        let group = self
-            .setup
-            .config
-            .clusters
-            .id(&op.cluster)
-            .and_then(|cluster| self.servers(cluster));
-        let round = group.and_then(|group| self.health_tracker.groups[group].round.as_ref());
-        let Some(round) = round else {
-            return;
-        };
         if op.role != DatabaseRole::Writer || op.patroni.is_some() {
             return;
         }
+        let Some(round) = self.newest_database_round(&op.cluster) else {
+            return;
+        };
 
         // Plan and round list the servers in the order of the configuration.
-        let own: Vec<usize> = (0..op.nodes.len())
-            .filter(|at| op.nodes[*at].region == op.region)
+        let in_region: Vec<usize> = (0..op.nodes.len())
+            .filter(|&server| op.nodes[server].region == op.region)
             .collect();
-        let has_diverged = |at: &usize| {
-            self.positions
-                .has_diverged(&op.cluster, &op.nodes[*at].target.address.to_string())
-        };
-        let trusted: Vec<usize> = own.iter().copied().filter(|at| !has_diverged(at)).collect();
-        if let Some(best) = best(&round.views, &trusted).or_else(|| best(&round.views, &own)) {
-            op.nodes.swap(own[0], best);
+        let mut not_diverged = in_region.clone();
+        not_diverged.retain(|&server| {
+            let address = op.nodes[server].target.address.to_string();
+            !self.positions.has_diverged(&op.cluster, &address)
+        });
+
+        // An operation promotes the first server of its region.
+        let best = best_server(&round.views, &not_diverged)
+            .or_else(|| best_server(&round.views, &in_region));
+        if let Some(best) = best {
+            op.nodes.swap(in_region[0], best);
         }
+    }
+
+    fn newest_database_round(&self, cluster: &str) -> Option<&Round> {
+        let cluster = self.setup.config.clusters.id(cluster)?;
+        let group = self.servers(cluster)?;
+        self.health_tracker.groups[group].round.as_ref()
     }
 }
 
 impl Planner<'_> {
-    /// The regions of a database to which an execution's workflow could not be run instead.
+    /// The other regions of a database to which an execution's workflow could not be run instead.
     pub(crate) fn closed_regions(
         &self,
         execution: &ExecutionId,
         op: &DatabaseOp,
         now: Now,
     ) -> Vec<String> {
-        let own = if op.role == DatabaseRole::Writer && op.nodes.len() > 2 {
-            self.situation.engine.plan(execution)
-        } else {
-            None
-        };
-        let Some(own) = own else { return Vec::new() };
-        let is_open = |region: &str| {
-            self.plan(
-                &own.workflow,
-                Some(region),
-                &own.deactivate,
-                &BTreeMap::new(),
-            )
-            .is_ok_and(|plan| {
-                plan.writer_target() == region
-                    && self
-                        .situation
-                        .against_plan(&Stages::of(&plan), now)
-                        .is_empty()
-            })
+        // With two servers there is no alternative target.
+        if op.role != DatabaseRole::Writer || op.nodes.len() <= 2 {
+            return Vec::new();
+        }
+        let Some(running) = self.situation.engine.plan(execution) else {
+            return Vec::new();
         };
 
-        let others: BTreeSet<&String> = op
-            .nodes
-            .iter()
-            .map(|node| &node.region)
-            .filter(|it| **it != op.region)
-            .collect();
-        others
+        let regions: BTreeSet<&String> = op.nodes.iter().map(|node| &node.region).collect();
+        regions
             .into_iter()
-            .filter(|region| !is_open(region))
+            .filter(|&region| *region != op.region && !self.could_promote(running, region, now))
             .cloned()
             .collect()
     }
+
+    /// Whether the workflow of a running plan could promote another region, without a blocker.
+    fn could_promote(&self, running: &Plan, region: &str, now: Now) -> bool {
+        let source = &running.deactivate;
+        let Ok(plan) = self.plan(&running.workflow, Some(region), source, &BTreeMap::new()) else {
+            return false;
+        };
+
+        plan.writer_target() == region
+            && self
+                .situation
+                .against_plan(&Stages::of(&plan), now)
+                .is_empty()
+    }
 }
 
-/// The best of the servers at the positions `own`; `None` if none of them responds.
-fn best(views: &[NodeView], own: &[usize]) -> Option<usize> {
-    let newest = views
+/// The fields are compared in this order, and the highest rank wins.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct CandidateRank {
+    /// It is a primary on the newest timeline already.
+    is_current_primary: bool,
+    /// A standby is better than a primary that an earlier promotion has left behind.
+    is_standby: bool,
+    allows_failover: bool,
+    replays_at_once: bool,
+    /// How much of the log it has. While a writer responds: 1 if it streams, and otherwise 0.
+    progress: u64,
+    position: Reverse<usize>,
+}
+
+/// The best of the servers at these positions; `None` if none of them responds.
+fn best_server(views: &[NodeView], candidates: &[usize]) -> Option<usize> {
+    let newest_timeline = views
         .iter()
         .filter_map(facts)
         .map(|facts| facts.timeline)
         .max();
-    let has_role = |facts: &DatabaseFacts| !facts.standby && Some(facts.timeline) == newest;
+    let is_current_primary =
+        |facts: &DatabaseFacts| !facts.standby && Some(facts.timeline) == newest_timeline;
+    let writer_responds = views.iter().filter_map(facts).any(is_current_primary);
 
-    // While a writer responds, every standby can catch up, and positions differ only because of
-    // when each was probed.
-    let log_is_final = !views.iter().filter_map(facts).any(has_role);
-    let answering = own
-        .iter()
-        .filter_map(|at| Some((*at, facts(views.get(*at)?)?)));
-    let best = answering.max_by_key(|(at, facts)| {
-        let progress = if log_is_final {
-            facts.received
-        } else {
+    let rank = |&server: &usize| {
+        let facts = facts(views.get(server)?)?;
+
+        // While a writer responds, every standby can catch up, and positions differ only because of
+        // when each was probed.
+        let progress = if writer_responds {
             u64::from(facts.streaming)
+        } else {
+            facts.received
         };
-        (
-            has_role(facts),
-            facts.standby,
-            !facts.no_failover,
-            !facts.replays_late,
+
+        Some(CandidateRank {
+            is_current_primary: is_current_primary(facts),
+            is_standby: facts.standby,
+            allows_failover: !facts.no_failover,
+            replays_at_once: !facts.replays_late,
             progress,
-            Reverse(*at),
-        )
-    });
-    best.map(|(at, _)| at)
+            position: Reverse(server),
+        })
+    };
+
+    let Reverse(server) = candidates.iter().filter_map(rank).max()?.position;
+    Some(server)
 }
 
 #[cfg(test)]
@@ -184,7 +202,7 @@ mod tests {
             ([primary(2), gone(), gone()], None),
         ];
         for (views, promoted) in table {
-            assert_eq!(best(&views, &[1, 2]), promoted, "{views:?}");
+            assert_eq!(best_server(&views, &[1, 2]), promoted, "{views:?}");
         }
     }
 }

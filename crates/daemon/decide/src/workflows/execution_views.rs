@@ -1,62 +1,40 @@
 //! Shows executions together with the current situation.
 
 use pointsman_base::Now;
-use pointsman_workflow::{ExecutionView, Moved, headline};
+use pointsman_workflow::{ExecutionView, Moved, Seen, headline};
 
 use crate::databases::Oversight;
 use crate::situation::Situation;
 use crate::situation::nodes::Nodes;
 
 impl Oversight {
-    /// Adds a headline with the current situation to each execution.
+    /// Adds to each execution a headline with the current situation, a warning about clients that
+    /// it leaves behind, and its counted losses.
     pub(crate) fn add_headlines(
         &self,
         situation: Situation<'_>,
         nodes: &Nodes,
         views: &mut [ExecutionView],
     ) {
-        let moves = views.iter().flat_map(|view| &view.moves);
-        let services = moves.filter_map(|each| match &each.what {
-            Moved::Service(name) => Some(name.as_str()),
-            Moved::Database(_) => None,
-        });
-        let seen = nodes.seen(situation, services);
+        let moved_services = views
+            .iter()
+            .flat_map(|view| &view.moves)
+            .filter_map(|moved| match &moved.what {
+                Moved::Service(name) => Some(name.as_str()),
+                Moved::Database(_) => None,
+            });
+        let seen = nodes.seen(situation, moved_services);
+
         for view in views.iter_mut() {
-            // First, because the headline may end with a command.
-            let regions = if view.state.is_over() {
-                Vec::new()
-            } else {
-                vec![&view.deactivate, &view.activate]
-            };
-            let mut sentences: Vec<String> = regions
-                .into_iter()
-                .filter_map(|it| {
-                    situation
-                        .for_triggers_of(&view.workflow)
-                        .agreement()
-                        .disagreement(it)
-                })
-                .collect();
-            let asks_to_move = !view.decisions.is_empty() && !view.moves.is_empty();
-            sentences.extend(
-                asks_to_move
-                    .then(|| situation.disconnected_sites())
-                    .flatten()
-                    .map(|it| format!("The {it}")),
-            );
-            sentences.extend(Some(headline(view, &seen)).filter(|line| !line.is_empty()));
-            view.headline = sentences.join(". ");
-            let alone = situation
-                .engine
-                .plan(&view.id)
-                .filter(|it| it.ties.once.is_none() && !view.cause.is_automatic());
-            view.strands = alone
-                .and_then(|plan| situation.warn_of_stranding(plan, situation.traffic.stepped()?));
+            view.headline = full_headline(situation, view, &seen);
+            view.strands = stranding_warning(situation, view);
         }
 
         self.show_losses(views);
     }
 
+    /// The wanted executions: the newest `settled_max` of those that have ended, the oldest first,
+    /// and then all open ones.
     pub(crate) fn executions(
         &self,
         situation: Situation<'_>,
@@ -69,26 +47,23 @@ impl Oversight {
             .engine
             .settled()
             .rev()
-            .filter(|it| wanted(it))
+            .filter(|view| wanted(view))
             .take(settled_max)
             .cloned()
             .collect();
         views.reverse();
-        let owner = situation.sites.and_then(|sites| sites.leader());
-        views.extend(
-            situation
-                .engine
-                .executions(now)
-                .filter(wanted)
-                .map(|view| ExecutionView {
-                    owner: owner.clone(),
-                    ..view
-                }),
-        );
+
+        let leader = situation.sites.and_then(|sites| sites.leader());
+        for mut view in situation.engine.executions(now).filter(wanted) {
+            view.owner.clone_from(&leader);
+            views.push(view);
+        }
+
         self.add_headlines(situation, nodes, &mut views);
         views
     }
 
+    /// One execution by its name, whether it is open or has ended.
     pub(crate) fn execution(
         &self,
         situation: Situation<'_>,
@@ -100,7 +75,44 @@ impl Oversight {
         if !view.state.is_over() {
             view.owner = situation.sites.and_then(|sites| sites.leader());
         }
+
         self.add_headlines(situation, nodes, std::slice::from_mut(&mut view));
         Some(view)
     }
+}
+
+/// The execution's own headline, preceded by what the sites disagree on and which of them are
+/// disconnected.
+fn full_headline(situation: Situation<'_>, view: &ExecutionView, seen: &Seen) -> String {
+    let mut sentences = Vec::new();
+    if !view.state.is_over() {
+        let scoped = situation.for_triggers_of(&view.workflow);
+        for region in [&view.deactivate, &view.activate] {
+            sentences.extend(scoped.agreement().disagreement(region));
+        }
+    }
+
+    let asks_to_move = !view.decisions.is_empty() && !view.moves.is_empty();
+    if asks_to_move && let Some(disconnected) = situation.disconnected_sites() {
+        sentences.push(format!("The {disconnected}"));
+    }
+
+    // This comes last, because it may end with a command.
+    let line = headline(view, seen);
+    if !line.is_empty() {
+        sentences.push(line);
+    }
+
+    sentences.join(". ")
+}
+
+/// A warning if an operator has started this execution on its own, and it takes a shared database
+/// away from other services.
+fn stranding_warning(situation: Situation<'_>, view: &ExecutionView) -> Option<String> {
+    let plan = situation.engine.plan(&view.id)?;
+    if plan.ties.once.is_some() || view.cause.is_automatic() {
+        return None;
+    }
+
+    situation.warn_of_stranding(plan, situation.traffic.stepped()?)
 }

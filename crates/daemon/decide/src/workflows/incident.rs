@@ -1,5 +1,6 @@
-//! Records in a plan what its report will need.
+//! Records in a plan the facts that the report about its execution will need.
 
+use pointsman_base::{RegionId, ServiceId, Timestamp};
 use pointsman_workflow::{DatabaseRole, Incident, Plan};
 
 use crate::situation::Situation;
@@ -7,63 +8,96 @@ use crate::situation::Situation;
 /// Twice the time for which standbys wait for a silent writer by default.
 const SILENCE_MAX_SECONDS: i64 = 120;
 
+/// When the source region of a move failed.
+#[derive(Clone, Copy)]
+struct SourceFailure {
+    /// The first sign of the failure at any site.
+    first_seen: Timestamp,
+    /// When the sites agreed on the failure.
+    agreed: Timestamp,
+}
+
 impl Situation<'_> {
+    /// Sets [`Plan::incident`]: when the source failed, and the TTLs and objectives of what moves.
     pub(crate) fn add_incident(&self, plan: &mut Plan) {
         let config = &self.setup.config;
-        let source = if plan.only_rejoins() {
-            None
-        } else {
-            config.regions.id(&plan.deactivate)
-        };
-        let known = source
-            .and_then(|id| self.for_triggers_of(&plan.workflow).agreed(id).known())
-            .filter(|it| it.health.is_bad())
-            .map(|it| it.since);
-        let broke = source.zip(known).map(|(region, known)| {
-            let seen = self
-                .sites
-                .and_then(|sites| sites.failing_since(config, region))
-                .map_or(known, |at| at.min(known));
-
-            // A silent writer makes its region fail only after a while. A longer silence was this
-            // site's own.
-            let writers = plan
-                .clusters()
-                .filter_map(|name| self.nodes.of(name)?.nobody_since);
-            writers
-                .filter(|at| seen.duration_since(*at).as_secs() <= SILENCE_MAX_SECONDS)
-                .fold(seen, Ord::min)
-        });
         let services = || plan.dialled().filter_map(|name| config.services.id(name));
-        let ttl = |id| {
-            if plan.stages.iter().any(|stage| stage.awaits_ttls) {
-                u32::try_from(config.services[id].ttl.before_move.as_secs()).ok()
-            } else {
-                Some(self.traffic.choice(id)?.ttl)
-            }
+
+        let failure = self.source_failure(plan);
+        let longest_ttl = services().map(|id| config.services[id].ttl.max).max();
+        let cached_until = match (failure, longest_ttl) {
+            (Some(failure), Some(ttl)) => failure.first_seen.checked_add(ttl).ok(),
+            _ => None,
         };
 
-        let longest = services().map(|id| config.services[id].ttl.max).max();
-        let promotions = plan
-            .stages
-            .iter()
-            .filter_map(|stage| Some((stage, stage.op.database()?)));
+        let mut rpo = Vec::new();
+        for stage in &plan.stages {
+            if let Some(op) = stage.op.database()
+                && op.role == DatabaseRole::Writer
+            {
+                rpo.push((stage.name.clone(), op.cluster.clone(), op.maximum_lag));
+            }
+        }
+
         let incident = Incident {
-            broke,
-            known,
-            is_routine: plan.incident.as_ref().is_some_and(|it| it.is_routine),
-            ttl: services().filter_map(ttl).max(),
-            cached_until: broke
-                .zip(longest)
-                .and_then(|(at, ttl)| at.checked_add(ttl).ok()),
+            broke: failure.map(|failure| failure.first_seen),
+            known: failure.map(|failure| failure.agreed),
+            is_routine: plan
+                .incident
+                .as_ref()
+                .is_some_and(|incident| incident.is_routine),
+            ttl: services().filter_map(|id| self.ttl_at_move(plan, id)).max(),
+            cached_until,
             rto: services()
                 .filter_map(|id| config.services[id].objectives.rto)
                 .min(),
-            rpo: promotions
-                .filter(|(_, op)| op.role == DatabaseRole::Writer)
-                .map(|(stage, op)| (stage.name.clone(), op.cluster.clone(), op.maximum_lag))
-                .collect(),
+            rpo,
         };
         plan.incident = Some(Box::new(incident));
+    }
+
+    /// `None` if the source region has not failed, or the plan moves nothing out of it.
+    fn source_failure(&self, plan: &Plan) -> Option<SourceFailure> {
+        if plan.only_rejoins() {
+            return None;
+        }
+
+        let source = self.setup.config.regions.id(&plan.deactivate)?;
+        let known = self
+            .for_triggers_of(&plan.workflow)
+            .agreed(source)
+            .known()?;
+        if !known.health.is_bad() {
+            return None;
+        }
+
+        Some(SourceFailure {
+            first_seen: self.first_sign_of_failure(plan, source, known.since),
+            agreed: known.since,
+        })
+    }
+
+    fn first_sign_of_failure(&self, plan: &Plan, source: RegionId, agreed: Timestamp) -> Timestamp {
+        let region_failed = self
+            .sites
+            .and_then(|sites| sites.failing_since(&self.setup.config, source))
+            .map_or(agreed, |since| since.min(agreed));
+
+        // A silent writer makes its region fail only after a while, so the outage began with the
+        // silence. A much longer silence was caused by this site's own network.
+        plan.clusters()
+            .filter_map(|cluster| self.nodes.of(cluster)?.nobody_since)
+            .filter(|&since| region_failed.duration_since(since).as_secs() <= SILENCE_MAX_SECONDS)
+            .fold(region_failed, Ord::min)
+    }
+
+    /// The TTL that a service's answers will have when a plan moves it, in seconds.
+    fn ttl_at_move(&self, plan: &Plan, service: ServiceId) -> Option<u32> {
+        if plan.stages.iter().any(|stage| stage.awaits_ttls) {
+            let lowered = self.setup.config.services[service].ttl.before_move;
+            u32::try_from(lowered.as_secs()).ok()
+        } else {
+            Some(self.traffic.choice(service)?.ttl)
+        }
     }
 }

@@ -4,20 +4,21 @@
 //! Health moves neither writers nor their clients. Before a region is taken out of service,
 //! workflows must move them.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{ClusterId, Now, RegionId, ServiceId};
 use pointsman_config::SwitchedBy;
 use pointsman_order::{EvenIf, OrderGuard, OrderKind, command};
-use pointsman_workflow::Plan;
 use pointsman_workflow::{RequestedDirection, Workflow};
 use serde::{Deserialize, Serialize};
 
+use super::planner::run_order;
 use crate::safety::refusal::BlockerKind;
 use crate::safety::workflow_start::Initiator;
 use crate::situation::Situation;
 
-/// Things that stay in a region, and the order that moves them out.
+/// Services and writers that stay in a region, and the order that moves them out.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct WayOut {
     /// Names of services with clients there, and of clusters with their writer there.
@@ -29,6 +30,23 @@ pub struct WayOut {
     pub why: String,
 }
 
+impl WayOut {
+    fn new(names: Vec<String>, order: Result<OrderKind, String>) -> Self {
+        match order {
+            Ok(order) => Self {
+                what: names,
+                order: Some(order),
+                why: String::new(),
+            },
+            Err(why) => Self {
+                what: names,
+                order: None,
+                why,
+            },
+        }
+    }
+}
+
 /// The services and writers that are still in a region.
 #[derive(Clone, Default)]
 pub(crate) struct Staying {
@@ -37,14 +55,29 @@ pub(crate) struct Staying {
 }
 
 impl Staying {
-    /// Removes what a workflow moves, and returns it; `None` if it moves nothing of this.
-    fn take(&mut self, workflow: &Workflow) -> Option<Self> {
+    /// Removes and returns the part that a workflow moves; `None` if that part is empty.
+    fn take_moved_by(&mut self, workflow: &Workflow) -> Option<Self> {
         let mut services = workflow.services();
         let mut clusters = workflow.clusters();
         services.retain(|id| self.services.remove(id));
         clusters.retain(|id| self.clusters.remove(id));
-        (!services.is_empty() || !clusters.is_empty()).then_some(Self { services, clusters })
+
+        if services.is_empty() && clusters.is_empty() {
+            return None;
+        }
+        Some(Self { services, clusters })
     }
+
+    fn put_back(&mut self, part: Self) {
+        self.services.extend(part.services);
+        self.clusters.extend(part.clusters);
+    }
+}
+
+/// A run of a workflow that the guards would accept.
+struct AcceptableRun {
+    order: OrderKind,
+    target: RegionId,
 }
 
 impl Situation<'_> {
@@ -56,215 +89,204 @@ impl Situation<'_> {
     /// The orders that move what a drain leaves in a region, or why none can.
     pub fn ways_out(&self, region: &str, now: Now) -> Result<Vec<WayOut>, String> {
         let region = self.region(region)?;
-        Ok(self.ways_for(self.staying(region), region, None, now))
+        Ok(self.plan_moves_out(self.staying(region), region, None, now))
     }
 
-    /// The orders that move these things out of a region. `home`: the region that they return to.
-    pub(crate) fn ways_for(
+    /// The orders that move these services and writers out of a region: workflows where possible,
+    /// and dials for the remaining services. `home`: the region that they return to.
+    pub(crate) fn plan_moves_out(
         &self,
         mut staying: Staying,
         region: RegionId,
         home: Option<RegionId>,
         now: Now,
     ) -> Vec<WayOut> {
-        // The services of a shared database must all go where it goes.
-        let mut targets: BTreeMap<ClusterId, RegionId> = BTreeMap::new();
-        let mut ways = Vec::new();
-        let mut stuck = Vec::new();
+        let mut moves = Vec::new();
+        let mut blocked_workflows = Vec::new();
+        let mut database_targets = BTreeMap::new();
 
-        // First the workflows that are meant for this way home, then those that a loss of the
-        // region would start.
-        let uses = self
-            .setup
-            .workflows
-            .iter()
-            .zip(&self.setup.config.workflows);
-        let mut workflows: Vec<_> = uses.collect();
-        workflows.sort_by_key(|(_, use_)| {
-            (
-                home.is_none() || use_.activate != home,
-                !use_
-                    .when
-                    .iter()
-                    .any(|trigger| trigger.region == region && trigger.leaves()),
-            )
-        });
-        for (workflow, _) in workflows {
-            let Some(moved) = staying.take(workflow) else {
+        for workflow in self.workflows_by_preference(region, home) {
+            let Some(moved) = staying.take_moved_by(workflow) else {
                 continue;
             };
 
-            let shared = || {
-                self.setup
-                    .fleet
-                    .get(&workflow.name)
-                    .into_iter()
-                    .flat_map(|it| it.shared.iter().copied())
+            // The services of a shared database must all go to the same region: where an earlier
+            // order of this list sends the database, or where its writer is already.
+            let member = self.setup.fleet.get(&workflow.name);
+            let shared_databases = || member.into_iter().flat_map(|member| &member.shared);
+            let shared_target = shared_databases().find_map(|&cluster| {
+                let writer_elsewhere = self.writer_of(cluster).filter(|&writer| writer != region);
+                database_targets.get(&cluster).copied().or(writer_elsewhere)
+            });
+            let requested = RequestedDirection {
+                deactivate: Some(region),
+                activate: home.or(shared_target),
             };
 
-            let target = shared().find_map(|id| {
-                targets
-                    .get(&id)
-                    .copied()
-                    .or(self.writer_of(id).filter(|it| *it != region))
-            });
-            match self.way_to(
-                workflow,
-                RequestedDirection {
-                    deactivate: Some(region),
-                    activate: home.or(target),
-                },
-                home.is_some(),
-                now,
-            ) {
-                Ok((order, to)) => {
-                    targets.extend(shared().map(|id| (id, to)));
-                    let what = self.names_of(&moved);
-                    ways.push(WayOut {
-                        what,
-                        order: Some(order),
-                        why: String::new(),
-                    });
+            match self.acceptable_run(workflow, requested, home.is_some(), now) {
+                Ok(run) => {
+                    for &cluster in shared_databases() {
+                        database_targets.insert(cluster, run.target);
+                    }
+                    moves.push(WayOut::new(self.names_of(&moved), Ok(run.order)));
                 }
-                // Another workflow may be able to move it.
                 Err(why) => {
-                    staying.services.extend(&moved.services);
-                    staying.clusters.extend(&moved.clusters);
-                    stuck.push((workflow, why));
+                    // Another workflow may be able to move the same services and writers.
+                    staying.put_back(moved);
+                    blocked_workflows.push((workflow, why));
                 }
             }
         }
 
-        for (workflow, why) in stuck {
-            let Some(left) = staying.take(workflow) else {
-                continue;
-            };
-            ways.push(WayOut {
-                what: self.names_of(&left),
-                order: None,
-                why,
-            });
+        for (workflow, why) in blocked_workflows {
+            if let Some(unmoved) = staying.take_moved_by(workflow) {
+                moves.push(WayOut::new(self.names_of(&unmoved), Err(why)));
+            }
         }
 
         for service in staying.services {
-            let what = vec![self.setup.config.services.name(service).to_string()];
-            ways.push(match self.way_by_dial(service, region, now) {
-                Ok(order) => WayOut {
-                    what,
-                    order: Some(order),
-                    why: String::new(),
-                },
-                Err(why) => WayOut {
-                    what,
-                    order: None,
-                    why,
-                },
-            });
+            let name = self.setup.config.services.name(service).to_string();
+            moves.push(WayOut::new(
+                vec![name],
+                self.way_by_dial(service, region, now),
+            ));
         }
 
-        ways
+        moves
+    }
+
+    /// All workflows: first those whose configured target is `home`, then those that a loss of the
+    /// region would start, and then the others.
+    fn workflows_by_preference(
+        &self,
+        region: RegionId,
+        home: Option<RegionId>,
+    ) -> impl Iterator<Item = &Workflow> {
+        let all_settings = &self.setup.config.workflows;
+        let mut workflows: Vec<_> = self.setup.workflows.iter().zip(all_settings).collect();
+
+        workflows.sort_by_key(|(_, settings)| {
+            let leads_home = home.is_some() && settings.activate == home;
+            let leaves_region = settings
+                .when
+                .iter()
+                .any(|trigger| trigger.region == region && trigger.leaves());
+            Reverse((leads_home, leaves_region))
+        });
+        workflows.into_iter().map(|(workflow, _)| workflow)
     }
 
     /// The message for an operator who drains a region: what stays there, and how to move it.
     pub(crate) fn describe_ways_out(&self, region: &str, reason: &str, now: Now) -> String {
-        let ways = self.ways_out(region, now).unwrap_or_default();
-        let description = ways.into_iter().map(|WayOut { what, order, why }| {
-            let what = what.join(" and ");
-            let order = order.map(|order| command(&order, reason, now.wall));
-            match order {
-                Some(order) => format!("\nstill there until you move it: {what}\n  {order}"),
-                None => format!("\nstill there, and cannot be moved now: {what}: {why}"),
-            }
-        });
-        description.collect()
+        let mut message = String::new();
+        for WayOut { what, order, why } in self.ways_out(region, now).unwrap_or_default() {
+            let names = what.join(" and ");
+            message += &match order {
+                Some(order) => {
+                    let order = command(&order, reason, now.wall);
+                    format!("\nstill there until you move it: {names}\n  {order}")
+                }
+                None => format!("\nstill there, and cannot be moved now: {names}: {why}"),
+            };
+        }
+
+        message
     }
 
-    /// Services that only a dial moves and that have clients in a region, and writers there that
-    /// workflows move.
+    /// What a drain leaves in a region: the services with `switched_by: workflow` that have clients
+    /// there, and the writers there that workflows move.
     pub(crate) fn staying(&self, region: RegionId) -> Staying {
         let config = &self.setup.config;
-        let services = config.services.iter().filter(|(id, service)| {
-            service.switched_by == SwitchedBy::Workflow
-                && self.traffic.is_dialled_to(config, *id, region)
-        });
-        let clusters = self.setup.workflows.iter().flat_map(Workflow::clusters);
-        let writes = |cluster: &ClusterId| self.writer_of(*cluster) == Some(region);
-        Staying {
-            services: services.map(|(id, _)| id).collect(),
-            clusters: clusters.filter(writes).collect(),
-        }
+        let services = config
+            .services
+            .iter()
+            .filter(|(_, service)| service.switched_by == SwitchedBy::Workflow)
+            .map(|(id, _)| id)
+            .filter(|&id| self.traffic.is_dialled_to(config, id, region))
+            .collect();
+        let clusters = self
+            .setup
+            .workflows
+            .iter()
+            .flat_map(Workflow::clusters)
+            .filter(|&cluster| self.writer_of(cluster) == Some(region))
+            .collect();
+
+        Staying { services, clusters }
     }
 
     fn names_of(&self, staying: &Staying) -> Vec<String> {
         let config = &self.setup.config;
-        let services = staying
-            .services
-            .iter()
-            .map(|id| config.services.name(*id).to_string());
-        let clusters = staying.clusters.iter();
-        services
-            .chain(clusters.map(|id| format!("the writer of {}", config.clusters.name(*id))))
-            .collect()
+        let mut names = Vec::new();
+        for &service in &staying.services {
+            names.push(config.services.name(service).to_string());
+        }
+        for &cluster in &staying.clusters {
+            names.push(format!("the writer of {}", config.clusters.name(cluster)));
+        }
+
+        names
     }
 
-    /// A run of a workflow that moves things out of a region, or why the guards would refuse it.
+    /// The order that runs a workflow out of a region, or why the guards would refuse it.
     pub fn way_by(
         &self,
         workflow: &Workflow,
         region: RegionId,
         now: Now,
     ) -> Result<OrderKind, String> {
-        self.way_to(
-            workflow,
-            RequestedDirection {
-                deactivate: Some(region),
-                activate: None,
-            },
-            false,
-            now,
-        )
-        .map(|(order, _)| order)
+        let requested = RequestedDirection {
+            deactivate: Some(region),
+            activate: None,
+        };
+        let run = self.acceptable_run(workflow, requested, false, now)?;
+        Ok(run.order)
     }
 
-    /// Also returns the target. `releases`: the target's drain ends before the run.
-    fn way_to(
+    /// A run of a workflow in a direction, or why the guards would refuse it. `releases_target`:
+    /// the target's drain ends before the run.
+    fn acceptable_run(
         &self,
         workflow: &Workflow,
         requested: RequestedDirection,
-        releases: bool,
+        releases_target: bool,
         now: Now,
-    ) -> Result<(OrderKind, RegionId), String> {
-        let config = &self.setup.config;
+    ) -> Result<AcceptableRun, String> {
         let direction = self.direction(workflow, requested, &|_| true)?;
+        let target = direction.activate;
         let plan = workflow
-            .plan(config, direction)
+            .plan(&self.setup.config, direction)
             .map_err(|why| why.to_string())?;
 
-        // The order is for later, so an execution that is in the way now or a closed gate is no
-        // reason to omit it.
-        let against = self
-            .against_start(&plan, Initiator::Inquiry, now)
-            .into_iter();
-        let against = against
-            .filter(|against| !matches!(against.kind, BlockerKind::Closed | BlockerKind::Busy));
-        let will_be_fit = releases
-            && self.traffic.override_of(direction.activate).is_some()
+        let target_will_be_fit = releases_target
+            && self.traffic.override_of(target).is_some()
             && self
                 .for_targets_of(&workflow.name)
                 .agreement()
-                .health(direction.activate)
+                .health(target)
                 .serves();
-        let against =
-            against.filter(|it| !will_be_fit || it.kind != BlockerKind::Guard(OrderGuard::Unfit));
-        let against: Vec<_> = against.map(|against| against.why).collect();
-        if against.is_empty() {
-            Ok((run_of(plan), direction.activate))
-        } else {
-            Err(against.join("; "))
+
+        let mut reasons = Vec::new();
+        for blocker in self.against_start(&plan, Initiator::Inquiry, now) {
+            match blocker.kind {
+                // The order is for later, so an open execution or a closed gate is no reason to
+                // omit it.
+                BlockerKind::Closed | BlockerKind::Busy => {}
+                BlockerKind::Guard(OrderGuard::Unfit) if target_will_be_fit => {}
+                _ => reasons.push(blocker.why),
+            }
         }
+        if !reasons.is_empty() {
+            return Err(reasons.join("; "));
+        }
+
+        Ok(AcceptableRun {
+            order: run_order(plan),
+            target,
+        })
     }
 
-    /// A run of a workflow out of a region, if nothing but a guard would refuse it now.
+    /// The order that runs a workflow out of a region, if flags can override all its blockers.
     pub fn possible_run(
         &self,
         workflow: &Workflow,
@@ -276,19 +298,22 @@ impl Situation<'_> {
             deactivate: Some(region),
             activate: None,
         };
+
+        // If no target is fit, the workflow's first choice is used.
         let direction = self
             .direction(workflow, requested, &|_| true)
             .or_else(|_| workflow.direction(config, requested, &|_| true))
             .ok()?;
         let plan = workflow.plan(config, direction).ok()?;
-        let is_possible = self
+
+        let can_be_overridden = self
             .against_start(&plan, Initiator::Inquiry, now)
             .iter()
-            .all(|it| matches!(it.kind, BlockerKind::Guard(_)));
-        is_possible.then(|| run_of(plan))
+            .all(|blocker| matches!(blocker.kind, BlockerKind::Guard(_)));
+        can_be_overridden.then(|| run_order(plan))
     }
 
-    /// A dial that moves a service out of a region: to where its other clients are, else to the
+    /// A dial that moves a service out of a region: to where its other clients are, or else to the
     /// first region of its policy that no guard objects to.
     pub fn way_by_dial(
         &self,
@@ -298,49 +323,38 @@ impl Situation<'_> {
     ) -> Result<OrderKind, String> {
         let config = &self.setup.config;
         let name = |region: RegionId| config.regions.name(region).to_string();
-        let dialled = self
+
+        let mut remaining_shares = self
             .traffic
             .dial(service)
             .map(|dial| dial.shares.clone())
             .unwrap_or_default();
-        let others: BTreeMap<String, u32> = dialled
-            .into_iter()
-            .filter(|(other, share)| *share > 0 && *other != name(region))
-            .collect();
-        let regions = config.services[service]
-            .regions
-            .iter()
-            .filter(|other| **other != region);
-        let each = regions.map(|other| BTreeMap::from([(name(*other), 100)]));
+        remaining_shares.retain(|other, share| *share > 0 && *other != name(region));
+
+        let mut candidates = Vec::new();
+        if !remaining_shares.is_empty() {
+            candidates.push(remaining_shares);
+        }
+        for &other in &config.services[service].regions {
+            if other != region {
+                candidates.push(BTreeMap::from([(name(other), 100)]));
+            }
+        }
+
         let mut why = "no other region serves it".to_owned();
-        for shares in Some(others)
-            .filter(|others| !others.is_empty())
-            .into_iter()
-            .chain(each)
-        {
-            let service = config.services.name(service).to_string();
+        for shares in candidates {
             let dial = OrderKind::Dial {
-                service,
+                service: config.services.name(service).to_string(),
                 shares,
                 expires: None,
                 even_if: EvenIf::default(),
             };
             match self.against(&dial, now).into_iter().next() {
                 None => return Ok(dial),
-                Some(against) => why = against.why,
+                Some(blocker) => why = blocker.why,
             }
         }
 
         Err(why)
-    }
-}
-
-fn run_of(plan: Plan) -> OrderKind {
-    OrderKind::Run {
-        workflow: plan.workflow,
-        activate: Some(plan.activate),
-        deactivate: plan.deactivate,
-        parameters: Default::default(),
-        even_if: EvenIf::default(),
     }
 }

@@ -1,13 +1,13 @@
 //! Sends clients to a writer that Patroni has moved to another region on its own.
 //!
-//! Patroni may be faster than a trigger: with a new writer elsewhere, the region that lost the old
-//! one counts as degraded, and nothing would start. So the workflow that would leave that region
-//! runs, towards the writer.
+//! Patroni may be faster than a trigger. Once there is a new writer elsewhere, the region that lost
+//! the old one counts only as degraded, and no trigger would start. So the daemon runs the workflow
+//! that leaves that region, with the writer's region as its target.
 
 use std::time::Duration;
 
-use pointsman_base::{ClusterId, Timestamp};
-use pointsman_config::{ClusterKind, Trigger};
+use pointsman_base::{ClusterId, RegionId, Timestamp};
+use pointsman_config::{ClusterKind, Config, Trigger};
 use pointsman_order::{EvenIf, Order, OrderKind};
 use pointsman_workflow::Workflow;
 
@@ -16,89 +16,82 @@ use crate::events::text::moment;
 use crate::situation::Situation;
 
 /// How often a start that was refused is tried again.
-const AGAIN_EVERY: Duration = Duration::from_secs(10);
+const RETRY_EVERY: Duration = Duration::from_secs(10);
 
 impl Situation<'_> {
-    /// The orders that became due between two moments, each with the name of its workflow.
+    /// The orders that send clients to a moved writer and became due between two moments, each with
+    /// the name of its workflow.
     pub(crate) fn writers_to_follow(
         &self,
         after: Timestamp,
         now: Timestamp,
     ) -> Vec<(String, Order)> {
         let config = &self.setup.config;
-        let spans_regions = |cluster: &ClusterId| match &config.clusters[*cluster].kind {
-            ClusterKind::Postgres(own) => own
-                .patroni
-                .as_ref()
-                .is_some_and(|patroni| patroni.spans_regions),
-            _ => false,
-        };
-
-        if !config.clusters.ids().any(|cluster| spans_regions(&cluster)) {
+        if !config
+            .clusters
+            .ids()
+            .any(|id| has_spanning_patroni(config, id))
+        {
             return Vec::new();
         }
 
-        let uses = self.setup.workflows.iter().zip(&config.workflows);
-        let due = uses.filter_map(|(workflow, use_)| {
-            // With more clusters the workflow would move writers that nothing has happened to.
+        let mut due = Vec::new();
+        for (workflow, settings) in self.setup.workflows.iter().zip(&config.workflows) {
+            // A workflow with more clusters would also move writers that are not affected.
             let [cluster] = Vec::from_iter(workflow.clusters())[..] else {
-                return None;
+                continue;
             };
+            if !has_spanning_patroni(config, cluster) {
+                continue;
+            }
 
-            let mut triggers = use_
+            let order = settings
                 .when
                 .iter()
-                .filter(|trigger| trigger.leaves() && spans_regions(&cluster));
-            let order = triggers
-                .find_map(|trigger| self.follow(workflow, cluster, trigger, (after, now)))?;
-            Some((workflow.name.clone(), order))
-        });
-        due.collect()
+                .filter(|trigger| trigger.leaves())
+                .find_map(|trigger| self.order_to_follow(workflow, cluster, trigger, after, now));
+            if let Some(order) = order {
+                due.push((workflow.name.clone(), order));
+            }
+        }
+
+        due
     }
 
     /// The order that sends a workflow's clients from the region of a trigger to the writer, if
     /// that is due.
-    fn follow(
+    fn order_to_follow(
         &self,
         workflow: &Workflow,
         cluster: ClusterId,
         trigger: &Trigger,
-        (after, now): (Timestamp, Timestamp),
+        after: Timestamp,
+        now: Timestamp,
     ) -> Option<Order> {
         let config = &self.setup.config;
         let from = config.regions.name(trigger.region);
         let to = config.regions.name(self.writer_of(cluster)?);
-        let moved = self.writer_moved(cluster)?;
-        if from == to {
+        let moved_at = self.writer_moved(cluster)?;
+        if from == to || !self.has_clients_behind_writer(workflow, trigger.region, to, moved_at) {
             return None;
         }
 
-        // A later dial away from the writer is deliberate, and is respected.
-        let stranded = workflow.services().into_iter().any(|service| {
-            self.traffic.is_dialled_to(config, service, trigger.region)
-                && self
-                    .traffic
-                    .departures(service)
-                    .left(to)
-                    .is_none_or(|left| left < moved)
-        });
-        if !stranded
-            || !is_due(moved + trigger.hold, AGAIN_EVERY, after, now)
+        if !is_due(moved_at + trigger.hold, RETRY_EVERY, after, now)
             || self.engine.runs(&workflow.name)
         {
             return None;
         }
 
-        // An execution that has failed or was cancelled since is not repeated.
-        if self
+        // An execution that has failed or was cancelled since the move is not repeated.
+        let has_run_since = self
             .engine
             .settled()
-            .any(|view| view.workflow == workflow.name && view.ended > Some(moved))
-        {
+            .any(|view| view.workflow == workflow.name && view.ended > Some(moved_at));
+        if has_run_since {
             return None;
         }
 
-        let what = OrderKind::Run {
+        let run = OrderKind::Run {
             workflow: workflow.name.clone(),
             activate: Some(to.to_string()),
             deactivate: from.to_string(),
@@ -108,12 +101,45 @@ impl Situation<'_> {
         let reason = format!(
             "the writer of {} has moved to {to} at {}",
             config.clusters.name(cluster),
-            moment(moved)
+            moment(moved_at)
         );
         Some(Order {
             owner: PATRONI.to_owned(),
             reason,
-            what,
+            what: run,
         })
     }
+
+    /// Whether a service of a workflow still has clients in the region `from`. A dial away from the
+    /// writer's region after `moved_at` is deliberate, so such a service does not count.
+    fn has_clients_behind_writer(
+        &self,
+        workflow: &Workflow,
+        from: RegionId,
+        writer_region: &str,
+        moved_at: Timestamp,
+    ) -> bool {
+        workflow.services().into_iter().any(|service| {
+            if !self
+                .traffic
+                .is_dialled_to(&self.setup.config, service, from)
+            {
+                return false;
+            }
+
+            let left_writer_at = self.traffic.departures(service).left(writer_region);
+            left_writer_at.is_none_or(|left_at| left_at < moved_at)
+        })
+    }
+}
+
+/// Whether one Patroni cluster spans the regions of a database.
+fn has_spanning_patroni(config: &Config, cluster: ClusterId) -> bool {
+    let ClusterKind::Postgres(postgres) = &config.clusters[cluster].kind else {
+        return false;
+    };
+    postgres
+        .patroni
+        .as_ref()
+        .is_some_and(|patroni| patroni.spans_regions)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::{Health, Now, no_such};
-use pointsman_order::{Order, OrderKind, Refused, RefusedKind};
+use pointsman_order::{EvenIf, Order, OrderKind, Refused, RefusedKind};
 use pointsman_policy::OverrideKind;
 use pointsman_workflow::{Op, Plan, RequestedDirection};
 
@@ -21,15 +21,16 @@ pub struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// Applies the guard against overload, which a leader of an earlier release does not have.
+    /// Applies the guard against overload at this site, because a leader of an earlier release does
+    /// not have that guard.
     pub(crate) fn check_overload_here(&self, order: &Order, now: Now) -> Result<(), Refused> {
-        let view = self.situation;
+        let situation = self.situation;
         let blocker = match &order.what {
             OrderKind::Override {
                 region,
                 kind: OverrideKind::Drain,
                 ..
-            } => view.against_overload_by_drain(view.region(region)?, now.mono),
+            } => situation.against_overload_by_drain(situation.region(region)?, now.mono),
             OrderKind::Drill {
                 workflow,
                 activate,
@@ -38,31 +39,27 @@ impl Planner<'_> {
                 whole,
                 ..
             } => {
-                let real_plan =
+                let plan =
                     self.plan(workflow, activate.as_deref(), deactivate, &BTreeMap::new())?;
-                let plan = if *whole {
-                    real_plan
+                if *whole {
+                    situation.against_overload_by_drill(&plan, None, now.mono)
                 } else {
-                    self.situation
-                        .drill(&real_plan, *percent, Duration::ZERO)
-                        .map_err(Refused::conflict)?
-                };
-
-                view.against_overload_by_drill(&plan, (!whole).then_some(*percent), now.mono)
+                    let drill = situation
+                        .drill(&plan, *percent, Duration::ZERO)
+                        .map_err(Refused::conflict)?;
+                    situation.against_overload_by_drill(&drill, Some(*percent), now.mono)
+                }
             }
             _ => None,
         };
 
-        view.pass(
-            &order.what,
-            blocker.into_iter().collect(),
-            &order.reason,
-            now,
-        )
-        .map(drop)
+        let blockers = blocker.into_iter().collect();
+        situation.pass(&order.what, blockers, &order.reason, now)?;
+        Ok(())
     }
 
-    /// The plan of a workflow that moves between two regions.
+    /// The plan of a workflow that moves out of `deactivate`. Without `activate`, the target is
+    /// chosen from the current health of the regions.
     pub(crate) fn plan(
         &self,
         name: &str,
@@ -71,20 +68,21 @@ impl Planner<'_> {
         parameters: &BTreeMap<String, String>,
     ) -> Result<Plan, Refused> {
         let setup = self.situation.setup;
-        let position = setup.fleet.position(name).ok_or_else(|| {
-            let names: Vec<_> = setup
+        let Some(position) = setup.fleet.position(name) else {
+            let known: Vec<_> = setup
                 .workflows
                 .iter()
                 .map(|workflow| workflow.name.as_str())
                 .collect();
-            RefusedKind::NotFound.because(no_such("workflow", name, &names))
-        })?;
+            return Err(RefusedKind::NotFound.because(no_such("workflow", name, &known)));
+        };
         let requested = RequestedDirection {
             activate: activate
                 .map(|name| self.situation.region(name))
                 .transpose()?,
             deactivate: Some(self.situation.region(deactivate)?),
         };
+
         let workflow = setup.workflows[position]
             .with(parameters, &setup.config.workflows[position], &setup.config)
             .map_err(Refused::conflict)?;
@@ -95,55 +93,78 @@ impl Planner<'_> {
         let plan = workflow
             .plan(&setup.config, direction)
             .map_err(|why| Refused::conflict(why.to_string()))?;
+
         Ok(self.informed(plan))
     }
 
-    /// Adds the current state to a plan: the log positions of databases, the health of the source
-    /// region, and the dials of the services that the plan moves.
+    /// Adds the current state to a plan: the log positions of databases, the servers to promote,
+    /// the health of the source region, and the dials of the services that the plan moves.
     pub(crate) fn informed(&self, mut plan: Plan) -> Plan {
+        let situation = self.situation;
+        let config = &situation.setup.config;
         self.leave_out_promoted(&mut plan);
-        let scoped = self.situation.for_triggers_of(&plan.workflow);
+
+        let scoped = situation.for_triggers_of(&plan.workflow);
         plan.ties.scope = scoped
             .scope
-            .map(|id| scoped.setup.config.scopes.all.name(id).to_string());
-        let mut plan = self.situation.positions.informed(plan);
+            .map(|id| config.scopes.all.name(id).to_string());
+
+        let mut plan = situation.positions.informed(plan);
         for database in plan.databases_mut() {
             self.oversight
-                .add_last_promotion(self.situation.engine, database);
-            self.situation.choose_candidate(database);
+                .add_last_promotion(situation.engine, database);
+            situation.choose_candidate(database);
         }
 
-        self.balancer.add_capacity_needs(self.situation, &mut plan);
-        let region = self.situation.setup.config.regions.id(&plan.deactivate);
+        self.balancer.add_capacity_needs(situation, &mut plan);
 
-        plan.note_health(
-            region.map_or(Health::Unknown, |region| scoped.agreement().health(region)),
-        );
+        let source_health = match config.regions.id(&plan.deactivate) {
+            Some(source) => scoped.agreement().health(source),
+            None => Health::Unknown,
+        };
+        plan.note_health(source_health);
 
         // An execution that starts despite a blocker was overridden by an operator, so its dials
         // may proceed too.
         for stage in &mut plan.stages {
             if let Op::Dial(dial) = &mut stage.op {
-                dial.even_if_unfit = self.situation.worsens(dial).is_some();
+                dial.even_if_unfit = situation.worsens(dial).is_some();
             }
         }
 
+        self.add_dials_to_roll_back_to(&mut plan);
+        plan
+    }
+
+    /// Records the current dials of the services in each rollback stage that undoes a dial.
+    fn add_dials_to_roll_back_to(&self, plan: &mut Plan) {
         for undo in &mut plan.rollback {
             let Op::Dial(dial) = &mut undo.stage.op else {
                 continue;
             };
-
-            let names: Vec<String> = dial.services().map(str::to_owned).collect();
+            let services: Vec<String> = dial.services().map(str::to_owned).collect();
             let Some(undone) = &mut dial.undoes else {
                 continue;
             };
 
-            let before = names
+            undone.before = services
                 .into_iter()
-                .filter_map(|name| Some((name.clone(), self.situation.dialled_at_present(&name)?)));
-            undone.before = before.collect();
+                .filter_map(|service| {
+                    let current = self.situation.dialled_at_present(&service)?;
+                    Some((service, current))
+                })
+                .collect();
         }
+    }
+}
 
-        plan
+/// The order that runs a plan's workflow in the plan's direction, and overrides no guard.
+pub(super) fn run_order(plan: Plan) -> OrderKind {
+    OrderKind::Run {
+        workflow: plan.workflow,
+        activate: Some(plan.activate),
+        deactivate: plan.deactivate,
+        parameters: BTreeMap::new(),
+        even_if: EvenIf::default(),
     }
 }

@@ -1,17 +1,14 @@
-//! Plans what each workflow would do if it started now, for readiness tests, and keeps the results.
+//! Plans what each workflow would do if it started now, so that readiness tests can check it.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod results;
 
-use pointsman_base::Now;
-use pointsman_config::WorkflowUse;
-use pointsman_workflow::{
-    DatabaseRole, Op, Plan, Readiness, ReadinessFinding, RequestedDirection, Workflow,
-};
+use std::collections::BTreeSet;
+
+use pointsman_config::{Config, WorkflowUse};
+use pointsman_workflow::{DatabaseRole, Direction, Op, Plan, RequestedDirection, Workflow};
 
 use crate::databases::add_rejoins;
-use crate::safety::workflow_start::Initiator;
 use crate::situation::Situation;
-use crate::view::reported::ReportedFacts;
 use crate::workflows::planner::Planner;
 
 /// What a workflow would do if it started now.
@@ -31,9 +28,13 @@ pub struct Prospect {
 /// The state that the result of a readiness test depends on. When it changes, the test is repeated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReadinessBasis {
+    /// The number of the execution that has ended last.
     newest_ended: Option<u64>,
+    /// How many executions are open.
     open: usize,
+    /// In how many databases an execution is changing roles.
     moving: usize,
+    /// How many rounds have shown a change of roles or replication.
     role_changes: u64,
 }
 
@@ -41,37 +42,21 @@ impl Planner<'_> {
     /// What the workflow at this position would do if it started now. `None` while its database is
     /// being moved: a test would disturb the move, and show only its intermediate state.
     pub fn prospect(&self, position: usize) -> Option<Prospect> {
-        let Situation {
-            setup,
-            engine,
-            positions,
-            ..
-        } = self.situation;
+        let setup = self.situation.setup;
         let workflow = setup.workflows.get(position)?;
-        let use_ = &setup.config.workflows[position];
-        if self.situation.postponed(workflow).is_some() {
+        let settings = &setup.config.workflows[position];
+        if self.situation.blocker_to_test(workflow).is_some() {
             return None;
         }
 
-        let mut plans = self.plans(workflow, use_);
-        let mut alternatives = self.alternatives(workflow, use_);
+        let mut plans = self.plans_to_test(workflow, settings);
+        let mut alternatives = self.alternative_plans(workflow, settings);
         for plan in plans.iter_mut().flatten().chain(&mut alternatives) {
-            for stage in &mut plan.stages {
-                match stage.op.inner_mut() {
-                    Op::Database(op) => {
-                        positions.add_context(&setup.config, op);
-                        op.context.wants_takeovers = true;
-                        add_rejoins(setup, engine, op, None);
-                    }
-                    Op::Rejoin(op) => positions.add_context(&setup.config, &mut op.database),
-                    _ => {}
-                }
-            }
+            self.add_test_context(plan);
         }
 
-        let targets = self
-            .situation
-            .targets(workflow, use_, plans.as_deref().unwrap_or_default());
+        let planned = plans.as_deref().unwrap_or_default();
+        let targets = database_targets(&setup.config, workflow, settings, planned);
         Some(Prospect {
             workflow: workflow.name.clone(),
             plans,
@@ -80,101 +65,99 @@ impl Planner<'_> {
         })
     }
 
-    fn alternatives(&self, workflow: &Workflow, use_: &WorkflowUse) -> Vec<Plan> {
-        let config = &self.situation.setup.config;
-        let mut all = BTreeSet::new();
-        for requested in use_
-            .when
-            .iter()
-            .filter(|trigger| trigger.is_for_loss())
-            .map(RequestedDirection::of)
-        {
-            let first = workflow.direction(config, requested, &|_| true).ok();
-            let each = config
-                .regions
-                .ids()
-                .filter_map(|fit| workflow.direction(config, requested, &|it| it == fit).ok());
-            all.extend(each.filter(|direction| Some(*direction) != first));
-        }
-
-        all.into_iter()
-            .filter_map(|direction| Some(self.informed(workflow.plan(config, direction).ok()?)))
-            .collect()
-    }
-
     /// The current basis of readiness tests.
     pub fn readiness_basis(&self) -> ReadinessBasis {
+        let engine = self.situation.engine;
         let moving = self
             .oversight
             .watched_databases()
-            .filter_map(|cluster| self.situation.engine.holder(cluster));
+            .filter_map(|cluster| engine.holder(cluster))
+            .filter(|holder| holder.changes_roles)
+            .count();
+
         ReadinessBasis {
-            newest_ended: self
-                .situation
-                .engine
+            newest_ended: engine
                 .settled()
                 .next_back()
                 .and_then(|view| view.id.number()),
-            open: self.situation.engine.len(),
-            moving: moving.filter(|holder| holder.changes_roles).count(),
+            open: engine.len(),
+            moving,
             role_changes: self.oversight.role_changes(),
         }
     }
 
-    /// A plan for each direction of the workflow.
-    fn plans(&self, workflow: &Workflow, use_: &WorkflowUse) -> Result<Vec<Plan>, String> {
+    /// A plan for each direction that the workflow can take.
+    ///
+    /// # Errors
+    /// No direction has a plan. The error is that of the first direction.
+    fn plans_to_test(
+        &self,
+        workflow: &Workflow,
+        settings: &WorkflowUse,
+    ) -> Result<Vec<Plan>, String> {
         let config = &self.situation.setup.config;
-        let plans = self
-            .situation
-            .requested_directions(use_)
-            .into_iter()
-            .map(|requested| {
-                // Fitness is not checked here, because region health shows it already.
-                let direction = workflow.direction(config, requested, &|_| true)?;
-                workflow
-                    .plan(config, direction)
-                    .map(|plan| self.informed(plan))
-            });
-        let (plans, why): (Vec<_>, Vec<_>) = plans.partition(Result::is_ok);
-        match why.into_iter().find_map(Result::err) {
+        let mut plans = Vec::new();
+        let mut first_error = None;
+
+        for requested in requested_directions(config, settings) {
+            // Fitness is not checked here, because region health shows it already.
+            let planned = workflow
+                .direction(config, requested, &|_| true)
+                .and_then(|direction| workflow.plan(config, direction));
+            match planned {
+                Ok(plan) => plans.push(self.informed(plan)),
+                Err(why) => first_error = first_error.or(Some(why)),
+            }
+        }
+
+        match first_error {
             Some(why) if plans.is_empty() => Err(why.to_string()),
-            _ => Ok(plans.into_iter().flatten().collect()),
+            _ => Ok(plans),
         }
     }
 
-    /// What would keep an operator from running a workflow now, or stop it halfway. Changes
-    /// nothing.
-    ///
-    /// # Errors
-    /// The workflow has no plan for this move.
-    pub fn blockers(
-        &self,
-        reported: &ReportedFacts,
-        workflow: &str,
-        (from, to): (&str, Option<&str>),
-        parameters: &BTreeMap<String, String>,
-        now: Now,
-    ) -> Result<Vec<String>, String> {
-        let plan = self.plan(workflow, to, from, parameters)?;
-        let blockers = self
-            .situation
-            .against_start(&plan, Initiator::Inquiry, now)
+    /// The plans that the triggers for a loss would use if their first choice were unfit.
+    fn alternative_plans(&self, workflow: &Workflow, settings: &WorkflowUse) -> Vec<Plan> {
+        let config = &self.situation.setup.config;
+
+        let mut directions = BTreeSet::new();
+        for trigger in settings.when.iter().filter(|trigger| trigger.is_for_loss()) {
+            let requested = RequestedDirection::of(trigger);
+            let first_choice = workflow.direction(config, requested, &|_| true).ok();
+            for direction in possible_directions(config, workflow, requested) {
+                if Some(direction) != first_choice {
+                    directions.insert(direction);
+                }
+            }
+        }
+
+        directions
             .into_iter()
-            .map(|blocker| blocker.why);
-        let tested = reported.tested(workflow);
-        let untested = tested
-            .is_none()
-            .then(|| "its agents have not been tested yet".to_owned());
-        let found = tested
-            .iter()
-            .flat_map(|readiness| readiness.towards(plan.writer_target()));
-        let found = found.filter(|finding| finding.stops);
-        let found = found.map(|finding| format!("{}: {}", finding.stage, finding.what));
-        Ok(blockers
-            .chain(self.situation.warn_of_stranding(&plan, now))
-            .chain(untested)
-            .chain(found)
-            .collect())
+            .filter_map(|direction| workflow.plan(config, direction).ok())
+            .map(|plan| self.informed(plan))
+            .collect()
+    }
+
+    /// Adds to the database stages of a plan the facts that their agents need for a test.
+    fn add_test_context(&self, plan: &mut Plan) {
+        let Situation {
+            setup,
+            engine,
+            positions,
+            ..
+        } = self.situation;
+
+        for stage in &mut plan.stages {
+            match stage.op.inner_mut() {
+                Op::Database(op) => {
+                    positions.add_context(&setup.config, op);
+                    op.context.wants_takeovers = true;
+                    add_rejoins(setup, engine, op, None);
+                }
+                Op::Rejoin(op) => positions.add_context(&setup.config, &mut op.database),
+                _ => {}
+            }
+        }
     }
 }
 
@@ -184,140 +167,101 @@ impl Situation<'_> {
         if self.engine.is_empty() {
             return BTreeSet::new();
         }
+
+        let is_busy = |workflow: &&Workflow| {
+            self.engine.has_open(&workflow.name) || self.blocker_to_test(workflow).is_some()
+        };
         self.setup
             .workflows
             .iter()
-            .filter(|it| self.engine.has_open(&it.name) || self.postponed(it).is_some())
-            .map(|it| it.name.clone())
+            .filter(is_busy)
+            .map(|workflow| workflow.name.clone())
             .collect()
     }
 
     /// Why a workflow cannot be tested now.
-    fn postponed(&self, workflow: &Workflow) -> Option<String> {
-        workflow.clusters().into_iter().find_map(|cluster| {
-            let cluster = self.setup.config.clusters.name(cluster);
-            let holder = self
-                .engine
-                .holder(cluster)
-                .filter(|holder| holder.changes_roles)?;
-            Some(format!("{} is changing roles in `{cluster}`", holder.id))
-        })
-    }
-
-    /// The directions of the workflow's triggers; one that only operators start may leave any
-    /// region.
-    fn requested_directions(&self, use_: &WorkflowUse) -> Vec<RequestedDirection> {
-        if !use_.when.is_empty() {
-            return use_.when.iter().map(RequestedDirection::of).collect();
-        }
-
-        if !use_.returns.is_empty() {
-            let each = use_.returns.iter().flat_map(|trigger| {
-                let writers = trigger.other_regions(&self.setup.config).into_iter();
-                writers.map(|writer| RequestedDirection {
-                    activate: Some(trigger.region),
-                    deactivate: Some(writer),
-                })
-            });
-            return each.collect();
-        }
-
-        let regions = self
-            .setup
-            .config
-            .regions
-            .ids()
-            .filter(|region| use_.deactivate.is_none_or(|of| of == *region));
-        regions
-            .map(|region| RequestedDirection {
-                activate: use_.activate,
-                deactivate: Some(region),
-            })
-            .collect()
-    }
-
-    /// The regions that these plans promote, and those that the workflow would choose if they alone
-    /// were fit.
-    fn targets(&self, workflow: &Workflow, use_: &WorkflowUse, plans: &[Plan]) -> BTreeSet<String> {
-        let config = &self.setup.config;
-        let ops = plans
-            .iter()
-            .flat_map(|plan| &plan.stages)
-            .filter_map(|stage| stage.op.database());
-        let mut targets: BTreeSet<String> = ops
-            .filter(|op| op.role == DatabaseRole::Writer)
-            .map(|op| op.region.clone())
-            .collect();
-        if !workflow.clusters().is_empty() {
-            for requested in self.requested_directions(use_) {
-                let direction = config
-                    .regions
-                    .ids()
-                    .filter_map(|fit| workflow.direction(config, requested, &|it| it == fit).ok());
-                targets.extend(
-                    direction.map(|direction| config.regions.name(direction.activate).to_string()),
-                );
+    fn blocker_to_test(&self, workflow: &Workflow) -> Option<String> {
+        for id in workflow.clusters() {
+            let cluster = self.setup.config.clusters.name(id);
+            if let Some(holder) = self.engine.holder(cluster)
+                && holder.changes_roles
+            {
+                return Some(format!("{} is changing roles in `{cluster}`", holder.id));
             }
         }
 
-        targets
-    }
-
-    /// The newest results for the workflows of the current configuration.
-    pub fn readiness(&self, reported: &ReportedFacts) -> impl Iterator<Item = Readiness> {
-        self.setup
-            .workflows
-            .iter()
-            .zip(&self.setup.config.workflows)
-            .filter_map(|(workflow, use_)| {
-                let tested = reported.tested(&workflow.name)?.clone();
-                let findings = self
-                    .findings_about_sites(use_)
-                    .into_iter()
-                    .chain(tested.findings)
-                    .collect();
-                Some(Readiness {
-                    postponed: self.postponed(workflow),
-                    findings,
-                    rehearsals: reported.rehearsals(&workflow.name).to_vec(),
-                    ..tested
-                })
-            })
-    }
-
-    /// What the current state of the sites means for a workflow's triggers.
-    fn findings_about_sites(&self, use_: &WorkflowUse) -> Vec<ReadinessFinding> {
-        let Some(sites) = self.sites else {
-            return Vec::new();
-        };
-
-        let cut_off = sites
-            .trouble()
-            .map(|why| ReadinessFinding::stops(format!("the shared store cannot be used: {why}")));
-        let regions: BTreeSet<_> = use_.when.iter().map(|trigger| trigger.region).collect();
-        let voters = regions.into_iter().filter_map(|region| {
-            let never = self
-                .too_few_voting_sites(region)
-                .map(|why| ReadinessFinding::advice(format!("an operator must start it: {why}")));
-            never.or_else(|| {
-                sites
-                    .lacks_voters(&self.setup.config, region)
-                    .map(ReadinessFinding::stops)
-            })
-        });
-        cut_off
-            .into_iter()
-            .chain(voters)
-            .chain(self.disconnected_sites().map(ReadinessFinding::advice))
-            .map(of_trigger)
-            .collect()
+        None
     }
 }
 
-/// Marks a finding as concerning the start of the workflow, not a stage.
-fn of_trigger(finding: ReadinessFinding) -> ReadinessFinding {
-    ReadinessFinding {
-        stage: "(start)".to_owned(),
-        ..finding
+/// The directions of a workflow's triggers. A workflow that only operators start may leave any
+/// region, unless its configuration names the source.
+fn requested_directions(config: &Config, settings: &WorkflowUse) -> Vec<RequestedDirection> {
+    if !settings.when.is_empty() {
+        return settings.when.iter().map(RequestedDirection::of).collect();
     }
+
+    if !settings.returns.is_empty() {
+        let mut directions = Vec::new();
+        for trigger in &settings.returns {
+            for writer_region in trigger.other_regions(config) {
+                directions.push(RequestedDirection {
+                    activate: Some(trigger.region),
+                    deactivate: Some(writer_region),
+                });
+            }
+        }
+        return directions;
+    }
+
+    config
+        .regions
+        .ids()
+        .filter(|&region| settings.deactivate.is_none_or(|source| source == region))
+        .map(|region| RequestedDirection {
+            activate: settings.activate,
+            deactivate: Some(region),
+        })
+        .collect()
+}
+
+/// For each region, the direction that a workflow would take if only that region were fit.
+fn possible_directions(
+    config: &Config,
+    workflow: &Workflow,
+    requested: RequestedDirection,
+) -> impl Iterator<Item = Direction> {
+    config.regions.ids().filter_map(move |fit_region| {
+        workflow
+            .direction(config, requested, &|region| region == fit_region)
+            .ok()
+    })
+}
+
+/// The regions that a workflow can move a database to: those that these plans promote, and those
+/// that the workflow would choose if they alone were fit.
+fn database_targets(
+    config: &Config,
+    workflow: &Workflow,
+    settings: &WorkflowUse,
+    plans: &[Plan],
+) -> BTreeSet<String> {
+    let mut targets: BTreeSet<String> = plans
+        .iter()
+        .flat_map(|plan| &plan.stages)
+        .filter_map(|stage| stage.op.database())
+        .filter(|op| op.role == DatabaseRole::Writer)
+        .map(|op| op.region.clone())
+        .collect();
+    if workflow.clusters().is_empty() {
+        return targets;
+    }
+
+    for requested in requested_directions(config, settings) {
+        for direction in possible_directions(config, workflow, requested) {
+            targets.insert(config.regions.name(direction.activate).to_string());
+        }
+    }
+
+    targets
 }

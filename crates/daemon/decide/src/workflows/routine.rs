@@ -1,8 +1,8 @@
-//! Tells routine moves from the others.
+//! Decides whether a move is routine, which means that it starts no cooldown.
 //!
-//! A cooldown keeps a trigger from moving back to a region that has just failed. A region that an
-//! operator has left while it was healthy has not failed, and a cooldown would only leave the
-//! clients without a failover for an hour.
+//! A cooldown keeps a trigger from moving back to a region that has just failed. If an operator
+//! leaves a healthy region, that region has not failed, and a cooldown would only leave the clients
+//! without a failover for an hour.
 
 use std::collections::BTreeMap;
 
@@ -17,32 +17,42 @@ use crate::situation::Situation;
 pub const WEBHOOK: &str = "webhook";
 
 impl Planner<'_> {
-    /// Whether an order starts a routine move.
+    /// Whether an order of this owner starts a routine move: one out of a healthy region.
     pub(crate) fn is_routine(&self, plan: &Plan, owner: &str) -> bool {
-        // These react to something, and may do so again.
+        // These owners react to an event, and may do so again.
         if [PATRONI, WEBHOOK].contains(&owner) {
             return false;
         }
 
-        // The promotion of a shared database leaves a fenced server behind, which degrades the
-        // source for the rest of its services.
-        let follows_routine_move = plan.ties.follows.keys().any(|cluster| {
-            let promotion = self
-                .oversight
-                .last_promotion(self.situation.engine, cluster);
-            promotion.is_some_and(|it| it.occasion == Some(Occasion::Routine))
-        });
         let health = self.situation.source_health(plan);
-        health == Health::Healthy || (health.serves() && follows_routine_move)
+        if health == Health::Healthy {
+            return true;
+        }
+
+        // The promotion of a shared database leaves a fenced server behind, which degrades the
+        // source for the rest of its services. Their moves are routine if that promotion was.
+        health.serves() && self.follows_routine_promotion(plan)
+    }
+
+    fn follows_routine_promotion(&self, plan: &Plan) -> bool {
+        plan.ties
+            .follows
+            .keys()
+            .filter_map(|cluster| {
+                self.oversight
+                    .last_promotion(self.situation.engine, cluster)
+            })
+            .any(|promotion| promotion.occasion == Some(Occasion::Routine))
     }
 }
 
 impl Situation<'_> {
+    /// The health of a plan's source region, as the triggers of its workflow see it.
     pub(crate) fn source_health(&self, plan: &Plan) -> Health {
-        let source = self.setup.config.regions.id(&plan.deactivate);
-        source.map_or(Health::Unknown, |source| {
-            self.health_for(&plan.workflow, source)
-        })
+        match self.setup.config.regions.id(&plan.deactivate) {
+            Some(source) => self.health_for(&plan.workflow, source),
+            None => Health::Unknown,
+        }
     }
 
     /// A region's health, as the triggers of a workflow see it.
@@ -64,15 +74,19 @@ impl Situation<'_> {
             return false;
         };
 
-        let is_left = |region: &RegionId| {
-            shares
-                .get(&**config.regions.name(*region))
-                .is_none_or(|it| *it == 0)
+        let loses_clients = |&region: &RegionId| {
+            let share = shares.get(&**config.regions.name(region));
+            share.is_none_or(|&share| share == 0)
         };
-        choice.regions().into_iter().filter(is_left).all(|region| {
+        let is_healthy = |region: RegionId| {
             self.agreement()
                 .fitness_for(service, region)
-                .is_some_and(|it| it.known == Some(Health::Healthy))
-        })
+                .is_some_and(|fitness| fitness.known == Some(Health::Healthy))
+        };
+        choice
+            .regions()
+            .into_iter()
+            .filter(loses_clients)
+            .all(is_healthy)
     }
 }

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use pointsman_base::Timestamp;
-use pointsman_config::{Mode, Scheduled, WorkflowUse};
+use pointsman_config::{Config, Mode, Scheduled, WorkflowUse};
 use pointsman_order::{EvenIf, Order, OrderKind};
 
 use crate::events::text::moment;
-use crate::situation::Situation;
 use crate::workflows::planner::Planner;
 
 /// How late a scheduled run may still begin, for example after the machine was suspended.
@@ -15,6 +14,8 @@ const LATE_MAX: Duration = Duration::from_secs(300);
 
 /// The owner of the orders that schedules give.
 pub(crate) const SCHEDULE: &str = "schedule";
+/// The owner of the orders that send clients to a writer which Patroni has moved.
+pub(crate) const PATRONI: &str = "patroni";
 
 impl Planner<'_> {
     /// The orders that schedules, the ends of drills and moved writers give between two moments,
@@ -26,33 +27,18 @@ impl Planner<'_> {
         }
 
         let mut due = Vec::new();
-        for (workflow, use_) in self.situation.setup.workflows.iter().zip(&config.workflows) {
-            for scheduled in &use_.schedules {
-                let Some(at) = scheduled.when.next(after).filter(|at| *at <= now) else {
+        for (workflow, settings) in self.situation.setup.workflows.iter().zip(&config.workflows) {
+            for scheduled in &settings.schedules {
+                if !self.is_scheduled_run_due(scheduled, after, now) {
                     continue;
-                };
-
-                let is_in_time =
-                    Duration::try_from(now.duration_since(at)).is_ok_and(|late| late <= LATE_MAX);
-                let has_writer = |id| {
-                    self.oversight.has_writer(
-                        config.clusters.name(id),
-                        config.regions.name(scheduled.from),
-                    )
-                };
-                if is_in_time && scheduled.if_writer_of.is_none_or(has_writer) {
-                    let what = self.situation.scheduled(&workflow.name, scheduled, now);
-                    let owner = SCHEDULE.to_owned();
-                    let reason = format!("its schedule says {}", scheduled.when);
-                    due.push((
-                        workflow.name.clone(),
-                        Order {
-                            owner,
-                            reason,
-                            what,
-                        },
-                    ));
                 }
+
+                let order = Order {
+                    owner: SCHEDULE.to_owned(),
+                    reason: format!("its schedule says {}", scheduled.when),
+                    what: scheduled_order(config, &workflow.name, scheduled, now),
+                };
+                due.push((workflow.name.clone(), order));
             }
         }
 
@@ -60,81 +46,105 @@ impl Planner<'_> {
         due.extend(self.situation.writers_to_follow(after, now));
         due
     }
-}
 
-impl Situation<'_> {
-    fn scheduled(&self, workflow: &str, scheduled: &Scheduled, now: Timestamp) -> OrderKind {
-        let name = |region| self.setup.config.regions.name(region).to_string();
-        let workflow = workflow.to_owned();
-        let deactivate = name(scheduled.from);
-        let activate = scheduled.to.map(name);
-        match scheduled.drill {
-            Some(drill) => {
-                let percent = drill.percent;
-                let whole = drill.whole;
-                let expires = now + drill.lasts;
-                OrderKind::Drill {
-                    workflow,
-                    activate,
-                    deactivate,
-                    percent,
-                    whole,
-                    expires,
-                    even_if_overloaded: false,
-                }
-            }
-            None => {
-                let parameters = Default::default();
-                let even_if = EvenIf::default();
-                OrderKind::Run {
-                    workflow,
-                    activate,
-                    deactivate,
-                    parameters,
-                    even_if,
-                }
-            }
+    /// Whether a schedule has a time between two moments that is recent enough, and its condition
+    /// holds.
+    fn is_scheduled_run_due(
+        &self,
+        scheduled: &Scheduled,
+        after: Timestamp,
+        now: Timestamp,
+    ) -> bool {
+        let Some(next) = scheduled.when.next(after) else {
+            return false;
+        };
+        if next > now {
+            return false;
         }
+
+        let lateness = now.duration_since(next).unsigned_abs();
+        if lateness > LATE_MAX {
+            return false;
+        }
+
+        let config = &self.situation.setup.config;
+        scheduled.if_writer_of.is_none_or(|cluster| {
+            let source = config.regions.name(scheduled.from);
+            self.oversight
+                .has_writer(config.clusters.name(cluster), source)
+        })
     }
 }
 
-/// Describes what starts a workflow other than flips and operators.
-pub fn other_starts(use_: &WorkflowUse, now: Timestamp) -> impl Iterator<Item = String> {
-    let schedules = use_.schedules.iter().map(move |scheduled| {
-        let what = if scheduled.drill.is_some() {
-            "a drill "
-        } else {
-            ""
-        };
-        let next = scheduled
-            .when
-            .next(now)
-            .map(|next| format!(" (next: {})", moment(next)));
-        let condition = if scheduled.if_writer_of.is_some() {
-            " if its `from` has the writer"
-        } else {
-            ""
-        };
-        format!(
-            "{what}{}{condition}{}",
-            scheduled.when,
-            next.unwrap_or_default()
-        )
-    });
-    schedules.chain(use_.token.as_ref().map(|_| "a webhook".to_owned()))
+/// The run or the drill that a schedule asks for.
+fn scheduled_order(
+    config: &Config,
+    workflow: &str,
+    scheduled: &Scheduled,
+    now: Timestamp,
+) -> OrderKind {
+    let name = |region| config.regions.name(region).to_string();
+    let workflow = workflow.to_owned();
+    let deactivate = name(scheduled.from);
+    let activate = scheduled.to.map(name);
+
+    match scheduled.drill {
+        Some(drill) => OrderKind::Drill {
+            workflow,
+            activate,
+            deactivate,
+            percent: drill.percent,
+            whole: drill.whole,
+            expires: now + drill.lasts,
+            even_if_overloaded: false,
+        },
+        None => OrderKind::Run {
+            workflow,
+            activate,
+            deactivate,
+            parameters: Default::default(),
+            even_if: EvenIf::default(),
+        },
+    }
+}
+
+/// Describes the schedules and the webhook that start a workflow.
+pub fn other_starts(settings: &WorkflowUse, now: Timestamp) -> impl Iterator<Item = String> {
+    let webhook = settings.token.is_some().then(|| "a webhook".to_owned());
+    settings
+        .schedules
+        .iter()
+        .map(move |scheduled| describe_schedule(scheduled, now))
+        .chain(webhook)
+}
+
+fn describe_schedule(scheduled: &Scheduled, now: Timestamp) -> String {
+    let mut text = String::new();
+    if scheduled.drill.is_some() {
+        text += "a drill ";
+    }
+    text += &scheduled.when.to_string();
+    if scheduled.if_writer_of.is_some() {
+        text += " if its `from` has the writer";
+    }
+    if let Some(next) = scheduled.when.next(now) {
+        text += &format!(" (next: {})", moment(next));
+    }
+
+    text
 }
 
 /// Whether any of the times `first + n * every` is after `after` and not after `now`.
 pub(crate) fn is_due(first: Timestamp, every: Duration, after: Timestamp, now: Timestamp) -> bool {
-    let passed = |at: Timestamp| {
-        let span = Duration::try_from(at.duration_since(first)).ok()?;
-        Some(span.as_millis() / every.as_millis())
+    // The number of the interval that a time is in; `None` before `first`.
+    let interval_of = |time: Timestamp| {
+        let elapsed = Duration::try_from(time.duration_since(first)).ok()?;
+        Some(elapsed.as_millis() / every.as_millis())
     };
-    passed(now).is_some() && passed(now) != passed(after)
-}
 
-/// The owner of the orders that send clients to a writer which Patroni has moved.
-pub(crate) const PATRONI: &str = "patroni";
+    let current = interval_of(now);
+    current.is_some() && current != interval_of(after)
+}
 
 #[cfg(test)]
 mod tests {

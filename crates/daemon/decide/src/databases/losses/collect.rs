@@ -1,9 +1,9 @@
 //! Collects losses from the outcomes of calls, and reports them.
 
 use pointsman_base::{Now, Timestamp};
-use pointsman_workflow::{ARCHIVE_GAP, Call, ExecutionView, ONLY_THERE, Op, Outcome};
+use pointsman_workflow::{Call, ExecutionView, ONLY_THERE, Op, Outcome};
 
-use super::{DETAIL_MAX, Heard, LossMessage};
+use super::{AppliedCall, DETAIL_MAX, LossMessage};
 use crate::Event;
 use crate::databases::Oversight;
 use crate::events::database::DatabaseEvent;
@@ -13,13 +13,15 @@ use crate::storage::Storage;
 impl Oversight {
     /// Records the outcome of a call, if it went to a database.
     pub(crate) fn oversee_outcome(&mut self, storage: &Storage, call: &Call, outcome: &Outcome) {
+        // Even an attempt that has not finished may have promoted a server.
         if let Some(op) = call.op.database()
             && outcome.promoted().is_some()
         {
-            self.called.insert(op.cluster.clone());
+            self.with_ended_call.insert(op.cluster.clone());
         }
 
-        self.note_rebuilt(call, outcome);
+        self.queue_rebuilt(call, outcome);
+
         let Outcome::Applied {
             detail, outputs, ..
         } = outcome
@@ -27,56 +29,45 @@ impl Oversight {
             return;
         };
 
+        // A change of roles outdates earlier rounds, and may report a loss. An obligation that only
+        // restores synchronous replication does neither.
         match call.op.inner() {
             Op::Database(op) if op.owed.as_ref().is_none_or(|owed| owed.restores.is_none()) => {
-                self.called.insert(op.cluster.clone());
+                self.with_ended_call.insert(op.cluster.clone());
             }
             Op::Rejoin(_) if outputs.contains_key(ONLY_THERE) => {}
             _ => return,
         }
 
         if storage.decides() {
-            let detail = detail.chars().take(DETAIL_MAX).collect();
-            let outputs = outputs.clone();
-            self.losses.heard.push(Heard {
+            self.losses.unreported.push(AppliedCall {
                 call: call.clone(),
-                detail,
-                outputs,
+                detail: detail.chars().take(DETAIL_MAX).collect(),
+                outputs: outputs.clone(),
             });
         }
     }
 
+    /// Stores the losses that agents have reported since the last call, and returns the notices and
+    /// events about them.
     #[must_use]
     pub(in crate::databases) fn report_losses(&mut self, now: Now) -> Vec<Output> {
         let mut outputs = Vec::new();
-        for heard in std::mem::take(&mut self.losses.heard) {
-            let (op, losses) = match heard.call.op.inner() {
-                Op::Database(op) => (op, self.losses.take(&heard, op, now.wall)),
-                Op::Rejoin(op) => (&op.database, vec![kept(&heard, &op.database.cluster)]),
-                _ => continue,
-            };
-            for LossMessage {
-                incident,
-                message,
-                harmless,
-            } in losses
-            {
-                outputs.push(
-                    Notice::new(&incident, "loss", &message, harmless)
-                        .for_database(&op.cluster)
-                        .stored()
-                        .into(),
-                );
-                let cluster = op.cluster.clone();
-                let what = DatabaseEvent::Loss;
-                outputs.push(
-                    Event::Database {
-                        cluster,
-                        what,
-                        description: message,
+        for applied in std::mem::take(&mut self.losses.unreported) {
+            match applied.call.op.inner() {
+                Op::Database(op) => {
+                    if let Some(estimate) = applied.estimate_message(op) {
+                        outputs.extend(estimate.into_outputs(&op.cluster));
                     }
-                    .into(),
-                );
+                    if let Some(count) = self.losses.record_count(&applied, op, now.wall) {
+                        outputs.extend(count.into_outputs(&op.cluster));
+                    }
+                }
+                Op::Rejoin(op) => {
+                    let cluster = &op.database.cluster;
+                    outputs.extend(applied.rejoin_message(cluster).into_outputs(cluster));
+                }
+                _ => {}
             }
         }
 
@@ -85,10 +76,12 @@ impl Oversight {
 
     /// When lost transactions of a cluster were last counted.
     pub fn last_loss(&self, cluster: &str) -> Option<Timestamp> {
-        let counts = self.losses.counted.iter().flat_map(|(_, counts)| counts);
-        counts
-            .filter(|it| it.cluster == cluster && (it.transactions > 0 || it.at_least))
-            .map(|it| it.at)
+        self.losses
+            .counted
+            .iter()
+            .flat_map(|(_, counts)| counts)
+            .filter(|loss| loss.cluster == cluster && (loss.transactions > 0 || loss.at_least))
+            .map(|loss| loss.at)
             .max()
     }
 
@@ -98,24 +91,17 @@ impl Oversight {
     }
 }
 
-/// The notice about a rejoin that has found data which the writer lacks.
-fn kept(
-    Heard {
-        call,
-        detail,
-        outputs,
-    }: &Heard,
-    cluster: &str,
-) -> LossMessage {
-    let gap = outputs.get(ARCHIVE_GAP);
-    let impact = match gap {
-        Some(gap) => format!("The WAL archive of `{cluster}` lacks {gap}"),
-        None => format!("A server of `{cluster}` had data that the writer lacks"),
-    };
-    LossMessage {
-        incident: format!("{}-kept-{}", call.execution, call.token.index),
-        message: format!("{impact}: {detail} ({})", call.execution),
-        // Lost commits have an incident of their own already.
-        harmless: gap.is_none(),
+impl LossMessage {
+    /// The notice for the channels, and the event for the log.
+    fn into_outputs(self, cluster: &str) -> [Output; 2] {
+        let notice = Notice::new(&self.incident, "loss", &self.message, self.harmless)
+            .for_database(cluster)
+            .stored();
+        let event = Event::Database {
+            cluster: cluster.to_owned(),
+            what: DatabaseEvent::Loss,
+            description: self.message,
+        };
+        [notice.into(), event.into()]
     }
 }

@@ -1,4 +1,4 @@
-//! Feeds the protection of databases from their rounds, and shows it.
+//! Updates the protection of each database from its rounds, and shows it.
 
 use pointsman_base::Now;
 
@@ -14,8 +14,8 @@ impl Oversight {
             .collect()
     }
 
-    /// Ends the protection of a database whose writer has moved. Operators wait for the protection
-    /// before they move back.
+    /// Marks a database whose writer has moved as unprotected. Operators wait for the protection
+    /// before they move back, so a finding from before the move must not be shown.
     pub(crate) fn end_protection(&mut self, cluster: &str, now: Now) {
         self.protection.end(cluster, now);
     }

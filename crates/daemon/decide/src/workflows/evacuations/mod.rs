@@ -1,71 +1,66 @@
-//! Stores evacuations, and reads the progress of their steps from the journal. The crate
+//! Stores evacuations, applies the orders for them, and reports their changes. The crate
 //! `evacuation` has the rules.
 
+mod advance;
 mod plan;
+mod progress;
+mod steps;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use pointsman_base::{Mono, Now, listed};
-use pointsman_evacuation::{
-    Evacuation, EvacuationState, EvacuationStep, EvacuationView, StepState,
-};
-use pointsman_order::{
-    EvacuationVerb, Goal, OVERRIDE_SPAN_MAX, Order, OrderKind, Refused, RefusedKind,
-};
+use pointsman_base::{Mono, Now};
+use pointsman_evacuation::{Evacuation, EvacuationState, EvacuationStep, EvacuationView};
+use pointsman_order::{EvacuationVerb, Order, OrderKind, Refused, RefusedKind};
 use pointsman_store_protocol::EVACUATIONS;
-use pointsman_workflow::{Direction, Mark, State};
 use serde_json::Value;
 
+pub(crate) use self::advance::Due;
 use crate::events::notice::{Notice, Output};
 use crate::storage::map::Stored;
-use crate::{Event, Planner, Remark, SitesEvent, Storage};
-
-/// A target's checks may fail for a while after a promotion or a release, so a refused start is not
-/// final at once.
-const REFUSED_MAX: Duration = Duration::from_secs(60);
-const RETRY_EVERY: Duration = Duration::from_secs(1);
+use crate::{Event, Planner, Remark, SitesEvent, Situation, Storage};
 
 /// The last evacuation of each region. At most one is open, so that two cannot move services
 /// towards each other.
 #[derive(Debug)]
 pub struct Evacuations {
     stored: Stored<Evacuation>,
-    /// By the position of the step.
-    refusals: BTreeMap<usize, Refusal>,
-    /// When the steps were last reviewed, and the journal's index then.
-    reviewed: Option<(Mono, u64)>,
-    news: Vec<News>,
+    /// The steps of the open evacuation whose last start was refused, by their position.
+    refused_starts: BTreeMap<usize, RefusedStart>,
+    /// `None` if the steps must be reviewed at once.
+    last_review: Option<LastReview>,
+    unreported: Vec<Change>,
 }
 
+/// A series of refused attempts to start one step.
 #[derive(Debug)]
-struct Refusal {
+struct RefusedStart {
     first: Mono,
     last: Mono,
+    /// The reason for the last refusal.
     why: String,
 }
 
-#[derive(Debug)]
-enum News {
-    Ordered(String, Order),
-    Ended(EvacuationView),
+/// When the steps of the open evacuation were last reviewed.
+#[derive(Clone, Copy, Debug)]
+struct LastReview {
+    time: Mono,
+    journal_head: u64,
 }
 
-/// What the open evacuation needs now.
-pub(crate) enum Due {
-    /// Steps by their position, each with the mark that keeps it from starting twice.
-    Steps(Vec<(usize, Order, Mark)>),
-    /// It is over, after this drain.
-    End(Option<Order>),
+/// A change of an evacuation, for the history and the log.
+#[derive(Debug)]
+enum Change {
+    Ordered { description: String, order: Order },
+    Ended(EvacuationView),
 }
 
 impl Evacuations {
     pub(crate) fn read(state: &BTreeMap<String, Value>) -> Self {
         Self {
             stored: Stored::read(EVACUATIONS, state),
-            refusals: BTreeMap::new(),
-            reviewed: None,
-            news: Vec::new(),
+            refused_starts: BTreeMap::new(),
+            last_review: None,
+            unreported: Vec::new(),
         }
     }
 
@@ -74,57 +69,52 @@ impl Evacuations {
         self.stored.follow(key, text);
     }
 
+    /// The evacuation that has not ended.
     pub(crate) fn open(&self) -> Option<&Evacuation> {
         self.stored
             .iter()
-            .map(|(_, it)| it)
-            .find(|it| it.end.is_none())
+            .map(|(_, evacuation)| evacuation)
+            .find(|evacuation| evacuation.end.is_none())
     }
 
     /// The open evacuation, if it runs this workflow out of this region.
     pub(crate) fn moving(&self, region: &str, workflow: &str) -> Option<&Evacuation> {
-        self.open().filter(|it| {
-            it.steps
-                .iter()
-                .any(|it| it.name == workflow && it.from == region)
-        })
+        let open = self.open()?;
+        let has_step = open
+            .steps
+            .iter()
+            .any(|step| step.name == workflow && step.from == region);
+        has_step.then_some(open)
     }
 
-    /// Begins an evacuation. A repeated order changes only the options of the open one. Returns the
-    /// reply.
-    pub(crate) fn begin(&mut self, new: Evacuation, order: Order) -> String {
-        let evacuation = match self.open().cloned() {
-            Some(Evacuation {
-                started,
-                first_index,
-                steps,
-                is_paused,
-                ..
-            }) => Evacuation {
-                started,
-                first_index,
-                steps,
-                is_paused,
-                ..new
-            },
-            None => new,
-        };
+    /// Begins an evacuation, and returns the reply. A repeated order changes only the options of
+    /// the open evacuation.
+    pub(crate) fn begin(&mut self, mut evacuation: Evacuation, order: Order) -> String {
+        if let Some(open) = self.open() {
+            evacuation.started = open.started;
+            evacuation.first_index = open.first_index;
+            evacuation.steps.clone_from(&open.steps);
+            evacuation.is_paused = open.is_paused;
+        }
 
-        let what = format!(
+        let description = format!(
             "{} is ordered: {} to move, {} at a time",
             evacuation.title(),
             evacuation.steps.len(),
             evacuation.parallel
         );
-        let reply = evacuation
-            .warnings()
-            .fold(what.clone(), |text, it| format!("{text}\nwarning: {it}"));
-        self.news.push(News::Ordered(what, order));
-        self.refusals.clear();
-        self.replace(evacuation);
+        let mut reply = description.clone();
+        for warning in evacuation.warnings() {
+            reply += &format!("\nwarning: {warning}");
+        }
+
+        self.unreported.push(Change::Ordered { description, order });
+        self.refused_starts.clear();
+        self.store(evacuation);
         reply
     }
 
+    /// Pauses, resumes or cancels the open evacuation of a region, and returns the reply.
     pub(crate) fn steer(
         &mut self,
         planner: Planner<'_>,
@@ -132,160 +122,38 @@ impl Evacuations {
         order: Order,
         now: Now,
     ) -> Result<String, Refused> {
-        let open = self.open().filter(|it| it.region == region).cloned();
-        let open = open.ok_or_else(|| {
-            RefusedKind::NotFound.because(format!("`{region}` has no open evacuation"))
-        })?;
-        let what = format!(
-            "{} {}",
-            open.title(),
-            match verb {
-                EvacuationVerb::Pause if open.steps.iter().any(|it| it.group.is_some()) =>
-                    "is paused; its running executions continue, and the remaining services of a \
-                     database that has moved cannot write until you resume",
-                EvacuationVerb::Pause => "is paused; its running executions continue",
-                EvacuationVerb::Resume => "continues",
-                EvacuationVerb::Cancel =>
-                    "is cancelled; its running executions continue, and nothing is moved back",
-            }
-        );
-        let by = format!("{}: {}", order.owner, order.reason);
-        self.news.push(News::Ordered(what.clone(), order));
+        let Some(mut open) = self.open().filter(|open| open.region == region).cloned() else {
+            return Err(RefusedKind::NotFound.because(format!("`{region}` has no open evacuation")));
+        };
+
+        let reply = format!("{} {}", open.title(), describe_effect(verb, &open));
+        let ordered_by = format!("{}: {}", order.owner, order.reason);
+        self.unreported.push(Change::Ordered {
+            description: reply.clone(),
+            order,
+        });
+
         match verb {
             EvacuationVerb::Cancel => {
-                self.finish(planner, open, EvacuationState::Cancelled, by, now)
+                self.finish(planner, open, EvacuationState::Cancelled, ordered_by, now);
             }
-            _ => self.replace(Evacuation {
-                is_paused: verb == EvacuationVerb::Pause,
-                ..open
-            }),
-        }
-
-        Ok(what)
-    }
-
-    fn replace(&mut self, evacuation: Evacuation) {
-        self.stored
-            .set(&evacuation.region.clone(), Some(evacuation));
-        self.reviewed = None;
-    }
-
-    pub(crate) fn due(&mut self, planner: Planner<'_>, now: Now) -> Option<Due> {
-        let head = planner.situation.storage.head();
-        if !planner.situation.storage.decides()
-            || self
-                .reviewed
-                .is_some_and(|(at, seen)| seen == head && now.mono.since(at) < RETRY_EVERY / 2)
-        {
-            return None;
-        }
-
-        self.reviewed = Some((now.mono, head));
-        let open = self.open()?;
-        let mut states = self.states(planner, open);
-        if now.wall >= open.started + OVERRIDE_SPAN_MAX {
-            return Some(Due::End(None));
-        }
-
-        if !open.is_paused && states.iter().all(StepState::is_final) {
-            let drains = open.goal != Goal::Return
-                && states.iter().all(|it| *it == StepState::Moved)
-                && planner.latecomers(open).is_empty();
-            let order = if drains {
-                open.region_order(now.wall)
-            } else {
-                None
-            };
-            return Some(Due::End(order.map(|it| open.signed(it))));
-        }
-
-        if planner.situation.blocker_to_steps(open).is_some() {
-            return None;
-        }
-
-        for (&at, _) in self
-            .refusals
-            .iter()
-            .filter(|(_, it)| now.mono.since(it.last) >= RETRY_EVERY)
-        {
-            if let StepState::Refused(_) = states[at] {
-                states[at] = planner.observe(open, &open.steps[at]);
+            EvacuationVerb::Pause | EvacuationVerb::Resume => {
+                open.is_paused = verb == EvacuationVerb::Pause;
+                self.store(open);
             }
         }
 
-        let start = |at: usize| {
-            (
-                at,
-                open.signed(open.steps[at].order()),
-                mark(open, &open.steps[at]),
-            )
-        };
-
-        Some(Due::Steps(
-            open.next(&states).into_iter().map(start).collect(),
-        ))
+        Ok(reply)
     }
 
-    pub(crate) fn note_start(&mut self, step: usize, refused: Option<Refused>, now: Mono) {
-        let first = self.refusals.remove(&step).map_or(now, |it| it.first);
-        self.refusals.extend(refused.map(|it| {
-            (
-                step,
-                Refusal {
-                    first,
-                    last: now,
-                    why: it.message,
-                },
-            )
-        }));
-        self.reviewed = None;
+    /// Replaces the last evacuation of its region.
+    fn store(&mut self, evacuation: Evacuation) {
+        let region = evacuation.region.clone();
+        self.stored.set(&region, Some(evacuation));
+        self.last_review = None;
     }
 
-    /// Ends the open evacuation. `drained`: the reply to its drain.
-    pub(crate) fn end(
-        &mut self,
-        planner: Planner<'_>,
-        drained: Option<Result<String, Refused>>,
-        now: Now,
-    ) {
-        let Some(open) = self.open().cloned() else {
-            return;
-        };
-
-        let states = self.states(planner, &open);
-        let failed = open
-            .steps
-            .iter()
-            .zip(&states)
-            .filter(|(_, it)| matches!(it, StepState::Failed(_)));
-        let failed = Vec::from_iter(failed.map(|(it, _)| &it.name));
-        let latecomers = planner.latecomers(&open);
-        let (state, result) = match drained {
-            Some(Ok(reply)) => (EvacuationState::Succeeded, reply),
-            Some(Err(refused)) => (EvacuationState::Failed, refused.message),
-            None if now.wall >= open.started + OVERRIDE_SPAN_MAX => {
-                (EvacuationState::Cancelled, "it has expired".to_owned())
-            }
-            None if failed.is_empty() && !latecomers.is_empty() => (
-                EvacuationState::Failed,
-                format!(
-                    "clients of {} are still sent there: repeat the order",
-                    listed(&latecomers)
-                ),
-            ),
-            None if failed.is_empty() => (EvacuationState::Succeeded, String::new()),
-            None => (
-                EvacuationState::Failed,
-                format!(
-                    "{} did not succeed; fix that and repeat the order, which moves what is left",
-                    listed(&failed)
-                ),
-            ),
-        };
-
-        self.finish(planner, open, state, result, now);
-    }
-
+    /// Ends an evacuation, and records how far each of its steps has come.
     fn finish(
         &mut self,
         planner: Planner<'_>,
@@ -294,101 +162,56 @@ impl Evacuations {
         result: String,
         now: Now,
     ) {
-        let states = self.states(planner, &open);
+        let states = self.step_states(planner, &open);
         open.finish(state, result, states.clone(), now.wall);
-        self.news.push(News::Ended(open.view(states, None)));
-        self.refusals.clear();
-        self.replace(open);
+
+        self.unreported.push(Change::Ended(open.view(states, None)));
+        self.refused_starts.clear();
+        self.store(open);
     }
 
     /// Queues what has changed for the store, the history, the log and the channels.
     #[must_use]
     pub(crate) fn flush(&mut self, storage: &mut Storage, now: Now) -> Vec<Output> {
+        for (key, value) in self.stored.take_changes() {
+            storage.remember(key, value.as_ref());
+        }
+
         let mut outputs = Vec::new();
-        self.stored
-            .take_changes()
-            .into_iter()
-            .for_each(|(key, value)| storage.remember(key, value.as_ref()));
-        for news in self.news.drain(..) {
-            let (what, owner, reason) = match news {
-                News::Ordered(what, Order { owner, reason, .. }) => (what, owner, reason),
-                News::Ended(EvacuationView {
-                    region,
-                    state,
-                    progress,
-                    why,
-                    owner,
-                    reason,
-                    ..
-                }) => {
-                    let message = format!("{progress}. {owner} had ordered it: {reason}\n{why}");
-                    let notice = Notice::new(
-                        &format!("evacuation-{region}"),
-                        &format!("ended-{}", now.wall.as_second()),
-                        message.trim_end(),
-                        state != EvacuationState::Failed,
-                    );
-                    outputs.push(notice.stored().into());
-                    (progress, owner, reason)
+        for change in self.unreported.drain(..) {
+            let (description, owner, reason) = match change {
+                Change::Ordered { description, order } => (description, order.owner, order.reason),
+                Change::Ended(view) => {
+                    outputs.push(notice_of_end(&view, now).into());
+                    (view.progress, view.owner, view.reason)
                 }
             };
 
             outputs.push(Output::Event(Event::Sites {
                 what: SitesEvent::Evacuation,
-                description: format!("{what} ({owner}: {reason})"),
+                description: format!("{description} ({owner}: {reason})"),
             }));
-            storage.remark(
-                now.wall,
-                Remark::Evacuation {
-                    what,
-                    owner,
-                    reason,
-                },
-            );
+            let remark = Remark::Evacuation {
+                what: description,
+                owner,
+                reason,
+            };
+            storage.remark(now.wall, remark);
         }
 
         outputs
     }
 
-    fn states(&self, planner: Planner<'_>, evacuation: &Evacuation) -> Vec<StepState> {
-        evacuation.states(|at, step| {
-            match (planner.observe(evacuation, step), self.refusals.get(&at)) {
-                (state, Some(it))
-                    if state.is_unstarted() && it.last.since(it.first) >= REFUSED_MAX =>
-                {
-                    StepState::Failed(it.why.clone())
-                }
-                (state, Some(it)) if state.is_unstarted() => StepState::Refused(it.why.clone()),
-                (state, _) => state,
-            }
-        })
-    }
-
     /// The last evacuation of each region, the oldest first.
     pub fn views(&self, planner: Planner<'_>) -> Vec<EvacuationView> {
-        let situation = planner.situation;
+        let mut views = Vec::new();
+        for (_, evacuation) in self.stored.iter() {
+            let states = self.step_states(planner, evacuation);
+            let blocker = blocker_needing_operator(planner.situation, evacuation);
+            views.push(evacuation.view(states, blocker));
+        }
 
-        // A change of leader takes seconds, and needs no operator.
-        let older = situation.sites.and_then(|it| {
-            it.site_without_evacuations()
-                .filter(|site| it.leader().as_deref() == Some(site))
-        });
-        let blocker = |it| {
-            older.and(situation.blocker_to_evacuations()).or_else(|| {
-                if situation.is_switched_off() {
-                    situation.blocker_to_steps(it)
-                } else {
-                    None
-                }
-            })
-        };
-
-        let mut views = Vec::from_iter(
-            self.stored
-                .iter()
-                .map(|(_, it)| it.view(self.states(planner, it), blocker(it))),
-        );
-        views.sort_by_key(|it| it.started);
+        views.sort_by_key(|view| view.started);
         views
     }
 
@@ -407,125 +230,60 @@ impl Evacuations {
             Some(open) if matches!(order.what, OrderKind::SteerEvacuation { .. }) => open.clone(),
             _ => self.plan(planner.situation, order, now)?,
         };
-        Ok((
-            evacuation
-                .steps
-                .iter()
-                .map(EvacuationStep::order)
-                .chain(evacuation.region_order(now.wall))
-                .collect(),
-            evacuation.digest(),
-        ))
+
+        let mut orders: Vec<_> = evacuation.steps.iter().map(EvacuationStep::order).collect();
+        orders.extend(evacuation.region_order(now.wall));
+        Ok((orders, evacuation.digest()))
     }
 }
 
-fn mark(evacuation: &Evacuation, step: &EvacuationStep) -> Mark {
-    Mark {
-        workflow: step.name.clone(),
-        region: format!("evacuation:{}", step.from),
-        generation: evacuation.first_index,
+/// What an order does to an evacuation. The text follows the evacuation's title.
+fn describe_effect(verb: EvacuationVerb, evacuation: &Evacuation) -> &'static str {
+    let moves_shared_database = evacuation.steps.iter().any(|step| step.group.is_some());
+    match verb {
+        EvacuationVerb::Pause if moves_shared_database => {
+            "is paused; its running executions continue, and the remaining services of a database \
+             that has moved cannot write until you resume"
+        }
+        EvacuationVerb::Pause => "is paused; its running executions continue",
+        EvacuationVerb::Resume => "continues",
+        EvacuationVerb::Cancel => {
+            "is cancelled; its running executions continue, and nothing is moved back"
+        }
     }
 }
 
-impl Planner<'_> {
-    /// The services that a drain would leave behind after all steps, because they were added or
-    /// dialled back meanwhile.
-    fn latecomers(&self, evacuation: &Evacuation) -> Vec<&str> {
-        let config = &self.situation.setup.config;
-        let drained = if matches!(evacuation.goal, Goal::DrainFor(_)) {
-            config.regions.id(&evacuation.region)
-        } else {
-            None
-        };
-        let services = drained
-            .into_iter()
-            .flat_map(|id| self.situation.staying(id).services);
-        services.map(|id| &**config.services.name(id)).collect()
+fn notice_of_end(view: &EvacuationView, now: Now) -> Notice {
+    let EvacuationView {
+        region,
+        progress,
+        why,
+        owner,
+        reason,
+        ..
+    } = view;
+
+    let incident = format!("evacuation-{region}");
+    let state = format!("ended-{}", now.wall.as_second());
+    let message = format!("{progress}. {owner} had ordered it: {reason}\n{why}");
+    let is_harmless = view.state != EvacuationState::Failed;
+    Notice::new(&incident, &state, message.trim_end(), is_harmless).stored()
+}
+
+/// Why an evacuation cannot continue until an operator acts. Other blockers are not shown: a change
+/// of leader, for example, takes only seconds.
+fn blocker_needing_operator(situation: Situation<'_>, evacuation: &Evacuation) -> Option<String> {
+    if let Some(sites) = situation.sites
+        && let Some(outdated_site) = sites.site_without_evacuations()
+        && sites.leader().as_deref() == Some(outdated_site)
+        && let Some(blocker) = situation.blocker_to_evacuations()
+    {
+        return Some(blocker);
     }
 
-    /// How far a step has come. An execution that a trigger or an operator has started counts like
-    /// its own.
-    fn observe(&self, evacuation: &Evacuation, step: &EvacuationStep) -> StepState {
-        let crate::Situation {
-            setup,
-            engine,
-            traffic,
-            ..
-        } = self.situation;
-        let config = &setup.config;
-        if let Some(shares) = &step.shares {
-            let is_done = config.services.id(&step.name).is_none_or(|id| {
-                traffic.dial(id).is_some_and(|it| it.shares == *shares)
-                    || config
-                        .regions
-                        .id(&step.from)
-                        .is_some_and(|from| !traffic.is_dialled_to(config, id, from))
-            });
-            return if is_done {
-                StepState::Moved
-            } else {
-                StepState::Pending
-            };
-        }
-
-        match engine.open_of(&step.name) {
-            Some((id, true)) => return StepState::Waiting(id.to_string()),
-            _ if engine.runs(&step.name) => return StepState::Running,
-            _ => {}
-        }
-
-        let direction = config
-            .regions
-            .id(&step.to)
-            .zip(config.regions.id(&step.from));
-        let Some((workflow, (activate, deactivate))) =
-            setup.fleet.position(&step.name).zip(direction)
-        else {
-            return StepState::Failed(
-                "the workflow or one of its regions was removed from the configuration".to_owned(),
-            );
-        };
-
-        match engine
-            .last_ended(&step.name)
-            .filter(|it| it.id.number() >= Some(evacuation.first_index))
-        {
-            Some(it) if it.activate == step.from => {
-                StepState::Failed(format!("{} has run in the opposite direction", it.id))
-            }
-            Some(it) if matches!(it.state, State::Succeeded | State::SucceededWithExceptions) => {
-                StepState::Moved
-            }
-            Some(it) => StepState::Failed(format!(
-                "{} has not succeeded: {}",
-                it.id,
-                it.why.as_deref().unwrap_or(it.state.describe())
-            )),
-            // The journal keeps a limited number of ended executions.
-            None if self
-                .situation
-                .still_in(&setup.workflows[workflow], deactivate)
-                .is_some_and(|it| it.is_empty()) =>
-            {
-                StepState::Moved
-            }
-            None if engine.has_mark(&mark(evacuation, step)) => {
-                StepState::Failed("its execution has not moved everything".to_owned())
-            }
-            None if self
-                .promotions_for(
-                    workflow,
-                    Direction {
-                        activate,
-                        deactivate,
-                    },
-                )
-                .count()
-                == setup.fleet[workflow].promoted.len().max(1) =>
-            {
-                StepState::Stranded
-            }
-            None => StepState::Pending,
-        }
+    if situation.is_switched_off() {
+        situation.blocker_to_steps(evacuation)
+    } else {
+        None
     }
 }

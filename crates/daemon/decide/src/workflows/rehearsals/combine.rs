@@ -1,186 +1,115 @@
 //! Combines the rehearsals of all sites. Any surviving site may become the leader, so the worst
 //! result counts.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_config::{Config, Mode};
 use pointsman_routing::Setup;
-use pointsman_sites::PeerTests;
 use pointsman_workflow::{AssumedLoss, Rehearsal, Rehearsals, Survival};
-use serde::{Deserialize, Serialize};
 
-use crate::databases::{Oversight, Unprotected};
-use crate::situation::Situation;
-use crate::view::SiteFault;
-use crate::view::reported::{Rehearsed, ReportedFacts};
+use super::SiteFacts;
+use super::published::Published;
+use crate::view::reported::Rehearsed;
 
 /// The time for etcd to elect a leader, and for a site to take over, apart from the lease of the
 /// lost site.
 const TAKEOVER: Duration = Duration::from_secs(10);
-/// Most bytes of results that a site publishes. etcd refuses requests above 1.5 MB.
-const PUBLISHED_MAX: usize = 400_000;
-/// Most faults that a site publishes.
-const FAULTS_MAX: usize = 20;
 
-/// What a rehearsal of a single site does not know.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SiteFacts {
-    /// Why this site could start no workflow.
-    closed: Option<String>,
-    /// Why it could start none that moves a database.
-    disarmed: Option<String>,
-    /// By region: the best result that the voting sites allow, and why.
-    votes: BTreeMap<String, (Survival, String)>,
-    /// By database: why a promotion would wait for the replay of the log. One test of the servers
-    /// cannot show that.
-    backlogs: BTreeMap<String, String>,
-    faults: Vec<SiteFault>,
-    peers: Vec<PeerTests>,
+/// A connected site with `mode: act`, and its rehearsals.
+struct PossibleLeader<'a> {
+    site: &'a str,
+    rehearsals: Rehearsals,
 }
 
-/// The value of `tests/SITE`.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-struct Published {
-    /// Each result once, with its workflows.
-    rehearsals: Vec<(Rehearsal, Vec<String>)>,
-    faults: Vec<SiteFault>,
-}
-
-impl Published {
-    fn new(own: &Rehearsals, faults: &[SiteFault]) -> Self {
-        let mut alike: BTreeMap<&Rehearsal, Vec<String>> = BTreeMap::new();
-        for (workflow, all) in own {
-            all.iter()
-                .for_each(|it| alike.entry(it).or_default().push(workflow.clone()));
-        }
-
-        let mut alike = Vec::from_iter(alike);
-        let mut size = 0;
-        alike.sort_by_key(|(it, _)| std::cmp::Reverse(it.result));
-        let fitting = alike.into_iter().take_while(|entry| {
-            size += serde_json::json!(entry).to_string().len();
-            size <= PUBLISHED_MAX
-        });
-        Self {
-            rehearsals: fitting
-                .map(|(it, workflows)| (it.clone(), workflows))
-                .collect(),
-            faults: faults.to_vec(),
-        }
+impl PossibleLeader<'_> {
+    /// Whether the configuration places this site in a region that is lost as a whole.
+    fn is_lost_in(&self, config: &Config, lost: &AssumedLoss) -> bool {
+        let region = config.site_regions.get(self.site);
+        lost.writer_of.is_none()
+            && region.is_some_and(|&region| **config.regions.name(region) == lost.region)
     }
 
-    fn by_workflow(&self) -> Rehearsals {
-        let mut all = Rehearsals::new();
-        for (rehearsal, workflows) in &self.rehearsals {
-            workflows
-                .iter()
-                .for_each(|name| all.entry(name.clone()).or_default().push(rehearsal.clone()));
+    /// This site's result for one loss. It is pending if the site has published none.
+    fn result_for(&self, workflow: &str, lost: &AssumedLoss) -> Rehearsal {
+        let mut rehearsals = self.rehearsals.get(workflow).into_iter().flatten();
+        if let Some(rehearsal) = rehearsals.find(|rehearsal| rehearsal.lost == *lost) {
+            return rehearsal.clone();
         }
-        all
+
+        let why = "there is no such rehearsal from that site, which may have another configuration \
+                   or release";
+        Rehearsal::pending(lost.clone(), why)
     }
 }
 
 impl SiteFacts {
-    pub(crate) fn of(
-        situation: Situation<'_>,
-        oversight: &Oversight,
-        reported: &ReportedFacts,
-        channels: Vec<SiteFault>,
-    ) -> Self {
-        let Situation {
-            setup,
-            storage,
-            sites,
-            arming,
-            ..
-        } = situation;
-        let config = &setup.config;
-        let votes = config.regions.ids().filter_map(|region| {
-            let too_few = situation
-                .too_few_voting_sites(region)
-                .map(|why| (Survival::Asks, why));
-            let absent = || Some((Survival::Fails, sites?.lacks_voters(config, region)?));
-            Some((
-                config.regions.name(region).to_string(),
-                too_few.or_else(absent)?,
-            ))
-        });
-        let closed = match sites {
-            Some(sites) => sites
-                .trouble()
-                .map(|why| format!("the shared store cannot be used: {why}")),
-            None => storage
-                .store_trouble()
-                .or(storage.storeless())
-                .map(|why| format!("the store fails: {why}")),
-        };
-
-        let listeners = reported
-            .listener_faults()
-            .iter()
-            .map(|it| format!("`{}` has a fault: {}", it.listener, it.why));
-        let reloads = reported
-            .refused_reloads()
-            .map(|it| format!("its files were not applied: {}", it.why));
-        let zones = setup
-            .refused
-            .keys()
-            .map(|zone| format!("{zone} {}", setup.in_place_of(zone)));
-        let disk = storage
-            .disk_trouble()
-            .map(|why| format!("it cannot write to its state directory: {why}"));
-        let others = listeners.chain(disk).chain(reloads).chain(zones);
-        let others = others.map(|why| SiteFault {
-            site: config.site.name.clone(),
-            channel: None,
-            why,
-        });
-        let backlogs = oversight
-            .protection()
-            .into_iter()
-            .filter(|it| it.reason == Some(Unprotected::NotApplying));
-        Self {
-            closed,
-            disarmed: if storage.decides() {
-                arming.disarmed()
-            } else {
-                None
-            },
-            votes: votes.collect(),
-            backlogs: backlogs.map(|it| (it.cluster, it.why)).collect(),
-            faults: channels
-                .into_iter()
-                .chain(others)
-                .take(FAULTS_MAX)
-                .collect(),
-            peers: sites.map(|sites| sites.peer_tests()).unwrap_or_default(),
-        }
-    }
-
-    /// `own`: this site's rehearsals. `store_doubt`: why etcd may not survive the loss of a region.
+    /// Combines `local`, this site's rehearsals, with those of the other sites. `store_doubt`: why
+    /// etcd may not survive the loss of a region.
     pub fn combine(
         &self,
         setup: &Setup,
-        mut own: Rehearsals,
+        mut local: Rehearsals,
         store_doubt: Option<&str>,
     ) -> Rehearsed {
         let config = &setup.config;
+        self.limit_local_results(setup, &mut local, store_doubt);
+        let published = serde_json::json!(Published::new(&local, &self.faults)).to_string();
+
+        let mut leaders = Vec::new();
+        if config.mode == Mode::Act {
+            leaders.push(PossibleLeader {
+                site: &config.site.name,
+                rehearsals: local,
+            });
+        }
+
+        let mut faults = Vec::new();
+        for peer in &self.peers {
+            let from_peer = Published::of_peer(peer);
+            if peer.acts {
+                leaders.push(PossibleLeader {
+                    site: &peer.site,
+                    rehearsals: from_peer.by_workflow(),
+                });
+            }
+            faults.extend(from_peer.faults);
+        }
+
+        Rehearsed {
+            rehearsals: self.combined_results(setup, &leaders),
+            faults,
+            published: published.into(),
+        }
+    }
+
+    /// Makes this site's results worse where its rehearsals could not see an obstacle.
+    fn limit_local_results(
+        &self,
+        setup: &Setup,
+        local: &mut Rehearsals,
+        store_doubt: Option<&str>,
+    ) {
         for workflow in &setup.workflows {
-            let disarmed = if workflow.clusters().is_empty() {
-                None
-            } else {
-                self.disarmed.as_ref()
+            let Some(rehearsals) = local.get_mut(&workflow.name) else {
+                continue;
             };
-            let closed = self.closed.as_ref().or(disarmed);
-            let backlog = workflow
-                .clusters()
+
+            let clusters = workflow.clusters();
+            let mut blocker = self.store_blocker.as_ref();
+            if !clusters.is_empty() {
+                blocker = blocker.or(self.disarmed.as_ref());
+            }
+            let backlog = clusters
                 .into_iter()
-                .find_map(|id| self.backlogs.get(&**config.clusters.name(id)));
-            for rehearsal in own.get_mut(&workflow.name).into_iter().flatten() {
-                backlog.inspect(|why| rehearsal.limit_to(Survival::Unknown, why));
-                closed.inspect(|why| rehearsal.limit_to(Survival::Fails, why));
+                .find_map(|id| self.backlogs.get(&**setup.config.clusters.name(id)));
+
+            for rehearsal in rehearsals {
+                if let Some(why) = backlog {
+                    rehearsal.limit_to(Survival::Unknown, why);
+                }
+                if let Some(why) = blocker {
+                    rehearsal.limit_to(Survival::Fails, why);
+                }
                 if let Some(why) = store_doubt
                     && rehearsal.lost.writer_of.is_none()
                 {
@@ -188,125 +117,114 @@ impl SiteFacts {
                 }
             }
         }
-
-        let published = serde_json::json!(Published::new(&own, &self.faults))
-            .to_string()
-            .into();
-
-        let mut leaders =
-            Vec::from_iter((config.mode == Mode::Act).then_some((config.site.name.as_str(), own)));
-        let mut faults = Vec::new();
-        for peer in &self.peers {
-            let theirs: Published = peer
-                .text
-                .as_ref()
-                .and_then(|text| serde_json::from_str(text).ok())
-                .unwrap_or_default();
-            leaders.extend(
-                peer.acts
-                    .then(|| (peer.site.as_str(), theirs.by_workflow())),
-            );
-            faults.extend(theirs.faults);
-        }
-
-        let rehearsals =
-            setup
-                .workflows
-                .iter()
-                .zip(&config.workflows)
-                .filter_map(|(workflow, use_)| {
-                    let trigger = use_.when.iter().find(|trigger| trigger.is_for_loss())?;
-                    let losses = match leaders.iter().find_map(|(_, all)| all.get(&workflow.name)) {
-                        Some(all) => all.iter().map(|it| it.lost.clone()).collect(),
-                        None => vec![AssumedLoss {
-                            region: config.regions.name(trigger.region).to_string(),
-                            writer_of: None,
-                        }],
-                    };
-
-                    let each = losses
-                        .into_iter()
-                        .map(|lost| self.at_all_sites(config, &leaders, &workflow.name, lost));
-                    Some((workflow.name.clone(), each.collect()))
-                });
-        Rehearsed {
-            rehearsals: rehearsals.collect(),
-            faults,
-            published,
-        }
     }
 
-    fn at_all_sites(
+    /// The results of all workflows that have a trigger for a loss.
+    fn combined_results(&self, setup: &Setup, leaders: &[PossibleLeader<'_>]) -> Rehearsals {
+        let config = &setup.config;
+        let mut combined = Rehearsals::new();
+
+        for (workflow, settings) in setup.workflows.iter().zip(&config.workflows) {
+            let Some(trigger) = settings.when.iter().find(|trigger| trigger.is_for_loss()) else {
+                continue;
+            };
+
+            // The first site that has rehearsed the workflow determines which losses are shown.
+            let rehearsed = leaders
+                .iter()
+                .find_map(|leader| leader.rehearsals.get(&workflow.name));
+            let losses = match rehearsed {
+                Some(rehearsals) => rehearsals
+                    .iter()
+                    .map(|rehearsal| rehearsal.lost.clone())
+                    .collect(),
+                None => vec![AssumedLoss {
+                    region: config.regions.name(trigger.region).to_string(),
+                    writer_of: None,
+                }],
+            };
+
+            let results = losses
+                .into_iter()
+                .map(|lost| self.worst_among_survivors(config, leaders, &workflow.name, lost))
+                .collect();
+            combined.insert(workflow.name.clone(), results);
+        }
+
+        combined
+    }
+
+    /// The worst result for one loss among the sites that could lead afterwards.
+    fn worst_among_survivors(
         &self,
         config: &Config,
-        leaders: &[(&str, Rehearsals)],
+        leaders: &[PossibleLeader<'_>],
         workflow: &str,
         lost: AssumedLoss,
     ) -> Rehearsal {
-        let is_lost = |site: &str| {
-            lost.writer_of.is_none()
-                && config
-                    .site_regions
-                    .get(site)
-                    .is_some_and(|it| **config.regions.name(*it) == lost.region)
-        };
-
-        let survivors = leaders.iter().filter(|(site, _)| !is_lost(site));
-        let (sites, results): (Vec<&str>, Vec<Rehearsal>) = survivors
-            .map(|(site, all)| {
-                let found = all
-                    .get(workflow)
-                    .and_then(|all| all.iter().find(|it| it.lost == lost));
-                let why = "there is no such rehearsal from that site, which may have another \
-                           configuration or release";
-                (
-                    *site,
-                    found
-                        .cloned()
-                        .unwrap_or_else(|| Rehearsal::pending(lost.clone(), why)),
-                )
-            })
-            .unzip();
+        let survivors: Vec<&PossibleLeader<'_>> = leaders
+            .iter()
+            .filter(|leader| !leader.is_lost_in(config, &lost))
+            .collect();
+        let results: Vec<Rehearsal> = survivors
+            .iter()
+            .map(|survivor| survivor.result_for(workflow, &lost))
+            .collect();
         let Some(mut worst) = Rehearsal::worst(&results).cloned() else {
-            let outside = if leaders.is_empty() {
-                String::new()
-            } else {
-                format!(" outside {}", lost.region)
-            };
-            let why = self
-                .closed
-                .clone()
-                .unwrap_or_else(|| format!("no connected site{outside} has `mode: act`"));
-            return Rehearsal {
-                by_design: leaders.is_empty(),
-                ..Rehearsal::new(lost, Survival::Fails, why)
-            };
+            return self.result_without_survivor(leaders, lost);
         };
 
-        let affected = Vec::from_iter(
-            sites
-                .iter()
-                .zip(&results)
-                .filter(|(_, it)| it.result == worst.result)
-                .map(|(site, _)| *site),
-        );
-        if worst.result != Survival::Recovers
-            && affected.len() < leaders.len()
-            && (affected.len() < sites.len() || worst.result > Survival::Asks)
-        {
+        // Name the sites with the worst result if other sites could do better. A question that all
+        // survivors would ask needs no such remark.
+        let affected: Vec<&str> = survivors
+            .iter()
+            .zip(&results)
+            .filter(|(_, rehearsal)| rehearsal.result == worst.result)
+            .map(|(survivor, _)| survivor.site)
+            .collect();
+        let depends_on_leader = match worst.result {
+            Survival::Recovers => false,
+            Survival::Asks => affected.len() < survivors.len(),
+            Survival::Unknown | Survival::Fails => affected.len() < leaders.len(),
+        };
+        if depends_on_leader {
             worst.why += &format!(" (with {} as the leader site)", affected.join(" or "));
         }
 
-        if let Some((result, why)) = self.votes.get(&lost.region) {
-            worst.limit_to(*result, why);
+        if let Some(limit) = self.voting_limits.get(&lost.region) {
+            worst.limit_to(limit.best, &limit.why);
         }
 
-        // A site may be in the region, or on the host, although the configuration does not say so.
+        // A change of leader is always included in the time. The leader site may be in the lost
+        // region, or on the lost host, although the configuration does not say so.
         if let (Some(seconds), Some(etcd)) = (&mut worst.within_seconds, &config.store.etcd) {
             *seconds += (etcd.lease + TAKEOVER).as_secs();
             worst.trusted.push("etcd keeps its quorum".to_owned());
         }
 
         worst
+    }
+
+    /// The result of a loss after which no site could run the workflow. That is by design if no
+    /// site could run it now either.
+    fn result_without_survivor(
+        &self,
+        leaders: &[PossibleLeader<'_>],
+        lost: AssumedLoss,
+    ) -> Rehearsal {
+        let outside = if leaders.is_empty() {
+            String::new()
+        } else {
+            format!(" outside {}", lost.region)
+        };
+        let why = match &self.store_blocker {
+            Some(why) => why.clone(),
+            None => format!("no connected site{outside} has `mode: act`"),
+        };
+
+        Rehearsal {
+            by_design: leaders.is_empty(),
+            ..Rehearsal::new(lost, Survival::Fails, why)
+        }
     }
 }

@@ -1,0 +1,49 @@
+//! Decides whether this site may test a database server by committing a heartbeat.
+
+use pointsman_workflow::Engine;
+
+use super::Oversight;
+use crate::situation::Situation;
+
+impl Oversight {
+    /// Whether this site may commit a heartbeat at a server. The site must know that no promotion
+    /// has replaced the server.
+    pub(crate) fn allows_heartbeat(
+        &self,
+        situation: Situation<'_>,
+        cluster: &str,
+        server: usize,
+    ) -> bool {
+        !self.is_replaced_but_unfenced(situation.engine, cluster, server)
+            && situation.blocker_to_heartbeats().is_none()
+    }
+
+    fn is_replaced_but_unfenced(&self, engine: &Engine, cluster: &str, server: usize) -> bool {
+        let Some(database) = self.databases.get(cluster) else {
+            return false;
+        };
+        let Some(node) = database.scope.op.nodes.get(server) else {
+            return false;
+        };
+
+        // An owed fence alone proves nothing: a `reader` stage leaves one before any promotion.
+        let Some(promotion) = self.history.last(engine, cluster) else {
+            return false;
+        };
+        promotion.region != node.region && engine.owes_fence(cluster, node)
+    }
+}
+
+impl Situation<'_> {
+    /// Why this site commits no heartbeats.
+    pub(crate) fn blocker_to_heartbeats(&self) -> Option<String> {
+        let sites = self.sites?;
+        if sites.cut_off().is_some() || self.storage.lacks_orders() {
+            return Some("this site lacks the current shared state".to_owned());
+        }
+
+        sites
+            .unaware_of_heartbeats()
+            .map(|site| format!("the site {site} must be upgraded first"))
+    }
+}

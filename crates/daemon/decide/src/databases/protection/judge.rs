@@ -1,0 +1,373 @@
+//! Determines from one round of probes whether a database could survive the loss of its writer's
+//! region.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use pointsman_base::show_span;
+use pointsman_cluster::{DatabaseFacts, NodeView};
+use pointsman_workflow::NodeRole;
+use serde::{Deserialize, Serialize};
+
+use crate::databases::replication::Replication;
+use crate::situation::log_positions::Positions;
+
+/// A standby may always take this long to apply what it has received, however little may be lost.
+const REPLAY_LAG_MIN: Duration = Duration::from_secs(10);
+
+/// Why a database could not survive the loss of its writer's region.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Unprotected {
+    /// No server that answers accepts writes.
+    NoWriter,
+    /// More than one server accepts writes.
+    SeveralWriters,
+    /// No server outside the writer's region answers as a standby.
+    NoStandby,
+    /// The best standby may have other data than the writer, whose log went backwards.
+    Diverged,
+    /// The best standby does not stream from the writer.
+    NotStreaming,
+    /// The best standby's replay is paused, delayed or filtered.
+    Delayed,
+    /// The best standby receives the log, and does not keep up with applying it.
+    NotApplying,
+    /// The best standby lacks more than the cluster's lag bounds allow.
+    Lagging,
+    /// A reason that a later release has introduced.
+    #[serde(other)]
+    Other,
+}
+
+/// What one round shows about a database's protection.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Finding {
+    /// `None`: the database is protected.
+    pub(super) reason: Option<Unprotected>,
+    pub(super) description: String,
+}
+
+impl Finding {
+    pub(super) fn unprotected(reason: Unprotected, description: impl Into<String>) -> Self {
+        Self {
+            reason: Some(reason),
+            description: description.into(),
+        }
+    }
+
+    pub(super) fn is_protected(&self) -> bool {
+        self.reason.is_none()
+    }
+}
+
+impl Replication<'_> {
+    /// Whether the database is protected; `None` if this round cannot tell. `has_hidden_writer`: a
+    /// standby or another site reaches a writer that does not answer this site.
+    pub(super) fn protection(
+        self,
+        positions: &Positions,
+        has_hidden_writer: bool,
+    ) -> Option<Finding> {
+        let Some(writer) = self.only_writer() else {
+            return self.protection_without_single_writer(has_hidden_writer);
+        };
+        let remote_servers = || {
+            self.servers()
+                .filter(move |&server| self.region(server) != self.region(writer))
+        };
+
+        // The later a reason is declared, the closer its server is to protecting the database.
+        let best = remote_servers()
+            .map(|server| self.protection_by(server, writer, positions))
+            .min_by_key(|finding| finding.reason.map(Reverse));
+        let Some(best) = best else {
+            let description = format!("all servers are in {}", self.region(writer));
+            return Some(Finding::unprotected(Unprotected::NoStandby, description));
+        };
+
+        if !best.is_protected() && remote_servers().any(|server| self.is_unmeasured(server)) {
+            return None;
+        }
+        Some(best)
+    }
+
+    fn protection_without_single_writer(self, has_hidden_writer: bool) -> Option<Finding> {
+        let primaries = self.unfenced_primaries();
+        if primaries.len() > 1 {
+            let names: Vec<String> = primaries.iter().map(|&server| self.name(server)).collect();
+            let description = format!("{} accept writes", names.join(" and "));
+            return Some(Finding::unprotected(
+                Unprotected::SeveralWriters,
+                description,
+            ));
+        }
+
+        let may_have_unseen_writer = has_hidden_writer
+            || self.servers().any(|server| self.is_unmeasured(server))
+            || self
+                .servers()
+                .all(|server| self.role(server) == NodeRole::Silent);
+        if primaries.is_empty() && may_have_unseen_writer {
+            return None;
+        }
+
+        Some(Finding::unprotected(
+            Unprotected::NoWriter,
+            "no server accepts writes",
+        ))
+    }
+
+    /// Whether the probe itself has failed, so that the server may be in any state.
+    fn is_unmeasured(self, server: usize) -> bool {
+        matches!(
+            self.views[server],
+            NodeView::Denied(_) | NodeView::Malformed(_) | NodeView::Unmeasured(_)
+        )
+    }
+
+    /// Whether one server in another region could take over from the writer.
+    fn protection_by(self, server: usize, writer: usize, positions: &Positions) -> Finding {
+        let name = self.name(server);
+        let source = self.name(writer);
+
+        let standby = self.facts(server).filter(|facts| facts.standby);
+        let (Some(standby), Some(writer_facts)) = (standby, self.facts(writer)) else {
+            let state = match self.role(server) {
+                NodeRole::Fenced => "is fenced",
+                NodeRole::Refuses => "refuses connections",
+                _ => "does not answer",
+            };
+            let description =
+                format!("the writer in {source} has no standby in another region: {name} {state}");
+            return Finding::unprotected(Unprotected::NoStandby, description);
+        };
+
+        if self.has_diverged(positions, server, writer) {
+            let description = format!(
+                "the standby in {name} may have other data, because the writer's log went \
+                 backwards"
+            );
+            return Finding::unprotected(Unprotected::Diverged, description);
+        }
+
+        if !self.follows(server, writer) {
+            let description =
+                format!("the standby in {name} does not stream from the writer in {source}");
+            return Finding::unprotected(Unprotected::NotStreaming, description);
+        }
+
+        if standby.replays_late {
+            let description =
+                format!("the replay of the standby in {name} is paused, delayed or filtered");
+            return Finding::unprotected(Unprotected::Delayed, description);
+        }
+
+        if let Some(finding) = self.log_problem(&name, standby, writer_facts, positions) {
+            return finding;
+        }
+
+        Finding {
+            reason: None,
+            description: format!("the standby in {name} streams from the writer in {source}"),
+        }
+    }
+
+    /// Why a standby that streams from the writer cannot be trusted to have the writer's log.
+    fn log_problem(
+        self,
+        name: &str,
+        standby: &DatabaseFacts,
+        writer: &DatabaseFacts,
+        positions: &Positions,
+    ) -> Option<Finding> {
+        let bounds = self.op.maximum_lag;
+        let lagging = |exceeded: String| {
+            let description = format!("the standby in {name} is behind by more than {exceeded}");
+            Finding::unprotected(Unprotected::Lagging, description)
+        };
+
+        if writer.received.saturating_sub(standby.received) > bounds.log {
+            let size = bounds.size(self.op.unit());
+            return Some(lagging(format!("{size} (`maximum_lag_on_failover`)")));
+        }
+
+        // The other tests need the recorded history of this writer's log.
+        let log = positions
+            .of(&self.op.cluster)
+            .filter(|log| log.system == writer.system && log.timeline == writer.timeline)?;
+
+        if log.lacked_by(standby.received).behind > bounds.time {
+            let time = show_span(bounds.time);
+            return Some(lagging(format!("{time} (`maximum_lag_time_on_failover`)")));
+        }
+
+        if log.lacked_by(standby.replayed).behind > bounds.time.max(REPLAY_LAG_MIN) {
+            let description = format!(
+                "the standby in {name} receives the log, but does not keep up with applying it"
+            );
+            return Some(Finding::unprotected(Unprotected::NotApplying, description));
+        }
+
+        if log.was_rewound() {
+            let description = "the writer or its log has changed outside a workflow, so a failover \
+                 asks until all servers answer and follow it: repair the others, or remove them \
+                 from the configuration";
+            return Some(Finding::unprotected(Unprotected::Diverged, description));
+        }
+
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use pointsman_base::Timestamp;
+    use pointsman_cluster::{Facts, LogMark, WriterLog};
+    use pointsman_workflow::DatabaseOp;
+    use serde_json::json;
+
+    use super::Unprotected::*;
+    use super::*;
+
+    const END: u64 = 1 << 30;
+
+    /// One server for each letter of `regions`. Its host is `db` and its port is its position.
+    fn op(regions: &str) -> DatabaseOp {
+        let nodes = regions.chars().enumerate().map(|(port, region)| {
+            let address = json!({"host": "db", "port": port});
+            let target = json!({"address": address, "user": "", "database": "", "tls": "disable"});
+            json!({"region": region, "target": target})
+        });
+        let op = json!({
+            "cluster": "db", "role": "reader", "region": "a", "nodes": nodes.collect::<Vec<_>>(),
+            "application": {"roles": []}, "unreachable_writer": "ask",
+        });
+        serde_json::from_value(op).unwrap()
+    }
+
+    fn server(change: impl FnOnce(&mut DatabaseFacts)) -> NodeView {
+        let mut facts = DatabaseFacts {
+            timeline: 2,
+            received: END,
+            ..DatabaseFacts::default()
+        };
+        change(&mut facts);
+        NodeView::Answered(Facts::Database(facts))
+    }
+
+    fn standby(sender: u16, change: impl FnOnce(&mut DatabaseFacts)) -> NodeView {
+        server(|it| {
+            it.standby = true;
+            it.streaming = true;
+            it.sender = Some(("db".to_owned(), sender));
+            change(it);
+        })
+    }
+
+    #[test]
+    fn only_a_current_standby_in_another_region_protects() {
+        let writer = || server(|_| {});
+        let fenced = || server(|it| it.fenced = true);
+        let silent = || NodeView::Silent(String::new());
+        let denied = || NodeView::Denied(String::new());
+        let of = |sender| standby(sender, |_| {});
+        let protected = Some(None);
+        let not = |reason| Some(Some(reason));
+        for (regions, views, expected) in [
+            ("ab", vec![writer(), of(0)], protected),
+            ("aab", vec![writer(), of(0), of(1)], protected),
+            ("abc", vec![writer(), denied(), of(0)], protected),
+            (
+                "ab",
+                vec![writer(), standby(0, |it| it.received -= 1 << 20)],
+                protected,
+            ),
+            (
+                "ab",
+                vec![writer(), standby(0, |it| it.received -= (1 << 20) + 1)],
+                not(Lagging),
+            ),
+            (
+                "ab",
+                vec![writer(), standby(0, |it| it.replays_late = true)],
+                not(Delayed),
+            ),
+            (
+                "ab",
+                vec![writer(), standby(0, |it| it.streaming = false)],
+                not(NotStreaming),
+            ),
+            (
+                "ab",
+                vec![writer(), standby(0, |it| it.system = 7)],
+                not(NotStreaming),
+            ),
+            ("abc", vec![writer(), fenced(), of(1)], not(NotStreaming)),
+            ("abc", vec![writer(), of(2), of(1)], not(NotStreaming)),
+            // The sender is not in the configuration.
+            ("ab", vec![writer(), of(9)], protected),
+            (
+                "ab",
+                vec![writer(), standby(9, |it| it.timeline = 1)],
+                not(NotStreaming),
+            ),
+            ("aab", vec![writer(), of(0), fenced()], not(NoStandby)),
+            ("aa", vec![writer(), of(0)], not(NoStandby)),
+            ("ab", vec![writer(), silent()], not(NoStandby)),
+            ("abc", vec![writer(), writer(), of(0)], not(SeveralWriters)),
+            (
+                "ab",
+                vec![server(|it| it.commits_wait = true), of(0)],
+                not(NoWriter),
+            ),
+            ("ab", vec![fenced(), of(0)], not(NoWriter)),
+            ("ab", vec![writer(), denied()], None),
+            ("ab", vec![denied(), of(0)], None),
+            ("ab", vec![silent(), silent()], None),
+        ] {
+            let found = Replication {
+                op: &op(regions),
+                views: &views,
+            }
+            .protection(&Positions::default(), false);
+            assert_eq!(found.map(|it| it.reason), expected, "{regions}: {views:#?}");
+        }
+
+        assert_eq!(
+            Replication {
+                op: &op("ab"),
+                views: &[silent(), of(0)]
+            }
+            .protection(&Positions::default(), true),
+            None
+        );
+    }
+
+    #[test]
+    fn a_small_lag_counts_once_it_is_older_than_the_time_bound() {
+        let views = [server(|_| {}), standby(0, |it| it.received -= 1)];
+        for (seconds, reason) in [(10, None), (11, Some(Lagging))] {
+            let mut log = WriterLog::new(
+                0,
+                2,
+                LogMark {
+                    position: END,
+                    at: Timestamp::UNIX_EPOCH,
+                },
+            );
+            log.note(LogMark {
+                position: END,
+                at: Timestamp::UNIX_EPOCH + Duration::from_secs(seconds),
+            });
+            let found = Replication {
+                op: &op("ab"),
+                views: &views,
+            }
+            .protection(&Positions::with_log(&op("ab").cluster, log), false);
+            assert_eq!(found.unwrap().reason, reason);
+        }
+    }
+}

@@ -1,0 +1,306 @@
+//! Finds the problems of a database in its newest round, and decides when they become alerts.
+
+use std::time::Duration;
+
+use pointsman_base::Now;
+use pointsman_config::{Mode, SwitchedBy};
+use pointsman_routing::Setup;
+use pointsman_workflow::{Engine, Gate, Promotion};
+
+use super::alerts::AlertChange;
+use super::database::Database;
+use super::{
+    AlertKind, Assessment, KnownRoles, Oversight, PendingMoves, Problem, Route, Server, assess,
+};
+use crate::situation::Situation;
+
+/// How long two servers may accept writes, or one may be unfenced, without an alert.
+const UNFENCED_GRACE: Duration = Duration::from_secs(5);
+/// How long clients may be unable to write without an alert, while no move is under way.
+const OUTAGE_GRACE: Duration = Duration::from_secs(10);
+/// How long a problem may last without an alert while a move is under way or about to start. A
+/// promotion may wait 60 s for a standby's timeout.
+const MOVE_GRACE: Duration = Duration::from_secs(120);
+/// How long a standby stays connected to a dead writer by default.
+const STANDBY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a standby may be without the writer's log, which leaves time to restart it or to copy a
+/// small Redis server.
+const STRANDED_GRACE: Duration = Duration::from_secs(30);
+
+/// What one round shows about a database, and how long each problem may last without an alert.
+pub(crate) struct Review {
+    pub(super) assessment: Assessment,
+    grace_periods: [(AlertKind, Duration); AlertKind::ALL.len()],
+}
+
+impl Review {
+    fn grace_period(&self, kind: AlertKind) -> Duration {
+        self.grace_periods
+            .iter()
+            .find(|(listed, _)| *listed == kind)
+            .map_or(Duration::ZERO, |&(_, period)| period)
+    }
+}
+
+impl Oversight {
+    /// Assesses the newest round of a database; `None` if the database is not watched.
+    pub(crate) fn review(
+        &self,
+        situation: Situation<'_>,
+        triggers: &impl PendingMoves,
+        cluster: &str,
+    ) -> Option<Review> {
+        let Situation { setup, engine, .. } = situation;
+        let database = self.databases.get(cluster)?;
+
+        let mut assessment = assess(&self.known_roles(situation, triggers, database));
+        if database.only_standbys_reach_writer() && engine.holder(cluster).is_none() {
+            assessment.problems.push(Problem::UnreachableWriter);
+        }
+        if situation.is_crashing(cluster) {
+            assessment.problems.push(Problem::CrashingWriter);
+        }
+
+        let replication = database.replication();
+        if let Some(writer) = replication.only_writer() {
+            let positions = situation.positions;
+            let problems = &mut assessment.problems;
+            let was_diverged = database.alerts.is_present(AlertKind::DivergedStandbys);
+            problems.extend(replication.diverged_standbys(positions, writer, was_diverged));
+            problems.extend(replication.asynchronous_writer(positions, writer));
+
+            // Before the first promotion, any slot on a standby is the operator's own.
+            if self.history.stored(cluster).is_some() {
+                problems.extend(replication.idle_slots());
+            }
+        }
+
+        let grace_periods = AlertKind::ALL.map(|kind| {
+            let period = self.grace_period(setup, engine, triggers, database, kind);
+            (kind, period)
+        });
+        Some(Review {
+            assessment,
+            grace_periods,
+        })
+    }
+
+    /// Raises and resolves alerts; `None` if the round is not conclusive.
+    pub(crate) fn update_alerts(
+        &mut self,
+        cluster: &str,
+        review: &Review,
+        is_restoring_fence: bool,
+        now: Now,
+    ) -> Option<Vec<AlertChange>> {
+        let database = self.databases.get_mut(cluster)?;
+        if !review.assessment.conclusive {
+            return None;
+        }
+
+        let grace_period = |kind| {
+            // Operators must be notified of an undone fence, however soon it is restored.
+            if is_restoring_fence && kind == AlertKind::SeveralWriters {
+                Duration::ZERO
+            } else {
+                review.grace_period(kind)
+            }
+        };
+        let problems = &review.assessment.problems;
+        Some(database.alerts.update(problems, grace_period, now))
+    }
+
+    /// Whether an alert about a database is raised.
+    pub fn has_database_alert(&self, cluster: &str, kind: AlertKind) -> bool {
+        self.databases
+            .get(cluster)
+            .is_some_and(|database| database.alerts.raised(kind).is_some())
+    }
+
+    /// Collects the input of [`assess`].
+    fn known_roles(
+        &self,
+        situation: Situation<'_>,
+        triggers: &impl PendingMoves,
+        database: &Database,
+    ) -> KnownRoles {
+        let engine = situation.engine;
+        let op = &database.scope.op;
+        let promotion = self.history.last(engine, &op.cluster);
+
+        let servers = op
+            .nodes
+            .iter()
+            .zip(database.probed())
+            .map(|(node, probed)| Server {
+                region: node.region.clone(),
+                role: probed.role,
+                fence_owed: engine.owes_fence(&op.cluster, node),
+            })
+            .collect();
+
+        KnownRoles {
+            stranded: stranded_standbys(database, promotion, triggers),
+            commits_alone: server_with_lowered_durability(engine, database),
+            servers,
+            successor: promotion.map(|promotion| database.successor(promotion)),
+            routes: situation.writer_routes(database),
+            hidden_writer: database.has_hidden_writer(),
+            spanning_patroni: op.spanning_patroni().is_some(),
+            has_provider: op.provider.is_some(),
+            changing_roles: engine
+                .holder(&op.cluster)
+                .is_some_and(|holder| holder.changes_roles),
+            armed: engine.is_armed(),
+            automation: situation.gate() == Gate::Open,
+        }
+    }
+
+    /// How long a problem may last without an alert.
+    fn grace_period(
+        &self,
+        setup: &Setup,
+        engine: &Engine,
+        triggers: &impl PendingMoves,
+        database: &Database,
+        kind: AlertKind,
+    ) -> Duration {
+        let op = &database.scope.op;
+        if self.was_notified(&op.cluster, kind) {
+            return Duration::ZERO;
+        }
+
+        // The time in which a server may restart, and in which a trigger would notice that it has
+        // not.
+        let cluster = &setup.config.clusters[database.scope.id];
+        let restart_time =
+            cluster.time_to_truth_max() + cluster.schedule.interval * cluster.schedule.fall;
+        let is_moving = || is_moving_or_about_to(setup, engine, triggers, database);
+
+        match kind {
+            AlertKind::NoWriter if is_moving() || op.spanning_patroni().is_some() => {
+                restart_time + MOVE_GRACE
+            }
+            AlertKind::NoWriter => restart_time + OUTAGE_GRACE,
+            AlertKind::UnreachableWriter => restart_time + STANDBY_TIMEOUT,
+
+            AlertKind::MisdirectedClients
+            | AlertKind::StrandedStandbys
+            | AlertKind::CrashingWriter
+                if is_moving() =>
+            {
+                MOVE_GRACE
+            }
+            AlertKind::MisdirectedClients | AlertKind::CrashingWriter => OUTAGE_GRACE,
+            AlertKind::StrandedStandbys => STRANDED_GRACE,
+
+            // One of two writers has become unreachable. The new alert must begin before the old
+            // one ends.
+            AlertKind::ReplacedWriter
+                if database.alerts.raised(AlertKind::SeveralWriters).is_some() =>
+            {
+                Duration::ZERO
+            }
+            AlertKind::ReplacedWriter => OUTAGE_GRACE,
+
+            // A replica needs a moment to connect to a new writer, and to catch up.
+            AlertKind::LoweredDurability if op.mysql.is_some() => OUTAGE_GRACE,
+            AlertKind::LoweredDurability | AlertKind::DivergedStandbys => Duration::ZERO,
+
+            AlertKind::IdleSlots if engine.holder(&op.cluster).is_some() => MOVE_GRACE,
+            AlertKind::IdleSlots => STRANDED_GRACE,
+
+            AlertKind::SeveralWriters | AlertKind::UnfencedServers | AlertKind::Other => {
+                UNFENCED_GRACE
+            }
+        }
+    }
+}
+
+/// Whether an execution is moving the writer, or a trigger will start one after its hold-down.
+fn is_moving_or_about_to(
+    setup: &Setup,
+    engine: &Engine,
+    triggers: &impl PendingMoves,
+    database: &Database,
+) -> bool {
+    if let Some(holder) = engine.holder(&database.scope.op.cluster)
+        && holder.runs
+        && !holder.is_for_return
+    {
+        return true;
+    }
+
+    let mut workflows = database.scope.workflows.iter();
+    workflows.any(|&workflow| triggers.holds_down(setup, engine, workflow))
+}
+
+/// The standbys that should get the writer's log but do not, and that no trigger will rejoin.
+fn stranded_standbys(
+    database: &Database,
+    last_promotion: Option<&Promotion>,
+    triggers: &impl PendingMoves,
+) -> Vec<usize> {
+    let op = &database.scope.op;
+    let replication = database.replication();
+
+    let should_follow_writer = match last_promotion {
+        // No standby should follow a writer that the last promotion has replaced.
+        Some(promotion) => replication.only_writer_region() == Some(&promotion.region),
+        // Before any move, the operator may have set standbys up in ways that the probes cannot
+        // follow.
+        None => op.sentinels.is_some(),
+    };
+    if !should_follow_writer {
+        return Vec::new();
+    }
+
+    let mut stranded = replication.stranded();
+    stranded.retain(|&server| !triggers.will_rejoin(&op.cluster, database.region_of(server)));
+    stranded
+}
+
+/// The server on which an open obligation has yet to restore synchronous replication. If the
+/// configuration no longer has its address, that is the writer.
+fn server_with_lowered_durability(engine: &Engine, database: &Database) -> Option<usize> {
+    let op = &database.scope.op;
+    let (_, address) = engine.restoration(&op.cluster)?;
+    op.nodes
+        .iter()
+        .position(|node| node.target.address == *address)
+        .or_else(|| database.replication().only_writer())
+}
+
+impl Situation<'_> {
+    /// Where DNS sends the clients that must be able to write.
+    fn writer_routes(&self, database: &Database) -> Vec<Route> {
+        let config = &self.setup.config;
+        if config.mode == Mode::Observe {
+            return Vec::new();
+        }
+
+        let writer = self.writer_of(database.scope.id);
+        let mut routes = Vec::new();
+        for &service in &database.scope.services {
+            let Some(choice) = self.traffic.choice(service) else {
+                continue;
+            };
+            let regions = choice.regions();
+
+            // A policy may answer with standby regions on purpose, as long as it includes the
+            // writer's.
+            if config.services[service].switched_by == SwitchedBy::Health
+                && writer.is_none_or(|writer| regions.contains(&writer))
+            {
+                continue;
+            }
+
+            routes.extend(regions.into_iter().map(|region| Route {
+                service: config.services.name(service).to_string(),
+                region: config.regions.name(region).to_string(),
+            }));
+        }
+
+        routes
+    }
+}

@@ -1,0 +1,357 @@
+//! Chooses the remedy for each kind of problem of a database.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use pointsman_base::Now;
+use pointsman_order::{EvenIf, OrderGuard, OrderKind, command};
+use pointsman_routing::return_triggers;
+use pointsman_workflow::{Gate, NodeRole};
+
+use super::Remedy;
+use crate::databases::database::Database;
+use crate::databases::{AlertKind, Problem, Route};
+use crate::safety::refusal::overriding_all;
+use crate::safety::workflow_start::Initiator;
+use crate::situation::Situation;
+use crate::workflows::planner::{Planner, run_order};
+
+/// Decides which of several writers stays. The fields are compared in this order, and the highest
+/// rank wins.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct WriterRank {
+    was_promoted: bool,
+    is_in_last_writer_region: bool,
+    position: Reverse<usize>,
+}
+
+/// One problem of one database, with the facts that its remedy depends on.
+pub(super) struct Adviser<'a> {
+    pub(super) planner: Planner<'a>,
+    pub(super) situation: Situation<'a>,
+    pub(super) database: &'a Database,
+    pub(super) problem: &'a Problem,
+    pub(super) now: Now,
+    /// The servers that count as the writer after the last promotion.
+    promoted: Vec<usize>,
+    /// The region in which the writer was last seen.
+    last_writer_region: Option<&'a str>,
+}
+
+impl Planner<'_> {
+    pub(super) fn remedy(&self, database: &Database, problem: &Problem, now: Now) -> Remedy {
+        let situation = self.situation;
+        let promoted = self
+            .oversight
+            .last_promotion(situation.engine, &database.scope.op.cluster)
+            .map(|promotion| database.successor(promotion).servers)
+            .unwrap_or_default();
+        let last_writer_region = situation
+            .writer_of(database.scope.id)
+            .map(|region| &**situation.setup.config.regions.name(region));
+
+        let adviser = Adviser {
+            planner: *self,
+            situation,
+            database,
+            problem,
+            now,
+            promoted,
+            last_writer_region,
+        };
+        adviser.remedy()
+    }
+}
+
+impl Adviser<'_> {
+    fn remedy(&self) -> Remedy {
+        match self.problem {
+            Problem::NoWriter | Problem::CrashingWriter => self.promote_next_writer(),
+            Problem::SeveralWriters(writers) => self.keep_one_writer(writers),
+            Problem::ReplacedWriter(server) => self.accept_replaced_writer(*server),
+            Problem::MisdirectedClients(routes) => self.redirect_clients(routes),
+            Problem::UnreachableWriter => Remedy::advice_only(
+                "A standby is still connected to the writer, so no failover starts. \
+                 Repair the network path, or stop the writer if it hangs.",
+            ),
+            Problem::StrandedStandbys(_) => Remedy::advice_only(
+                "Run a `role: standby` stage for each of them, or rebuild them.",
+            ),
+            Problem::DivergedStandbys(servers) => self.rebuild_standby(servers[0]),
+            Problem::IdleSlots(slots) => self.drop_slots(slots),
+            Problem::Asynchronous(server, statements) => self.enable_semi_sync(*server, statements),
+            Problem::LoweredDurability(_) => Remedy::advice_only(
+                "Pointsman restores synchronous_standby_names once a standby has caught up.",
+            ),
+            Problem::UnfencedServers(servers) => self.resolve_fence(servers),
+        }
+    }
+
+    fn promote_next_writer(&self) -> Remedy {
+        let database = self.database;
+
+        // The promoted server counts as the last writer, unless it has become a standby. The writer
+        // that was seen last may be a replaced server, between its return and its fence.
+        let promoted_primary = self
+            .promoted
+            .iter()
+            .find(|&&server| database.probed()[server].role != NodeRole::Standby);
+        let from = match promoted_primary {
+            Some(&server) => Some(database.region_of(server)),
+            None => self.last_writer_region,
+        };
+
+        let next_writer = self
+            .situation
+            .next_writer(database, from)
+            .or_else(|| self.server_reached_by_other_sites(from));
+        let Some(server) = next_writer else {
+            return Remedy::advice_only(
+                "No standby can take over: start or repair the last writer.",
+            );
+        };
+
+        let to = database.region_of(server);
+        self.advise_move(format!("To make {to} the writer:"), from, to)
+    }
+
+    /// A server outside the last writer's region that only other sites reach. It can be promoted,
+    /// because this site hands the leadership over if it still cannot reach the server during the
+    /// move.
+    fn server_reached_by_other_sites(&self, last_writer_region: Option<&str>) -> Option<usize> {
+        (0..self.database.probed().len()).find(|&server| {
+            let region = self.database.region_of(server);
+            Some(region) != last_writer_region && self.database.hidden().contains_key(region)
+        })
+    }
+
+    /// The writer that stays: the promoted one, or else the one that was the writer before.
+    fn preferred_writer(&self, writers: impl Iterator<Item = usize>) -> usize {
+        let rank = |&server: &usize| WriterRank {
+            was_promoted: self.promoted.contains(&server),
+            is_in_last_writer_region: Some(self.database.region_of(server))
+                == self.last_writer_region,
+            position: Reverse(server),
+        };
+        writers.max_by_key(rank).unwrap_or_default()
+    }
+
+    fn keep_one_writer(&self, writers: &[usize]) -> Remedy {
+        let database = self.database;
+        let preferred = self.preferred_writer(writers.iter().copied());
+        let other = writers.iter().copied().find(|&server| server != preferred);
+
+        let advice = match other {
+            Some(other) if self.is_being_fenced(other) => format!(
+                "Pointsman is fencing {}. If that fails:",
+                database.name_of(other)
+            ),
+            _ => format!(
+                "To keep only {} as the writer:",
+                database.name_of(preferred)
+            ),
+        };
+
+        let from = other.map(|server| database.region_of(server));
+        self.advise_move(advice, from, database.region_of(preferred))
+    }
+
+    fn is_being_fenced(&self, server: usize) -> bool {
+        let op = &self.database.scope.op;
+        self.situation
+            .engine
+            .owes_fence(&op.cluster, &op.nodes[server])
+            && self.situation.gate() == Gate::Open
+    }
+
+    fn accept_replaced_writer(&self, server: usize) -> Remedy {
+        let database = self.database;
+        let from = self
+            .promoted
+            .first()
+            .map(|&promoted| database.region_of(promoted));
+        let to = database.region_of(server);
+
+        let advice = format!("Restore the promoted server, or make {to} the writer:");
+        self.advise_move(advice, from, to)
+    }
+
+    /// Prefers one order that moves all clients: a dial, a move of the whole database, or a
+    /// workflow. The last resort is one dial for each service.
+    fn redirect_clients(&self, routes: &[Route]) -> Remedy {
+        let writer = self.preferred_writer(self.database.with_role(NodeRole::Writer));
+        let to = self.database.region_of(writer);
+        let advice = format!("To send them to {to}:");
+
+        // A writer that may lack commits gets clients only through a promotion, which counts the
+        // loss.
+        let mut dial = None;
+        if self.has_all_commits(writer) {
+            dial = self.dial_first_service(routes, to);
+
+            let is_single_service = routes
+                .iter()
+                .all(|route| route.service == routes[0].service);
+            if is_single_service && let Some(dial) = dial {
+                return Remedy::with_order(advice, dial);
+            }
+
+            if self.can_move_shared_database() {
+                let cluster = &self.database.scope.op.cluster;
+                let order = OrderKind::move_database(cluster, &routes[0].region);
+                return Remedy::with_order(advice, order);
+            }
+        }
+
+        let from = routes.first().map(|route| route.region.as_str());
+        match (self.order_to_move_writer(from, to), dial) {
+            (Ok(run), _) => Remedy::with_order(advice, run),
+            (Err(_), Some(dial)) => Remedy::with_order(format!("Dial each service to {to}:"), dial),
+            (Err(prerequisite), None) => prerequisite,
+        }
+    }
+
+    /// Whether a writer was promoted, or nothing suggests that another server has commits which the
+    /// writer lacks.
+    fn has_all_commits(&self, writer: usize) -> bool {
+        if self.promoted.contains(&writer) {
+            return true;
+        }
+
+        let database = self.database;
+        let servers = database.probed();
+        let newest_timeline = servers.iter().map(|server| server.progress.timeline).max();
+        !database.alerts.is_present(AlertKind::ReplacedWriter)
+            && database.with_role(NodeRole::Fenced).next().is_none()
+            && Some(servers[writer].progress.timeline) == newest_timeline
+    }
+
+    /// Whether several workflows share the database, and `database move` could run now.
+    fn can_move_shared_database(&self) -> bool {
+        let mut shared = self.situation.setup.fleet.shared_databases();
+        shared.any(|cluster| cluster == self.database.scope.id)
+            && self.situation.blocker_to_evacuations().is_none()
+            && self.situation.gate() == Gate::Open
+    }
+
+    /// The dial that sends the clients of the first route to a region; `None` if it would be
+    /// refused, or would take them away from the writer of another database.
+    fn dial_first_service(&self, routes: &[Route], region: &str) -> Option<OrderKind> {
+        let Situation { setup, engine, .. } = self.situation;
+        let service = &routes.first()?.service;
+
+        let service_regions = &setup.config.services.get(service)?.regions;
+        if !service_regions.contains(&setup.config.regions.id(region)?) {
+            return None;
+        }
+        if engine
+            .barring_obligation(region, Some(service), &[], self.now)
+            .is_some()
+        {
+            return None;
+        }
+
+        let dial = OrderKind::Dial {
+            service: service.clone(),
+            shares: BTreeMap::from([(region.to_owned(), 100)]),
+            expires: None,
+            even_if: EvenIf::default(),
+        };
+        let blockers = self.situation.against(&dial, self.now);
+        overriding_all(dial, blockers)
+            .ok()
+            .filter(|dial| !dial.overrides(OrderGuard::Standby))
+    }
+
+    /// How to give a diverged standby the writer's data.
+    fn rebuild_standby(&self, server: usize) -> Remedy {
+        let op = &self.database.scope.op;
+        let name = self.database.name_of(server);
+        let confirm = OrderKind::ConfirmStandby {
+            cluster: op.cluster.clone(),
+            server: op.nodes[server].target.address.to_string(),
+        };
+
+        let Some(rejoin) = self.order_to_rejoin(server) else {
+            let advice = format!(
+                "Dump what you need from {name}, and rebuild it as a copy of the writer. Then:"
+            );
+            return Remedy::with_order(advice, confirm);
+        };
+
+        let confirm = command(&confirm, "rebuilt", self.now.wall);
+        let advice =
+            format!("If you have rebuilt {name} yourself, run `{confirm}`. Otherwise rebuild it:");
+        Remedy::with_order(advice, rejoin)
+    }
+
+    /// The order that runs a workflow with a `returns` trigger for the region of a server; `None`
+    /// for a managed database.
+    fn order_to_rejoin(&self, server: usize) -> Option<OrderKind> {
+        let database = self.database;
+        if database.scope.op.is_managed() {
+            return None;
+        }
+
+        let writer_region = database.replication().only_writer_region()?;
+        let region = Some(database.region_of(server));
+        let plan = return_triggers(self.situation.setup)
+            .filter(|(_, trigger)| trigger.cluster == database.scope.id)
+            .find_map(|(workflow, _)| {
+                self.planner
+                    .plan(&workflow.name, region, writer_region, &BTreeMap::new())
+                    .ok()
+            })?;
+
+        let blockers = self
+            .situation
+            .against_start(&plan, Initiator::Inquiry, self.now);
+        overriding_all(run_order(plan), blockers).ok()
+    }
+
+    /// `slots`: each server with the names of its idle slots.
+    fn drop_slots(&self, slots: &[(usize, Vec<String>)]) -> Remedy {
+        let mut statements = String::new();
+        for (server, names) in slots {
+            statements += &format!(" on {}:", self.database.name_of(*server));
+            for name in names {
+                statements += &format!(
+                    " SELECT pg_drop_replication_slot('{}');",
+                    name.replace('\'', "''")
+                );
+            }
+        }
+
+        Remedy::advice_only(format!(
+            "Move their consumers to the writer. Then,{statements}"
+        ))
+    }
+
+    fn enable_semi_sync(&self, server: usize, statements: &[String]) -> Remedy {
+        if statements.is_empty() {
+            return Remedy::advice_only(
+                "It needs the semi-synchronous plug-in, and a connected replica that has it \
+                 enabled.",
+            );
+        }
+
+        Remedy::advice_only(format!(
+            "Once a semi-synchronous replica follows it, on {}: {};",
+            self.database.name_of(server),
+            statements.join("; ")
+        ))
+    }
+
+    fn resolve_fence(&self, unfenced: &[usize]) -> Remedy {
+        let engine = self.situation.engine;
+        let op = &self.database.scope.op;
+        let obligation = unfenced
+            .iter()
+            .find_map(|&server| engine.fence_owed(&op.cluster, &op.nodes[server]));
+
+        Remedy {
+            advice: "Once you have made sure that it cannot accept writes:".to_owned(),
+            order: obligation.map(|id| Box::new(OrderKind::resolve(id))),
+        }
+    }
+}
