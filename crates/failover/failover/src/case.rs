@@ -1,4 +1,4 @@
-//! The facts of a decision.
+//! The facts that a failover decision is based on.
 
 use pointsman_base::{Health, Mono, Now, Timestamp};
 use pointsman_config::Trigger;
@@ -7,12 +7,12 @@ use pointsman_region::Agreed;
 
 use crate::Repair;
 
-/// A region's flip, and how far the reaction to it has come.
+/// The input of [`decide`](crate::decide): a region's flip, and the progress of its failover.
 #[derive(Clone, Debug)]
 pub struct Case<'a> {
     /// The name of the region that has flipped.
     pub region: &'a str,
-    /// Its health.
+    /// The region's health, as the sites agree on it.
     pub agreed: Agreed<'a>,
     /// How far the failover has come.
     pub progress: FailoverProgress<'a>,
@@ -27,7 +27,7 @@ pub enum FailoverProgress<'a> {
     Triggered(Box<Proposal<'a>>),
     /// An execution has neither fenced nor moved anything yet.
     Started {
-        /// The trigger that has started it.
+        /// The trigger that started the execution.
         trigger: &'a Trigger,
         /// A database of the scope has its writer outside the source region.
         has_writer_elsewhere: bool,
@@ -39,53 +39,53 @@ pub enum FailoverProgress<'a> {
 pub struct Proposal<'a> {
     /// The trigger.
     pub trigger: &'a Trigger,
-    /// Why the configured sites can never agree on the region's loss.
+    /// Why the configured sites can never agree on the region's loss; `None` if they can.
     pub too_few_voters: Option<String>,
-    /// Another workflow that must come first.
+    /// Set if another workflow must run first.
     pub precedent: Option<Precedent>,
-    /// The two regions, or why they cannot be chosen.
+    /// The source and the target, or why the workflow cannot choose them.
     pub direction: Result<(SourceRegion<'a>, TargetRegion<'a>), String>,
 }
 
 /// The region that the scope would leave.
 #[derive(Clone, Debug)]
 pub struct SourceRegion<'a> {
-    /// Its name.
+    /// The region's name.
     pub name: &'a str,
-    /// Its last known health.
+    /// The region's last known health.
     pub health: Health,
-    /// An operator's override.
+    /// An operator's override of the region, such as a drain.
     pub order: Option<&'a Override>,
-    /// The parts of the scope that are there; `None` if the workflow moves nothing whose place is
-    /// known.
+    /// The services and writers of the scope that are in this region; `None` if the workflow moves
+    /// nothing whose location is known.
     pub holds: Option<Vec<String>>,
-    /// A database that works there, and that the move would take along only because another one has
-    /// failed.
+    /// A database that works in this region, and that would be moved only because another database
+    /// has failed.
     pub bystander: Option<&'a str>,
 }
 
 /// The region that would take over.
 #[derive(Clone, Debug)]
 pub struct TargetRegion<'a> {
-    /// Its name.
+    /// The region's name.
     pub name: &'a str,
-    /// Its health and overrides.
+    /// The region's health and overrides.
     pub eligibility: Option<Eligibility>,
-    /// How the workflow's promotions would end its failure.
+    /// How the workflow's promotions would end the region's failure; `None` if they would not.
     pub repair: Option<Repair>,
-    /// When its last outage ended.
+    /// When the region's last outage ended.
     pub recovered: Option<Mono>,
-    /// When a part of the scope last left it.
+    /// When a part of the scope last left the region.
     pub left: Option<Timestamp>,
-    /// When the trigger's cooldown for it began; `None` if there is none, or it is over.
+    /// When the trigger's cooldown for the region began; `None` if no cooldown is running.
     pub cooldown_since: Option<Timestamp>,
 }
 
 /// Why a workflow must wait for another one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Precedent {
-    /// The other one is under way, or has a question of its own.
+    /// The other workflow is running, or waits for an operator.
     Awaited(String),
-    /// The other one cannot start, or has failed.
+    /// The other workflow cannot start, or has failed.
     Stuck(String),
 }

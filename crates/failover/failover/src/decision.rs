@@ -8,12 +8,12 @@ use pointsman_region::Why;
 
 use crate::UnfitRegion;
 
-/// What to do. A trigger starts nothing before its hold-down is over.
+/// Whether to fail over. Even after `Move`, a trigger starts nothing before its hold-down is over.
 #[derive(Clone, PartialEq, Debug)]
 pub enum MoveDecision<'a> {
     /// No move is needed.
     Stay(Stay<'a>),
-    /// A move may become right without an operator.
+    /// Do not move yet. The reason may end without an operator.
     Wait(Wait<'a>),
     /// An operator must decide.
     Ask(FailoverQuestion<'a>),
@@ -31,20 +31,20 @@ pub enum Stay<'a> {
     Recovered { region: &'a str, since: Timestamp },
 }
 
-/// Why a move is not right yet.
+/// Why the scope must not move yet.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Wait<'a> {
     /// The region was already failing when the scope arrived, and may recover because of that move.
     Arrived,
     /// Both regions were down, and the target recovered at this time. The source may be about to
-    /// follow.
+    /// recover too.
     TargetRecovered(Mono),
     /// The target may be used again at this time. The source still serves, so no client suffers
     /// until then.
     Cooldown(Timestamp),
-    /// Another workflow comes first, and reports its own problems.
+    /// Another workflow must run first. That workflow reports its own problems.
     Behind(String),
-    /// Operators hear of this if it outlasts the hold-down.
+    /// A blocker prevents the move. Operators are notified if it outlasts the hold-down.
     Blocked(Blocker<'a>),
 }
 
@@ -52,7 +52,7 @@ pub enum Wait<'a> {
 #[derive(Clone, PartialEq, Debug)]
 #[expect(missing_docs, reason = "the variants explain their fields")]
 pub enum Blocker<'a> {
-    /// The region's checks may never have worked.
+    /// The region was never seen healthy, so its checks may be misconfigured.
     NeverHealthy { region: &'a str },
     /// No region has the cluster's quorum.
     WholeClusterLost { region: &'a str, why: &'a Why },
@@ -63,7 +63,7 @@ pub enum Blocker<'a> {
         source: &'a str,
         order: &'a Override,
     },
-    /// A workflow that comes first is stuck.
+    /// A workflow that must run first is stuck.
     Dependency(String),
     /// The target cannot take over.
     UnfitTarget(UnfitRegion<'a>),
@@ -209,10 +209,10 @@ impl fmt::Display for FailoverQuestion<'_> {
                 order,
                 holds,
             } => {
-                let holds = holds.as_ref().map(|holds| holds.join(" and "));
-                let holds = holds
-                    .as_deref()
-                    .unwrap_or("the workflow's services and writers");
+                let holds = match holds {
+                    Some(parts) => parts.join(" and "),
+                    None => "the workflow's services and writers".to_owned(),
+                };
                 write!(
                     f,
                     "{source} is {health} and drained ({order}), with {holds} still there"

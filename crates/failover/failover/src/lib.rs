@@ -6,10 +6,10 @@
 //!  Target ────────┘             ├─► Ask
 //!                               └─► Move
 //! ```
-//! The question is about a workflow's *scope*: the services that it dials and the databases that it
-//! moves. A trigger asks it from the region's flip onwards, and its execution asks again until the
-//! first step that may fence or move something. An operator has answered it by giving an order, so
-//! orders apply only the rules for the target.
+//! A decision concerns a workflow's *scope*: the services that it dials and the databases that it
+//! moves. The daemon calls [`decide`] for a trigger from the region's flip onwards, and then for
+//! the execution until its first step that may fence or move something. An operator who gives an
+//! order has already decided to move, so orders apply only the rules for the target region.
 //!
 //! Invariants: the crate has no state, no I/O and no clock. An unknown health never ends an
 //! execution. Whether a promotion is safe is not decided here, but by the crate `promotion`.

@@ -1,6 +1,4 @@
-//! The rules, in their order of precedence.
-
-use std::time::Duration;
+//! The rules of a failover decision, in their order of precedence.
 
 use pointsman_base::Timestamp;
 use pointsman_config::Trigger;
@@ -9,44 +7,62 @@ use pointsman_region::Known;
 
 use crate::{
     Blocker, Case, FailoverProgress, FailoverQuestion, LossDoubt, MoveDecision, Precedent,
-    Proposal, Repair, SourceRegion, Stay, TargetRegion, Wait, unfit,
+    Proposal, Repair, SourceRegion, Stay, TargetRegion, UnfitRegion, Wait, unfit,
 };
 
 /// Decides whether to fail over.
 pub fn decide<'a>(case: &Case<'a>) -> MoveDecision<'a> {
     match &case.progress {
-        FailoverProgress::Triggered(proposal) => before_start(case, proposal),
-        // The source also passes its checks as a standby, and the clients must then follow the
-        // writer.
+        FailoverProgress::Triggered(proposal) => decide_before_start(case, proposal),
         FailoverProgress::Started {
-            has_writer_elsewhere: true,
-            ..
-        } => MoveDecision::Move,
-        FailoverProgress::Started { trigger, .. } => {
-            recovery(case, trigger).map_or(MoveDecision::Move, MoveDecision::Stay)
-        }
+            trigger,
+            has_writer_elsewhere,
+        } => decide_after_start(case, trigger, *has_writer_elsewhere),
     }
 }
 
-/// The health must be one that ends the trigger's turn, or the trigger could not fire for the next
-/// outage.
-fn recovery<'a>(case: &Case<'a>, trigger: &Trigger) -> Option<Stay<'a>> {
-    let known = case.agreed.known()?;
-    if !case.agreed.is_current() {
-        return None;
+/// Decides whether an execution that has changed nothing yet continues. It ends only if the source
+/// region is known to have recovered.
+fn decide_after_start<'a>(
+    case: &Case<'a>,
+    trigger: &Trigger,
+    has_writer_elsewhere: bool,
+) -> MoveDecision<'a> {
+    // The source region also passes its checks when its server has come back as a standby. The
+    // clients must then still follow the writer to the other region.
+    if has_writer_elsewhere {
+        return MoveDecision::Move;
     }
 
-    let has_recovered =
-        trigger.leaves() && known.health.serves() && !trigger.turns.contains(&known.health);
-    has_recovered.then_some(Stay::Recovered {
-        region: case.region,
-        since: known.since,
-    })
+    if let Some(known) = case.agreed.known()
+        && case.agreed.is_current()
+        && has_recovered(known, trigger)
+    {
+        return MoveDecision::Stay(Stay::Recovered {
+            region: case.region,
+            since: known.since,
+        });
+    }
+
+    MoveDecision::Move
 }
 
-fn before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDecision<'a> {
+/// Whether the region that a trigger leaves serves again, with a health that the trigger does not
+/// fire on.
+///
+/// A trigger fires once, and is reset only when the region has a health that is not in its `turns`.
+/// Suppose that `turns` lists `degraded` and `no_quorum`, and the region improves to `degraded`. If
+/// that ended the execution, the trigger would not be reset, and the next loss of quorum would
+/// start no failover.
+fn has_recovered(known: &Known, trigger: &Trigger) -> bool {
+    trigger.leaves() && known.health.serves() && !trigger.turns.contains(&known.health)
+}
+
+/// Decides whether a trigger starts its workflow. The first rule that applies gives the decision.
+fn decide_before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDecision<'a> {
     let Case { region, now, .. } = *case;
-    let blocked = |blocker| MoveDecision::Wait(Wait::Blocked(blocker));
+    let trigger = proposal.trigger;
+
     let Some(known) = case.agreed.known().filter(|known| known.armed) else {
         return blocked(Blocker::NeverHealthy { region });
     };
@@ -62,6 +78,7 @@ fn before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDecision<'a
         Ok(direction) => direction,
         Err(why) => return blocked(Blocker::NoTarget(why.clone())),
     };
+
     if source.holds.as_ref().is_some_and(Vec::is_empty) {
         return MoveDecision::Stay(Stay::NothingToMove {
             source: source.name,
@@ -74,12 +91,12 @@ fn before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDecision<'a
         None => {}
     }
 
-    let trigger = proposal.trigger;
-    if left_within(target, trigger.hold, now.wall).is_some_and(|left| known.since < left) {
+    if has_just_arrived(known, trigger, target, now.wall) {
         return MoveDecision::Wait(Wait::Arrived);
     }
 
-    // Questions precede the remaining blockers, because waiting would not answer them.
+    // The questions to operators come before the remaining blockers, because waiting for a blocker
+    // to end would not answer them.
     if let Some(why) = proposal.too_few_voters.clone() {
         return MoveDecision::Ask(FailoverQuestion::TooFewVoters {
             region,
@@ -88,8 +105,12 @@ fn before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDecision<'a
         });
     }
 
-    if let Some(decision) = drain(trigger, source).or_else(|| cooldown(trigger, source, target)) {
-        return decision;
+    if let Some(question) = drain_question(trigger, source) {
+        return MoveDecision::Ask(question);
+    }
+
+    if let Some(left) = target.cooldown_since {
+        return decide_during_cooldown(trigger, source, target, left);
     }
 
     if let Some(database) = source.bystander {
@@ -99,9 +120,8 @@ fn before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDecision<'a
         });
     }
 
-    if let Some(order) = source
-        .order
-        .filter(|order| order.kind == OverrideKind::Force)
+    if let Some(order) = source.order
+        && order.kind == OverrideKind::Force
     {
         return blocked(Blocker::KeptInService {
             source: source.name,
@@ -109,78 +129,132 @@ fn before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDecision<'a
         });
     }
 
-    // Only an operator may promote a server whose own check fails.
-    let repair = target.repair.filter(|repair| *repair != Repair::Database);
-    let unfit = target.eligibility.and_then(|it| unfit(target.name, &it));
-    if let Some(unfit) = unfit.filter(|unfit| repair.is_none() || !unfit.is_by_health()) {
-        return blocked(Blocker::UnfitTarget(unfit));
-    }
+    let needed_repair = match repair_needed_by(target) {
+        Ok(repair) => repair,
+        Err(unfit) => return blocked(Blocker::UnfitTarget(unfit)),
+    };
 
-    if let Some(at) = target
-        .recovered
-        .filter(|at| source.health.is_bad() && now.mono.since(*at) < trigger.hold)
+    // Both regions were down, and the target has come back first. The source gets a whole
+    // hold-down from that moment to come back too.
+    if let Some(recovered) = target.recovered
+        && source.health.is_bad()
+        && now.mono.since(recovered) < trigger.hold
     {
-        return MoveDecision::Wait(Wait::TargetRecovered(at));
+        return MoveDecision::Wait(Wait::TargetRecovered(recovered));
     }
 
-    let needed_repair = if unfit.is_some() { repair } else { None };
-    match doubt(known, needed_repair) {
-        Some(doubt) => MoveDecision::Ask(FailoverQuestion::Confirm {
+    if let Some(doubt) = loss_doubt(known, needed_repair) {
+        return MoveDecision::Ask(FailoverQuestion::Confirm {
             doubt,
             region,
             target: target.name,
             why: &known.why,
-        }),
-        None => MoveDecision::Move,
+        });
     }
+
+    MoveDecision::Move
 }
 
-fn drain<'a>(trigger: &Trigger, source: &SourceRegion<'a>) -> Option<MoveDecision<'a>> {
-    let order = source
-        .order
-        .filter(|order| trigger.leaves() && order.kind == OverrideKind::Drain)?;
-    let holds = source.holds.clone();
-    Some(MoveDecision::Ask(FailoverQuestion::Drained {
+fn blocked(blocker: Blocker<'_>) -> MoveDecision<'_> {
+    MoveDecision::Wait(Wait::Blocked(blocker))
+}
+
+/// Whether the scope left the target less than one hold-down ago, when the flipped region already
+/// had its present health. That move may be about to end the region's failure, so it must not be
+/// reversed at once.
+fn has_just_arrived(
+    known: &Known,
+    trigger: &Trigger,
+    target: &TargetRegion<'_>,
+    now: Timestamp,
+) -> bool {
+    let Some(left_target) = target.left else {
+        return false;
+    };
+
+    let is_recent = now.duration_since(left_target).unsigned_abs() < trigger.hold;
+    is_recent && known.since < left_target
+}
+
+/// The question to ask if the failing source is drained: its failure may then be planned.
+fn drain_question<'a>(
+    trigger: &Trigger,
+    source: &SourceRegion<'a>,
+) -> Option<FailoverQuestion<'a>> {
+    let order = source.order?;
+    if !trigger.leaves() || order.kind != OverrideKind::Drain {
+        return None;
+    }
+
+    Some(FailoverQuestion::Drained {
         source: source.name,
         health: source.health,
         order,
-        holds,
-    }))
-}
-
-fn cooldown<'a>(
-    trigger: &Trigger,
-    source: &SourceRegion<'a>,
-    target: &TargetRegion<'a>,
-) -> Option<MoveDecision<'a>> {
-    let left = target.cooldown_since?;
-    let until = left.saturating_add(trigger.cooldown).unwrap_or(left);
-    let health = source.health;
-    Some(if health.is_bad() {
-        MoveDecision::Ask(FailoverQuestion::Cooldown {
-            source: source.name,
-            health,
-            target: target.name,
-            left,
-            until,
-        })
-    } else {
-        MoveDecision::Wait(Wait::Cooldown(until))
+        holds: source.holds.clone(),
     })
 }
 
-fn left_within(target: &TargetRegion<'_>, span: Duration, now: Timestamp) -> Option<Timestamp> {
-    target
-        .left
-        .filter(|left| now.duration_since(*left).unsigned_abs() < span)
+/// Decides on a move back to a target that the scope left at the time `left`, while the cooldown
+/// forbids it. If the source still serves, the move can wait. If the source is down, clients are
+/// affected, so an operator is asked at once.
+fn decide_during_cooldown<'a>(
+    trigger: &Trigger,
+    source: &SourceRegion<'a>,
+    target: &TargetRegion<'a>,
+    left: Timestamp,
+) -> MoveDecision<'a> {
+    let until = left.saturating_add(trigger.cooldown).unwrap_or(left);
+    if !source.health.is_bad() {
+        return MoveDecision::Wait(Wait::Cooldown(until));
+    }
+
+    MoveDecision::Ask(FailoverQuestion::Cooldown {
+        source: source.name,
+        health: source.health,
+        target: target.name,
+        left,
+        until,
+    })
 }
 
-/// `repair`: what the target needs in order to be fit.
-fn doubt(known: &Known, repair: Option<Repair>) -> Option<LossDoubt> {
-    match repair {
-        _ if known.why.unproven => Some(LossDoubt::UnprovenCheck),
-        _ if known.why.presumed => Some(LossDoubt::SilentWriter),
-        Some(Repair::Application(doubt)) => doubt,
-        Some(Repair::Database) | None => None,
+/// The repair without which the target could not take over; `None` if the target is fit as it is.
+///
+/// # Errors
+/// The target is unfit, and a trigger cannot rely on the workflow's promotions to change that.
+fn repair_needed_by<'a>(target: &TargetRegion<'a>) -> Result<Option<Repair>, UnfitRegion<'a>> {
+    let Some(eligibility) = &target.eligibility else {
+        return Ok(None);
+    };
+    let Some(unfit) = unfit(target.name, eligibility) else {
+        return Ok(None);
+    };
+
+    // A promotion does not end a drain, a hold or a quarantine.
+    if !unfit.is_by_health() {
+        return Err(unfit);
+    }
+
+    match target.repair {
+        Some(Repair::Application(_)) => Ok(target.repair),
+        // Only an operator may promote a server whose own check fails.
+        Some(Repair::Database) | None => Err(unfit),
+    }
+}
+
+/// Why an operator must confirm the loss before anything moves; `None` if the loss is certain.
+///
+/// If the target is accepted only because a lost writer explains its errors (`needed_repair`), the
+/// loss of that writer must be certain too.
+fn loss_doubt(known: &Known, needed_repair: Option<Repair>) -> Option<LossDoubt> {
+    if known.why.unproven {
+        return Some(LossDoubt::UnprovenCheck);
+    }
+    if known.why.presumed {
+        return Some(LossDoubt::SilentWriter);
+    }
+
+    match needed_repair? {
+        Repair::Application(doubt) => doubt,
+        Repair::Database => None,
     }
 }

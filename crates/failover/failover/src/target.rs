@@ -1,4 +1,4 @@
-//! Whether a region can take over. These rules bind triggers and operators alike.
+//! Whether a region can take over. These rules apply both to triggers and to operators.
 
 use std::fmt;
 
@@ -15,9 +15,13 @@ pub struct UnfitRegion<'a> {
 /// Why nothing may be moved to a region; `None` if it is known to serve now, even if it is
 /// degraded.
 pub fn unfit<'a>(region: &'a str, eligibility: &Eligibility) -> Option<UnfitRegion<'a>> {
-    let is_known = !eligibility.unmeasured && eligibility.known.is_some();
-    let serves = eligibility.fully_fit() || (eligibility.fit() && is_known);
-    (eligibility.held || !serves).then_some(UnfitRegion {
+    let has_current_health = !eligibility.unmeasured && eligibility.known.is_some();
+    let serves = eligibility.fully_fit() || (eligibility.fit() && has_current_health);
+    if serves && !eligibility.held {
+        return None;
+    }
+
+    Some(UnfitRegion {
         region,
         eligibility: *eligibility,
     })
@@ -38,52 +42,58 @@ impl UnfitRegion<'_> {
 
 impl fmt::Display for UnfitRegion<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} is not fit to take over: ", self.region)?;
-        let health = self
-            .eligibility
+        let eligibility = &self.eligibility;
+        let health = eligibility
             .known
             .map_or("not measured yet", |health| health.as_str());
-        match self.eligibility {
-            Eligibility {
-                quarantined: true, ..
-            } => f.write_str("quarantined"),
-            Eligibility { drained: true, .. } => f.write_str("drained"),
-            Eligibility { held: true, .. } => f.write_str("held out by an operator"),
-            Eligibility {
-                unmeasured: true, ..
-            } => write!(f, "unknown, last known {health}"),
-            Eligibility {
-                readiness: EndpointReadiness::Unready,
-                ..
-            } => {
-                write!(f, "{health}, without ready endpoints")
-            }
-            _ => f.write_str(health),
+
+        write!(f, "{} is not fit to take over: ", self.region)?;
+        if eligibility.quarantined {
+            f.write_str("quarantined")
+        } else if eligibility.drained {
+            f.write_str("drained")
+        } else if eligibility.held {
+            f.write_str("held out by an operator")
+        } else if eligibility.unmeasured {
+            write!(f, "unknown, last known {health}")
+        } else if eligibility.readiness == EndpointReadiness::Unready {
+            write!(f, "{health}, without ready endpoints")
+        } else {
+            f.write_str(health)
         }
     }
 }
 
-/// A service of the scope, at both ends of a move.
+/// The health of one service of the scope, in the source and in the target of a move.
 #[derive(Clone, Debug)]
 pub struct ServiceHealth<'a> {
-    /// Its name.
+    /// The service's name.
     pub name: &'a str,
-    /// Whether it serves its clients in the source region.
+    /// Whether the service serves its clients in the source region.
     pub works_in_source: bool,
-    /// Why its own checks fail in the target region, if the move would not repair that.
+    /// Why the service's own checks fail in the target region, if the move would not repair that.
     pub failure_in_target: Option<Why>,
 }
 
-/// The service because of which a move would not make things better: it works now and would fail,
-/// or no service would work. So one broken service does not keep the others in a lost region.
+/// The name of a service that speaks against a move, and its failure in the target region.
+///
+/// A move is pointless if all services would fail in the target, and harmful if a service that
+/// works now would fail there. A service that fails in both regions does not otherwise count, so
+/// that one broken service does not keep the others in a lost region.
 pub fn service_against_move<'a>(services: &'a [ServiceHealth<'a>]) -> Option<(&'a str, &'a Why)> {
-    let helps_none = services
+    let all_fail_in_target = services
         .iter()
         .all(|service| service.failure_in_target.is_some());
-    let mut decisive = services
-        .iter()
-        .filter(|service| helps_none || service.works_in_source);
-    decisive.find_map(|service| Some((service.name, service.failure_in_target.as_ref()?)))
+
+    for service in services {
+        if let Some(failure) = &service.failure_in_target
+            && (all_fail_in_target || service.works_in_source)
+        {
+            return Some((service.name, failure));
+        }
+    }
+
+    None
 }
 
 #[cfg(test)]
