@@ -4,13 +4,13 @@
 //! The crate does no I/O and reads no clock; callers pass the time in. A result that could not be
 //! measured never counts as a pass or as a failure.
 
-mod dates;
+mod clock;
 mod load;
 mod sample;
 mod target;
 mod window;
 
-pub use dates::Dates;
+pub use clock::ClockMonitor;
 pub use load::{LoadSample, Reading};
 pub use sample::{Finding, Sample};
 pub use target::{EarlyProbe, Hint, ProbeCause, Target};

@@ -14,28 +14,28 @@ pub struct Reading {
 }
 
 impl Reading {
-    /// Accepts a number as load.
+    /// Validates the reading.
     ///
     /// # Errors
-    /// The number is negative, too large or NaN.
+    /// The value is negative, too large or NaN.
     pub fn checked(self) -> Result<Self, String> {
         // The upper limit keeps sums of loads finite.
-        if (0.0..=1e15).contains(&self.value) {
-            // Without the sign of -0.
-            Ok(Self {
-                value: self.value.abs(),
-                ..self
-            })
-        } else {
-            Err(format!(
+        if !(0.0..=1e15).contains(&self.value) {
+            return Err(format!(
                 "{} is not a load: it must be a number from 0 to 1e15",
                 self.value
-            ))
+            ));
         }
+
+        // The range includes -0.0, which `abs` turns into 0.0.
+        Ok(Self {
+            value: self.value.abs(),
+            ..self
+        })
     }
 }
 
-/// What a query or a report says about a region's load.
+/// A region's load, from a query or a report.
 #[derive(Clone, PartialEq, Debug)]
 pub struct LoadSample {
     /// The region.

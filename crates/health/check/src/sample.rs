@@ -32,7 +32,7 @@ pub enum Finding {
     /// The target could not be measured, which is not a failure: our own network failed, a
     /// credential was refused, or the response was invalid.
     Unknown(String),
-    /// The target is recovering and not ready yet: the previous verdict stands.
+    /// The target is recovering and not ready yet: the check keeps its previous verdict.
     Hold(String),
 }
 

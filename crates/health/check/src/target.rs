@@ -1,4 +1,4 @@
-//! Probe targets, and requests to probe one before its next scheduled turn.
+//! Probe targets, and requests to probe one ahead of its schedule.
 
 use pointsman_base::{CheckId, GroupId, Mono};
 
@@ -11,7 +11,7 @@ pub enum Target {
     Group(GroupId),
 }
 
-/// A request to probe a target before its next scheduled turn.
+/// A request to probe a target ahead of its schedule.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EarlyProbe {
     /// The target to probe.
@@ -22,18 +22,19 @@ pub struct EarlyProbe {
     pub cause: ProbeCause,
 }
 
-/// Why a target is probed early. The more important cause is the lesser.
+/// Why a target is probed early. The most important cause sorts first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ProbeCause {
     /// A verdict waits for the result.
     Retry,
-    /// The target has failed, and the hint for another one suggests that it is back.
+    /// The target has failed, and a hint about another target of its layer suggests a rolling
+    /// restart, so this target may be back.
     Recovery,
     /// Only a [`Hint`] suggests a change.
     Hint,
 }
 
-/// A reason to suspect that a target has failed, without a probe that says so.
+/// A reason to suspect that a target has failed, before any probe has failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Hint {
     /// The server of a check has closed an idle connection.

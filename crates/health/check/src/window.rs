@@ -3,16 +3,17 @@
 //! ```text
 //!              fall × Fail
 //!      ┌──────┐ ───────────► ┌──────┐
-//!      │ Pass │              │ Fail │      the first Pass or Fail ever is believed at once
+//!      │ Pass │              │ Fail │      the first Pass or Fail ever decides at once
 //!      └──────┘ ◄─────────── └──────┘
 //!              rise × Pass
 //! ```
-//! `fall` Unknown results in a row make the verdict `Unknown`. The conclusion from before is kept
-//! and applies again as soon as a result confirms it. Unknown results neither add to a streak nor
-//! break one, so that what could not be measured changes nothing.
+//! `fall` Unknown results in a row make the verdict `Unknown`. The window remembers its last
+//! conclusion, which applies again as soon as a result confirms it. Unknown results neither extend
+//! nor break a streak of passes or failures, so that a failure to measure changes nothing.
 //!
-//! What an earlier process or configuration concluded is presumed: the verdict is `Unknown` until a
-//! result confirms it, and refuting it takes as many results as if it had been measured here.
+//! After a restart or a reload, a window may start with a *presumed* conclusion, taken from the
+//! earlier process or configuration. The verdict is `Unknown` until a result confirms that
+//! conclusion. Refuting it takes as many results as if this window had reached it.
 
 use std::time::Duration;
 
@@ -49,31 +50,39 @@ impl Verdict {
     }
 }
 
+/// What a conclusive result, or a streak of them, says about the target.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Conclusion {
+    Pass,
+    Fail,
+}
+
 /// The recent results of one check, reduced to counters.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Window {
     rise: u32,
     fall: u32,
     interval: Duration,
-    /// Gaps between probes while results contradict the verdict: `rising` if they would make it
-    /// pass, `falling` if they would make it fail.
-    rising: Duration,
-    falling: Duration,
-    /// The last conclusion: `true` is Pass, `false` is Fail; `None` before the first known result.
-    known: Option<bool>,
+    /// The gap between probes while a failed check has begun to pass.
+    rising_gap: Duration,
+    /// The gap between probes while a passing check has begun to fail.
+    falling_gap: Duration,
+    /// The last conclusion from this window's own results.
+    concluded: Option<Conclusion>,
     /// The conclusion of an earlier process or configuration.
-    presumed: Option<bool>,
-    /// Enough results have arrived for a first verdict, or to say that the target cannot be
-    /// measured.
-    seen: bool,
-    /// Results in a row that contradict `known`, or `presumed` if nothing is known yet.
-    against: u32,
-    /// Unknown results in a row. From `fall` on, only a result that decides the verdict resets it.
-    unknown: u32,
+    presumed: Option<Conclusion>,
+    /// See [`Self::is_initialized`].
+    is_initialized: bool,
+    /// The number of results in a row that contradict [`Self::last_conclusion`].
+    contradictions: u32,
+    /// The number of Unknown results in a row. Once it has reached `fall`, a pass or a failure
+    /// resets it only if that result decides the verdict.
+    unknown_streak: u32,
     /// When the first of these Unknown results arrived.
     unknown_since: Option<Mono>,
-    /// Descriptions of the newest result, and of the result that decided the verdict.
+    /// The description of the newest result.
     newest: String,
+    /// The description of the result that decided the verdict.
     reason: String,
 }
 
@@ -84,13 +93,13 @@ impl Window {
             rise: schedule.rise,
             fall: schedule.fall,
             interval: schedule.interval,
-            rising: schedule.rising(),
-            falling: schedule.falling(),
-            known: None,
+            rising_gap: schedule.rising(),
+            falling_gap: schedule.falling(),
+            concluded: None,
             presumed: None,
-            seen: false,
-            against: 0,
-            unknown: 0,
+            is_initialized: false,
+            contradictions: 0,
+            unknown_streak: 0,
             unknown_since: None,
             newest: String::new(),
             reason: "not measured yet".to_owned(),
@@ -98,117 +107,143 @@ impl Window {
     }
 
     /// Presumes that the check passes or fails until this window has results of its own.
-    pub fn presume(&mut self, pass: bool) {
-        self.presumed = Some(pass);
+    pub fn presume(&mut self, passes: bool) {
+        self.presumed = Some(if passes {
+            Conclusion::Pass
+        } else {
+            Conclusion::Fail
+        });
     }
 
-    /// Adds one result; returns whether the verdict changed.
-    pub fn take(&mut self, finding: &Finding, now: Mono) -> bool {
+    /// Records one result, and returns whether the verdict changed.
+    pub fn record(&mut self, finding: &Finding, now: Mono) -> bool {
         let before = self.verdict();
         finding.describe().clone_into(&mut self.newest);
+
         match finding {
-            Finding::Pass(description) => self.result(true, description),
-            Finding::Fail(description) => self.result(false, description),
-            Finding::Unknown(description) => {
-                self.unknown = self.unknown.saturating_add(1);
-                self.unknown_since.get_or_insert(now);
-                if self.verdict() == Verdict::Unknown {
-                    description.clone_into(&mut self.reason);
-                }
-            }
-            Finding::Hold(description) => {
-                self.clear_unknown();
-                self.against = 0;
-                description.clone_into(&mut self.reason);
-            }
+            Finding::Pass(description) => self.record_conclusive(Conclusion::Pass, description),
+            Finding::Fail(description) => self.record_conclusive(Conclusion::Fail, description),
+            Finding::Unknown(description) => self.record_unknown(description, now),
+            Finding::Hold(description) => self.record_hold(description),
         }
 
-        self.seen |=
-            self.known.is_some() || matches!(finding, Finding::Unknown(_) | Finding::Hold(_));
         self.verdict() != before
     }
 
-    fn result(&mut self, pass: bool, description: &str) {
-        let unknown = self.unknown;
-        self.clear_unknown();
-        let needed = if pass { self.rise } else { self.fall };
-        let believed = self.known.or(self.presumed);
-        if believed != Some(pass) {
-            self.against += 1;
-            if believed.is_some() && self.against < needed {
-                // Otherwise a failure would turn `Unknown` into `Pass`, and bring clients back.
-                if unknown >= self.fall {
-                    self.unknown = unknown;
+    fn record_conclusive(&mut self, result: Conclusion, description: &str) {
+        self.unknown_since = None;
+
+        if self.last_conclusion().is_some_and(|last| last != result) {
+            self.contradictions += 1;
+            let needed = match result {
+                Conclusion::Pass => self.rise,
+                Conclusion::Fail => self.fall,
+            };
+
+            if self.contradictions < needed {
+                // A verdict of `Unknown` must stay. If the streak were reset, a single failure
+                // would restore the earlier `Pass` and bring clients back.
+                if self.unknown_streak < self.fall {
+                    self.unknown_streak = 0;
                 }
                 return;
             }
         }
 
-        self.known = Some(pass);
-        self.against = 0;
+        self.concluded = Some(result);
+        self.contradictions = 0;
+        self.unknown_streak = 0;
+        self.is_initialized = true;
         description.clone_into(&mut self.reason);
     }
 
-    fn clear_unknown(&mut self) {
-        self.unknown = 0;
-        self.unknown_since = None;
+    fn record_unknown(&mut self, description: &str, now: Mono) {
+        self.unknown_streak = self.unknown_streak.saturating_add(1);
+        self.unknown_since.get_or_insert(now);
+        self.is_initialized = true;
+
+        if self.verdict() == Verdict::Unknown {
+            description.clone_into(&mut self.reason);
+        }
     }
 
-    /// Keeps the conclusions and applies a new schedule (on reload).
+    /// A target that is still recovering keeps its conclusion, and all streaks start again.
+    fn record_hold(&mut self, description: &str) {
+        self.contradictions = 0;
+        self.unknown_streak = 0;
+        self.unknown_since = None;
+        self.is_initialized = true;
+        description.clone_into(&mut self.reason);
+    }
+
+    /// The window's own conclusion, or the presumed one until it has its own.
+    fn last_conclusion(&self) -> Option<Conclusion> {
+        self.concluded.or(self.presumed)
+    }
+
+    /// Applies a new schedule after a reload, and keeps the conclusions.
     pub fn rescheduled(mut self, schedule: &Schedule) -> Self {
         self.rise = schedule.rise;
         self.fall = schedule.fall;
         self.interval = schedule.interval;
-        self.rising = schedule.rising();
-        self.falling = schedule.falling();
+        self.rising_gap = schedule.rising();
+        self.falling_gap = schedule.falling();
         self
     }
 
     /// The current verdict.
     pub fn verdict(&self) -> Verdict {
-        match self.known {
-            Some(_) if self.unknown >= self.fall => Verdict::Unknown,
-            Some(true) => Verdict::Pass,
-            Some(false) => Verdict::Fail,
+        if self.unknown_streak >= self.fall {
+            return Verdict::Unknown;
+        }
+
+        match self.concluded {
+            Some(Conclusion::Pass) => Verdict::Pass,
+            Some(Conclusion::Fail) => Verdict::Fail,
             None => Verdict::Unknown,
         }
     }
 
     /// Whether enough results have arrived for a first verdict, or to say that the target cannot be
     /// measured.
-    pub fn seen(&self) -> bool {
-        self.seen
+    pub fn is_initialized(&self) -> bool {
+        self.is_initialized
     }
 
     /// Whether the last conclusion was a failure, even if the target cannot be measured now.
     pub fn has_failed(&self) -> bool {
-        self.known.or(self.presumed) == Some(false)
+        self.last_conclusion() == Some(Conclusion::Fail)
     }
 
     /// Whether recent results may soon change the verdict.
     pub fn may_change_soon(&self) -> bool {
-        self.against > 0 || self.unknown > 0
+        self.contradictions > 0 || self.unknown_streak > 0
     }
 
     /// How soon to probe again, if a few more results would change the verdict; `None` if the
-    /// regular interval is enough. Such early probes end soon: each result either confirms the
-    /// verdict or brings the other one nearer.
-    pub fn again_in(&self) -> Option<Duration> {
-        let hides = self.known.is_some() && (1..self.fall).contains(&self.unknown);
-        let gap = if self.known.or(self.presumed)? {
-            self.falling
-        } else {
-            self.rising
+    /// regular interval is enough. Such early probes end soon, because each result either confirms
+    /// the verdict or brings its change nearer.
+    pub fn retry_gap(&self) -> Option<Duration> {
+        let gap = match self.last_conclusion()? {
+            Conclusion::Pass => self.falling_gap,
+            Conclusion::Fail => self.rising_gap,
         };
-        (gap < self.interval && (self.against > 0 || hides)).then_some(gap)
+
+        let is_becoming_unknown =
+            self.concluded.is_some() && (1..self.fall).contains(&self.unknown_streak);
+        let is_changing = self.contradictions > 0 || is_becoming_unknown;
+
+        (is_changing && gap < self.interval).then_some(gap)
     }
 
-    /// Like [`again_in`](Self::again_in), while `waiting` failures are held back until the
-    /// self-check has ruled out a fault of our own site. `None` once there are enough of them to
-    /// change the verdict.
-    pub fn doubted_in(&self, waiting: u32) -> Option<Duration> {
-        let falls = self.known.or(self.presumed)? && self.against + waiting < self.fall;
-        (falls && self.falling < self.interval).then_some(self.falling)
+    /// Like [`Self::retry_gap`], for a passing check with failures that the self-check holds back
+    /// until it has ruled out a fault of this site. `None` once there are enough failures to change
+    /// the verdict.
+    pub fn retry_gap_with_pending(&self, pending_failures: u32) -> Option<Duration> {
+        let needs_more_failures = self.last_conclusion() == Some(Conclusion::Pass)
+            && self.contradictions + pending_failures < self.fall;
+
+        (needs_more_failures && self.falling_gap < self.interval).then_some(self.falling_gap)
     }
 
     /// For how long the target could not be measured; `None` if the last result was a known one.
@@ -217,14 +252,15 @@ impl Window {
     }
 
     /// How soon the verdict could change if every coming result contradicted it. Counts regular
-    /// intervals only: early probes ([`again_in`](Self::again_in)) can be faster.
+    /// intervals only: early probes ([`Self::retry_gap`]) can be faster.
     pub fn could_change_in(&self) -> Duration {
-        let needed = if self.known == Some(true) {
-            self.fall
-        } else {
-            self.rise
+        let needed = match self.concluded {
+            Some(Conclusion::Pass) => self.fall,
+            Some(Conclusion::Fail) | None => self.rise,
         };
-        self.interval * needed.saturating_sub(self.against).max(1)
+        let missing_results = needed.saturating_sub(self.contradictions).max(1);
+
+        self.interval * missing_results
     }
 
     /// The reason for the verdict: the description of the result that decided it.
@@ -232,7 +268,7 @@ impl Window {
         &self.reason
     }
 
-    /// The explanation of the newest result, which may not have changed the verdict yet.
+    /// The description of the newest result, which may not have changed the verdict yet.
     pub fn newest(&self) -> &str {
         &self.newest
     }
@@ -268,7 +304,7 @@ mod tests {
                 'u' => Finding::Unknown(description),
                 _ => Finding::Hold(description),
             };
-            window.take(&finding, Mono(SECOND * n as u32));
+            window.record(&finding, Mono(SECOND * n as u32));
             verdicts.push(match window.verdict() {
                 Verdict::Pass => 'P',
                 Verdict::Fail => 'F',
@@ -314,7 +350,7 @@ mod tests {
             let mut window = window();
             window.presume(pass);
             let verdicts = run(&mut window, results);
-            (verdicts, window.seen())
+            (verdicts, window.is_initialized())
         };
         assert_eq!(presumed(true, "p"), ("P".to_owned(), true));
         assert_eq!(presumed(true, "f"), ("U".to_owned(), false));
@@ -330,7 +366,7 @@ mod tests {
         for result in ["p", "f", "u", "h"] {
             let mut window = window();
             run(&mut window, result);
-            assert!(window.seen(), "{result}");
+            assert!(window.is_initialized(), "{result}");
         }
     }
 
@@ -354,7 +390,7 @@ mod tests {
             let mut window = Window::new(schedule);
             let each = results.split_inclusive(|_| true).map(|result| {
                 run(&mut window, result);
-                match window.again_in() {
+                match window.retry_gap() {
                     None => '.',
                     Some(gap) if gap == rise => 'r',
                     Some(_) => 'f',

@@ -7,110 +7,159 @@ use std::time::Duration;
 use pointsman_base::{CheckId, Mono};
 use pointsman_check::{EarlyProbe, Target};
 use pointsman_cluster::{Judgement, NodeView, Round, Standing};
-use pointsman_config::{CheckKind, Config, Schedule};
-use pointsman_region::Doubt;
+use pointsman_config::{Config, Schedule};
+use pointsman_region::{ConfirmationRequest, ProbeSource};
 
 use super::HealthTracker;
+use super::cluster_checks::checks_of_group;
+
+/// The time between rounds while the remaining members of a group are about to report its loss.
+const SURVIVORS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A round at the end of a time span is judged this much later, so that the span is certainly over.
+const DEADLINE_MARGIN: Duration = Duration::from_millis(10);
 
 impl HealthTracker {
-    /// The early probes that were asked for since the last call. Targets whose schedule is not
+    /// The early probes that were requested since the last call. Targets whose schedule is not
     /// eager keep their regular interval.
     pub fn take_early_probes(&mut self, config: &Config) -> Vec<EarlyProbe> {
-        let wanted = std::mem::take(&mut self.again.0).into_iter();
-        let eager = wanted.filter(|(target, _)| schedule(config, *target).is_eager());
-        eager
-            .map(|(target, (at, cause))| EarlyProbe { target, at, cause })
+        self.early_probes
+            .take()
+            .filter(|probe| schedule_of(config, probe.target).is_eager())
             .collect()
     }
 
-    /// Records that a check's failure is pending: the check is probed again soon, and so are the
-    /// targets whose answers decide whether it counts.
-    pub(super) fn doubted(&mut self, check: CheckId, doubt: Doubt, now: Mono) {
-        self.again.ask(doubt.ask, now);
-        if let Some(gap) = self.checks[check].window().doubted_in(doubt.pending) {
-            self.again.want(Target::Check(check), now + gap);
+    /// Schedules the probes for a check whose failure is pending: a retry of the check, and probes
+    /// of the targets whose answers decide whether the failure counts.
+    pub(super) fn schedule_confirmation(
+        &mut self,
+        check: CheckId,
+        request: ConfirmationRequest,
+        now: Mono,
+    ) {
+        for source in request.targets_to_probe {
+            self.early_probes.add_confirmation(source, now);
+        }
+
+        let window = self.checks[check].window();
+        if let Some(gap) = window.retry_gap_with_pending(request.pending_failures) {
+            self.early_probes.add_retry(Target::Check(check), now + gap);
         }
     }
 
-    /// Schedules an early round of a group: soon if it has changed or a few more rounds would
-    /// settle its verdict, and exactly when its time to truth expires.
-    pub(super) fn unsettled(
+    /// Schedules probes of the targets whose answers decide whether the results of a round count.
+    pub(super) fn schedule_round_confirmation(
+        &mut self,
+        config: &Config,
+        round: &Round,
+        sources: &[ProbeSource],
+        now: Mono,
+    ) {
+        let gap = schedule_of(config, Target::Group(round.group)).falling();
+
+        for &source in sources {
+            // The group's own members in another region may be among these targets. Without a gap,
+            // each round would then request the next one at once.
+            let at = match source {
+                ProbeSource::Voters(group, _) if group == round.group => {
+                    now.max(now - round.took + gap)
+                }
+                _ => now,
+            };
+            self.early_probes.add_confirmation(source, at);
+        }
+    }
+
+    /// Schedules an early round of a group, if its state is changing or its time to truth is
+    /// running. The group's state must still hold the previous judgement.
+    pub(super) fn schedule_early_round(
         &mut self,
         config: &Config,
         round: &Round,
         judgement: &Judgement,
         now: Mono,
     ) {
+        let target = Target::Group(round.group);
+        let gap = schedule_of(config, target).falling();
         let state = &self.groups[round.group];
-        let group = &config.groups[round.group];
-        let of_group =
-            |kind: &CheckKind| matches!(kind, CheckKind::Cluster(of) if *of == group.cluster);
-        let checks = config.checks.iter().filter(|(_, check)| {
-            of_group(&check.kind)
-                && group
-                    .inside
-                    .is_none_or(|inside| check.region == Some(inside))
-        });
-        let counted = checks
-            .filter_map(|(check, _)| self.checks[check].again_in())
-            .min();
-        let turned = state.judgement.as_ref().is_some_and(|(before, _)| {
-            let facts = |judgement: &Judgement| {
-                let evidence = &judgement.evidence;
-                (judgement.verdict, evidence.leader.clone(), evidence.reached)
-            };
-            facts(before) != facts(judgement) && judgement.verdict != Standing::Unreachable
-        });
-        let gap = config.clusters[group.cluster].schedule.falling();
-        let soon = counted.or(turned.then_some(gap)).map(|gap| now + gap);
 
-        // Planned so that the members answer when the time is up, however long they take.
-        let answers_in = round.took.saturating_sub(round.waited);
-        let then = state
-            .memory
-            .decides_at()
-            .map(|at| (at - answers_in).max(now + gap) + JUST_AFTER);
-        if let Some(at) = soon.into_iter().chain(then).min() {
-            self.again.want(Target::Group(round.group), at);
+        // Probe again soon if a few more rounds would change a verdict, or the group has changed.
+        let shortest_retry_gap = checks_of_group(config, round.group)
+            .filter_map(|(check, _)| self.checks[check].retry_gap())
+            .min();
+        if let Some(retry_gap) = shortest_retry_gap {
+            self.early_probes.add_retry(target, now + retry_gap);
+        } else if let Some((previous, _)) = &state.judgement
+            && has_changed(previous, judgement)
+            && judgement.verdict != Standing::Unreachable
+        {
+            self.early_probes.add_retry(target, now + gap);
         }
 
+        // Start a round early enough that the members answer just when the time to truth ends.
+        if let Some(deadline) = state.memory.decides_at() {
+            let answer_time = round.took.saturating_sub(round.waited);
+            let start = (deadline - answer_time).max(now + gap);
+            self.early_probes.add_retry(target, start + DEADLINE_MARGIN);
+        }
+
+        self.track_outnumbered(round, now);
         if self.awaits_survivors(config, round, judgement, now) {
-            self.again.hint(
-                Target::Group(round.group),
-                (now - round.took + SURVIVORS_EVERY).max(now + gap),
-            );
+            let round_started = now - round.took;
+            let start = (round_started + SURVIVORS_INTERVAL).max(now + gap);
+            self.early_probes.add_hint(target, start);
         }
     }
 
-    /// Whether most members of a group are gone, and the others have not reported the loss yet.
-    /// They notice it within the time to truth, and it lasts as long again; after that, only this
-    /// site cannot reach the rest.
+    /// Records since when most members of a group are gone while at least one still answers.
+    fn track_outnumbered(&mut self, round: &Round, now: Mono) {
+        let gone = round
+            .views
+            .iter()
+            .filter(|view| matches!(view, NodeView::Silent(_) | NodeView::Refused(_)))
+            .count();
+        let has_survivor = round
+            .views
+            .iter()
+            .any(|view| matches!(view, NodeView::Answered(_)));
+
+        let state = &mut self.groups[round.group];
+        if gone * 2 > round.views.len() && has_survivor {
+            state.outnumbered_since.get_or_insert(now);
+        } else {
+            state.outnumbered_since = None;
+        }
+    }
+
+    /// Whether most members of a group are gone, and the others may still be about to report the
+    /// loss of their quorum.
+    ///
+    /// The survivors notice such a loss within the time to truth, and it must then last as long
+    /// again. If no loss is reported by then, the other members are unreachable only for this site.
     fn awaits_survivors(
-        &mut self,
+        &self,
         config: &Config,
         round: &Round,
         judgement: &Judgement,
         now: Mono,
     ) -> bool {
-        let count = |is: fn(&NodeView) -> bool| round.views.iter().filter(|view| is(view)).count();
-        let gone = count(|view| matches!(view, NodeView::Silent(_) | NodeView::Refused(_)));
-        let is_outnumbered =
-            gone * 2 > round.views.len() && count(|view| matches!(view, NodeView::Answered(_))) > 0;
-        let since = &mut self.groups[round.group].outnumbered_since;
-        *since = is_outnumbered.then(|| since.unwrap_or(now));
-        let patience = config.clusters[config.groups[round.group].cluster].time_to_truth * 2;
-        judgement.verdict != Standing::NoQuorum
-            && since.is_some_and(|since| now.since(since) < patience)
+        let Some(since) = self.groups[round.group].outnumbered_since else {
+            return false;
+        };
+
+        let cluster = &config.clusters[config.groups[round.group].cluster];
+        judgement.verdict != Standing::NoQuorum && now.since(since) < cluster.time_to_truth * 2
     }
 }
 
-/// The time between rounds while the remaining members of a group are about to report its loss.
-const SURVIVORS_EVERY: Duration = Duration::from_secs(1);
+/// Whether a group has another standing, another leader or another number of reachable voters.
+fn has_changed(previous: &Judgement, current: &Judgement) -> bool {
+    previous.verdict != current.verdict
+        || previous.evidence.leader != current.evidence.leader
+        || previous.evidence.reached != current.evidence.reached
+}
 
-/// A round at the end of a time span is judged this much later, so that the span is certainly over.
-const JUST_AFTER: Duration = Duration::from_millis(10);
-
-fn schedule(config: &Config, target: Target) -> Schedule {
+fn schedule_of(config: &Config, target: Target) -> Schedule {
     match target {
         Target::Check(check) => config.checks[check].schedule,
         Target::Group(group) => config.clusters[config.groups[group].cluster].schedule,

@@ -1,5 +1,5 @@
-//! Turns hints into early probes. A hint is no evidence: it changes no verdict, and only the probes
-//! count.
+//! Turns hints into early probes. A hint is not evidence: it changes no verdict, and only the
+//! probes count.
 
 use std::time::Duration;
 
@@ -9,6 +9,8 @@ use pointsman_config::{CheckKind, Config, Layer};
 use pointsman_region::JITTER;
 
 use super::HealthTracker;
+use super::cluster_checks::groups_of_check;
+use super::hint_state::{Postponement, RecoveryWatch};
 
 /// For how long after a hint a failed check is probed at the gap of its retries.
 const RECOVERY_WATCH: Duration = Duration::from_secs(5);
@@ -18,132 +20,129 @@ impl HealthTracker {
     pub fn hint(&mut self, config: &Config, hint: Hint, now: Mono) {
         match hint {
             Hint::Check(check) => {
-                let layer = self
-                    .hints
-                    .alternatives
-                    .get(&check)
-                    .cloned()
-                    .unwrap_or_default();
-                self.suspect(config, &[check], &layer, now);
+                let alternatives = self.hints.alternatives.get(&check).cloned();
+                self.probe_suspects(config, &[check], &alternatives.unwrap_or_default(), now);
             }
-            Hint::Member(group) if self.can_spare_member(config, group) => return,
-            Hint::Member(group) | Hint::Leader(group) => self.again.hint(Target::Group(group), now),
+            Hint::Member(group) => {
+                let closed = self.hints.closed_connections.entry(group).or_default();
+                *closed += 1;
+
+                // Ignoring the members that the group can spare keeps a rolling restart from
+                // causing more probes, or more changes of health, than it would without hints.
+                if *closed <= self.groups[group].margin() && decides_by_majority(config, group) {
+                    return;
+                }
+                self.early_probes.add_hint(Target::Group(group), now);
+            }
+            Hint::Leader(group) => self.early_probes.add_hint(Target::Group(group), now),
         }
-        self.news = true;
+
+        self.has_news = true;
     }
 
     /// Probes a region early, because another site has seen it fail.
     pub fn suspect_region(&mut self, config: &Config, region: RegionId, now: Mono) {
-        for (_, layer) in config.regions[region]
-            .layers
-            .iter()
-            .filter(|(layer, _)| **layer < Layer::Replication)
-        {
-            let checks: Vec<CheckId> = layer.deciding().collect();
-            self.suspect(
-                config,
-                &checks,
-                if layer.needs_all() { &[] } else { &checks },
-                now,
-            );
+        for (layer, layer_checks) in &config.regions[region].layers {
+            // A region whose replication fails still serves.
+            if *layer >= Layer::Replication {
+                continue;
+            }
+
+            let checks: Vec<CheckId> = layer_checks.deciding().collect();
+            let alternatives: &[CheckId] = if layer_checks.needs_all() {
+                &[]
+            } else {
+                &checks
+            };
+            self.probe_suspects(config, &checks, alternatives, now);
         }
-        self.news = true;
+
+        self.has_news = true;
     }
 
-    /// Counts a closed connection, and tells whether the group still has a majority without those
-    /// members. A rolling restart then causes no more probes and no more changes of health than it
-    /// would without hints.
-    fn can_spare_member(&mut self, config: &Config, group: GroupId) -> bool {
-        let family = config.clusters[config.groups[group].cluster]
-            .kind
-            .profile()
-            .family;
-        let closed = self.hints.closed.entry(group).or_default();
-        *closed += 1;
-        let margin = self.groups[group]
-            .judgement
-            .as_ref()
-            .map_or(0, |(judgement, _)| judgement.evidence.margin);
-        family.decides_by_majority() && *closed <= margin
-    }
-
-    /// Probes those of the `suspects` that pass; more probes of a failed check would only shorten
-    /// its `rise`. `alternatives`: all checks of their layer, if it tolerates failures.
-    fn suspect(
+    /// Schedules early probes of checks that may have failed. `alternatives` are all checks of
+    /// their layer if it tolerates failures, and otherwise empty.
+    fn probe_suspects(
         &mut self,
         config: &Config,
         suspects: &[CheckId],
         alternatives: &[CheckId],
         now: Mono,
     ) {
-        let having = |checks: &[CheckId], verdict| -> Vec<CheckId> {
-            checks
-                .iter()
-                .copied()
-                .filter(|check| self.checks[*check].verdict() == verdict)
-                .collect()
-        };
-
-        // In a rolling restart, the previous server is back although its check still fails. Those
-        // checks get the time to pass first, or the layer would fail with a working server in it.
-        let mut suspects = having(suspects, Verdict::Pass);
-        let failed = having(alternatives, Verdict::Fail);
-        let schedule = |check: &CheckId| config.checks[*check].schedule;
-        let delay = failed
+        // In a rolling restart, the previous server is already back while its check still fails.
+        // That check must get the time to pass before the next server is probed. Otherwise the
+        // layer would fail although it has a working server.
+        let failed_alternatives = self.with_verdict(alternatives, Verdict::Fail);
+        let delay = failed_alternatives
             .iter()
-            .map(schedule)
-            .map(|of| of.rising() * of.rise)
+            .map(|check| config.checks[*check].schedule)
+            .map(|schedule| schedule.rising() * schedule.rise)
             .max()
             .unwrap_or_default();
-        suspects.retain(|check| delay < schedule(check).interval);
+
+        // More probes of a failed check would only shorten its `rise`. After a delay of a whole
+        // interval, the regular probe comes first anyway.
+        let mut suspects = self.with_verdict(suspects, Verdict::Pass);
+        suspects.retain(|check| delay < config.checks[*check].schedule.interval);
         if suspects.is_empty() {
             return;
         }
 
-        for check in failed
-            .into_iter()
-            .filter(|check| !self.checks[*check].window().may_change_soon())
-        {
-            targets(config, check)
-                .into_iter()
-                .for_each(|target| self.again.add(target, now, ProbeCause::Recovery));
+        for check in failed_alternatives {
+            if !self.checks[check].window().may_change_soon() {
+                self.probe_check(config, check, now, ProbeCause::Recovery);
+            }
         }
 
         for check in suspects {
-            let schedule = schedule(&check);
-            targets(config, check)
-                .into_iter()
-                .for_each(|target| self.again.hint(target, now + delay));
-            if !delay.is_zero() {
-                self.hints
-                    .waiting
-                    .insert(check, (now + delay, schedule.interval.mul_f64(JITTER)));
-            }
-
-            if schedule.rising() < schedule.interval {
-                self.hints
-                    .followed
-                    .insert(check, (now + delay + RECOVERY_WATCH, schedule.rising()));
-            }
+            self.probe_suspect_after(config, check, delay, now);
         }
+    }
+
+    /// Schedules the probe of one suspect, and remembers how to continue if that probe fails.
+    fn probe_suspect_after(&mut self, config: &Config, check: CheckId, delay: Duration, now: Mono) {
+        let schedule = config.checks[check].schedule;
+        let at = now + delay;
+        self.probe_check(config, check, at, ProbeCause::Hint);
+
+        if !delay.is_zero() {
+            let postponement = Postponement {
+                until: at,
+                retry_delay_max: schedule.interval.mul_f64(JITTER),
+            };
+            self.hints.postponed.insert(check, postponement);
+        }
+
+        if schedule.rising() < schedule.interval {
+            let watch = RecoveryWatch {
+                until: at + RECOVERY_WATCH,
+                gap: schedule.rising(),
+            };
+            self.hints.recovery_watches.insert(check, watch);
+        }
+    }
+
+    /// Schedules the probes that give a check its results: its own, or the rounds of its groups.
+    fn probe_check(&mut self, config: &Config, check: CheckId, at: Mono, cause: ProbeCause) {
+        if matches!(config.checks[check].kind, CheckKind::Cluster(_)) {
+            for group in groups_of_check(config, check) {
+                self.early_probes.add(Target::Group(group), at, cause);
+            }
+        } else {
+            self.early_probes.add(Target::Check(check), at, cause);
+        }
+    }
+
+    fn with_verdict(&self, checks: &[CheckId], verdict: Verdict) -> Vec<CheckId> {
+        checks
+            .iter()
+            .copied()
+            .filter(|check| self.checks[*check].verdict() == verdict)
+            .collect()
     }
 }
 
-/// The targets whose probes give a check its results.
-fn targets(config: &Config, check: CheckId) -> Vec<Target> {
-    let CheckKind::Cluster(cluster) = config.checks[check].kind else {
-        return vec![Target::Check(check)];
-    };
-
-    let is_its = |group: &&GroupId| {
-        config.groups[**group]
-            .inside
-            .is_none_or(|inside| config.checks[check].region == Some(inside))
-    };
-    config.clusters[cluster]
-        .groups
-        .iter()
-        .filter(is_its)
-        .map(|group| Target::Group(*group))
-        .collect()
+fn decides_by_majority(config: &Config, group: GroupId) -> bool {
+    let cluster = &config.clusters[config.groups[group].cluster];
+    cluster.kind.profile().family.decides_by_majority()
 }

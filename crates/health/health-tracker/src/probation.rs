@@ -1,8 +1,8 @@
 //! Tracks the checks that are new or changed until they have passed. Before that, a failure may be
-//! a typing error.
+//! caused by a typing error in the configuration.
 //!
-//! Only changes are recorded, and they are found by comparing two configurations in one process. So
-//! an upgrade changes no check, although fingerprints may differ between releases.
+//! Changes are found by comparing two configurations within one process. An upgrade therefore puts
+//! no check on probation, although fingerprints may differ between releases.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -23,59 +23,89 @@ pub type CheckFingerprint = u64;
 /// The checks that have yet to pass, as they are stored.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Probation {
-    /// By the name of the check.
+    /// The checks on probation, by name.
     unproven: BTreeMap<String, CheckFingerprint>,
-    /// The newest first.
+    /// The checks whose probation has ended, the newest first.
     first_passes: VecDeque<CheckFingerprint>,
+    /// The state has changed since it was last stored.
     #[serde(skip)]
     is_unsaved: bool,
 }
 
 impl Probation {
-    /// Its key in the site's own store.
+    /// The key of this state in the site's own store.
     pub const KEY: &str = "probation";
+
+    /// Forgets the first passes of checks that are no longer configured. If such a check returns
+    /// later, it must pass again, because its target may be gone by then.
+    fn forget_removed_checks(&mut self, config: &Config) {
+        if self.first_passes.is_empty() {
+            return;
+        }
+
+        let configured = deciding_fingerprints(config);
+        let count_before = self.first_passes.len();
+        self.first_passes
+            .retain(|fingerprint| configured.contains(fingerprint));
+        self.is_unsaved |= self.first_passes.len() != count_before;
+    }
 }
 
 /// The checks that decide the health of a region or a scope, and that `old` lacks or has in another
 /// form.
 pub fn changed_checks(old: &Config, new: &Config) -> BTreeSet<CheckId> {
-    if new
+    // Probation only keeps triggers from acting on a mistyped check.
+    let has_triggers = new
         .workflows
         .iter()
-        .all(|workflow| workflow.when.is_empty())
-    {
+        .any(|workflow| !workflow.when.is_empty());
+    if !has_triggers {
         return BTreeSet::new();
     }
 
-    let before: BTreeSet<_> = deciding(old).map(|id| fingerprint(old, id)).collect();
-    deciding(new)
-        .filter(|id| !before.contains(&fingerprint(new, *id)))
+    let old_fingerprints = deciding_fingerprints(old);
+    let mut changed = deciding_checks(new);
+    changed.retain(|id| !old_fingerprints.contains(&fingerprint(new, *id)));
+    changed
+}
+
+/// The checks that decide the health of a region or a scope.
+fn deciding_checks(config: &Config) -> BTreeSet<CheckId> {
+    let mut checks = BTreeSet::new();
+    for scope in config.scopes.all.ids().map(Some).chain([None]) {
+        for region in config.regions.ids() {
+            for (_, layer) in config.layers_in(scope, region) {
+                checks.extend(layer.deciding());
+            }
+        }
+    }
+
+    checks
+}
+
+fn deciding_fingerprints(config: &Config) -> BTreeSet<CheckFingerprint> {
+    deciding_checks(config)
+        .into_iter()
+        .map(|id| fingerprint(config, id))
         .collect()
 }
 
-fn deciding(config: &Config) -> impl Iterator<Item = CheckId> {
-    let scopes = config.scopes.all.ids().map(Some).chain([None]);
-    let layers = scopes.flat_map(|scope| {
-        config
-            .regions
-            .ids()
-            .flat_map(move |id| config.layers_in(scope, id))
-    });
-    BTreeSet::from_iter(layers.flat_map(|(_, it)| it.deciding())).into_iter()
-}
-
-/// Identifies a check across configurations.
+/// Identifies a check across configurations, processes and sites.
+///
+/// Fingerprints are stored in [`Probation`] and sent to the other sites, so the hashed text is a
+/// stored format, including the `Debug` output of [`CheckKind`]. If that text changes, a site no
+/// longer recognizes the first passes that an older release reports.
 pub fn fingerprint(config: &Config, id: CheckId) -> CheckFingerprint {
     let check = &config.checks[id];
     let target: String = match &check.kind {
-        CheckKind::Cluster(cluster) => {
-            let members = config.clusters[*cluster]
-                .groups
-                .iter()
-                .flat_map(|id| &config.groups[*id].members);
-            let own = members.filter(|member| Some(member.region) == check.region);
-            own.map(|member| member.endpoint.to_string()).collect()
-        }
+        // A cluster's check is identified by the members in the check's own region.
+        CheckKind::Cluster(cluster) => config.clusters[*cluster]
+            .groups
+            .iter()
+            .flat_map(|group| &config.groups[*group].members)
+            .filter(|member| Some(member.region) == check.region)
+            .map(|member| member.endpoint.to_string())
+            .collect(),
         kind => format!("{kind:?}"),
     };
 
@@ -96,75 +126,74 @@ impl HealthTracker {
             unproven: BTreeMap::new(),
             ..earlier.clone()
         };
-        if !earlier.first_passes.is_empty() {
-            // A check that returns to the configuration later must pass again, because its target
-            // may be gone by then.
-            let present: BTreeSet<_> = deciding(config).map(|id| fingerprint(config, id)).collect();
-            self.probation
-                .first_passes
-                .retain(|it| present.contains(it));
-            self.probation.is_unsaved |= self.probation.first_passes != earlier.first_passes;
-        }
+        self.probation.forget_removed_checks(config);
 
         if earlier.unproven.is_empty() && changed.is_empty() {
             return;
         }
 
-        // A name changes with the check's position, and a fingerprint with the release.
-        let fingerprints: BTreeSet<_> = earlier.unproven.values().collect();
-        for id in deciding(config) {
+        let earlier_fingerprints: BTreeSet<_> = earlier.unproven.values().collect();
+        for id in deciding_checks(config) {
             let name = config.checks.name(id).to_string();
             let fingerprint = fingerprint(config, id);
-            let is_unproven = changed.contains(&id)
-                || earlier.unproven.contains_key(&name)
-                || fingerprints.contains(&fingerprint);
-            if is_unproven && self.checks[id].verdict() == Verdict::Pass {
-                // A cluster's check keeps its state when its servers change, and that verdict is
-                // about the old servers.
+
+            // A check's name changes with its position in the layer, and its fingerprint may change
+            // with the release. Either of them is therefore enough to recognize the check.
+            let was_unproven =
+                earlier.unproven.contains_key(&name) || earlier_fingerprints.contains(&fingerprint);
+            if !was_unproven && !changed.contains(&id) {
+                self.checks[id].set_unproven(false);
+                continue;
+            }
+
+            // A cluster's check keeps its state when its servers change. A pass is then about the
+            // old servers, and must not end the probation.
+            if self.checks[id].verdict() == Verdict::Pass {
                 self.checks[id] = CheckState::new(&config.checks[id]);
             }
 
-            self.checks[id].set_unproven(is_unproven);
-            if is_unproven {
-                self.probation.unproven.insert(name, fingerprint);
-            }
+            self.checks[id].set_unproven(true);
+            self.probation.unproven.insert(name, fingerprint);
         }
 
         self.probation.is_unsaved = true;
     }
 
-    /// Ends the probation of the checks that have passed here or elsewhere. Returns the state if it
-    /// must be stored.
+    /// Ends the probation of the checks that have passed at this site or at another. Returns the
+    /// state if it must be stored.
     pub fn review_probation(
         &mut self,
         has_passed_elsewhere: &dyn Fn(CheckFingerprint) -> bool,
     ) -> Option<&Probation> {
-        let Probation {
-            unproven,
-            first_passes,
-            is_unsaved,
-        } = &mut self.probation;
-        unproven.retain(|name, fingerprint| {
+        let mut unproven = std::mem::take(&mut self.probation.unproven);
+        unproven.retain(|name, &mut fingerprint| {
             let Some(id) = self.checks.id(name) else {
                 return false;
             };
-            if self.checks[id].verdict() != Verdict::Pass && !has_passed_elsewhere(*fingerprint) {
-                return true;
-            }
 
-            self.checks[id].set_unproven(false);
-            self.sampled.insert(id);
-            self.revision += 1;
-            if let Some(region) = self.owners[id] {
-                self.stale.insert(region);
+            let has_passed =
+                self.checks[id].verdict() == Verdict::Pass || has_passed_elsewhere(fingerprint);
+            if has_passed {
+                self.end_probation(id, fingerprint);
             }
-
-            first_passes.push_front(*fingerprint);
-            *is_unsaved = true;
-            false
+            !has_passed
         });
-        first_passes.truncate(FIRST_PASSES_MAX);
-        std::mem::take(is_unsaved).then_some(&self.probation)
+        self.probation.unproven = unproven;
+        self.probation.first_passes.truncate(FIRST_PASSES_MAX);
+
+        let must_be_stored = std::mem::take(&mut self.probation.is_unsaved);
+        must_be_stored.then_some(&self.probation)
+    }
+
+    fn end_probation(&mut self, id: CheckId, fingerprint: CheckFingerprint) {
+        // If the check fails at this site, that failure no longer needs an operator's confirmation,
+        // so its region must be assessed again.
+        self.checks[id].set_unproven(false);
+        self.mark_stale(id);
+        self.revision += 1;
+
+        self.probation.first_passes.push_front(fingerprint);
+        self.probation.is_unsaved = true;
     }
 
     /// The checks whose probation has ended most recently.

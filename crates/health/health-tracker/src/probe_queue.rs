@@ -3,38 +3,46 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::Mono;
-use pointsman_check::{ProbeCause, Target};
+use pointsman_check::{EarlyProbe, ProbeCause, Target};
 use pointsman_region::ProbeSource;
 
-/// Targets to probe early, and when. Emptied by `HealthTracker::take_early_probes`.
+/// The early probes that were requested, at most one for each target.
 #[derive(Clone, Default, Debug)]
-pub(super) struct EarlyProbes(pub(super) BTreeMap<Target, (Mono, ProbeCause)>);
+pub(super) struct EarlyProbes(BTreeMap<Target, EarlyProbe>);
 
 impl EarlyProbes {
-    /// Schedules a probe of a target at this time or sooner.
-    pub(super) fn want(&mut self, target: Target, at: Mono) {
+    /// Requests a probe at this time or sooner. If the target is already queued, the earlier time
+    /// and the more important cause apply.
+    pub(super) fn add(&mut self, target: Target, at: Mono, cause: ProbeCause) {
+        let probe = self
+            .0
+            .entry(target)
+            .or_insert(EarlyProbe { target, at, cause });
+        probe.at = probe.at.min(at);
+        probe.cause = probe.cause.min(cause);
+    }
+
+    /// Requests a probe that a verdict waits for.
+    pub(super) fn add_retry(&mut self, target: Target, at: Mono) {
         self.add(target, at, ProbeCause::Retry);
     }
 
-    /// Like [`Self::want`], for a probe that no verdict waits for.
-    pub(super) fn hint(&mut self, target: Target, at: Mono) {
+    /// Requests a probe that no verdict waits for.
+    pub(super) fn add_hint(&mut self, target: Target, at: Mono) {
         self.add(target, at, ProbeCause::Hint);
     }
 
-    pub(super) fn add(&mut self, target: Target, at: Mono, cause: ProbeCause) {
-        let known = self.0.entry(target).or_insert((at, cause));
-        *known = (at.min(known.0), cause.min(known.1));
+    /// Requests a probe whose result decides whether a pending failure counts.
+    pub(super) fn add_confirmation(&mut self, source: ProbeSource, at: Mono) {
+        let target = match source {
+            ProbeSource::Check(check) => Target::Check(check),
+            ProbeSource::Voters(group, _) => Target::Group(group),
+        };
+        self.add_retry(target, at);
     }
 
-    /// Schedules probes of these targets now. Their results decide what a doubtful result of
-    /// another target means.
-    pub(super) fn ask(&mut self, sources: Vec<ProbeSource>, now: Mono) {
-        for source in sources {
-            let target = match source {
-                ProbeSource::Check(check) => Target::Check(check),
-                ProbeSource::Voters(group, _) => Target::Group(group),
-            };
-            self.want(target, now);
-        }
+    /// Empties the queue.
+    pub(super) fn take(&mut self) -> impl Iterator<Item = EarlyProbe> {
+        std::mem::take(&mut self.0).into_values()
     }
 }

@@ -1,7 +1,9 @@
 //! A loss that the quorum probe has proven outlasts inconclusive probes, restarts and reloads.
 
-use pointsman_base::{SourceText, Timestamp};
-use pointsman_cluster::{Facts, NodeView, PeerFacts};
+use pointsman_base::{Health, Now, SourceText, Timestamp};
+use pointsman_cluster::{
+    Facts, Linearizable, LinearizableResult, NodeView, PeerFacts, Round, WriterClues,
+};
 use pointsman_config::{Environment, parse};
 
 use super::*;

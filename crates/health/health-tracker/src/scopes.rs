@@ -1,37 +1,39 @@
-//! The health of regions for scopes.
+//! The health of each region for each scope: by the region's checks, and by those of the services
+//! and databases that the scope's workflows move.
 
 use pointsman_base::{CheckId, IdSet, Named, Now, RegionId, ScopeId};
 use pointsman_check::Verdict;
 use pointsman_config::Config;
 use pointsman_region::{Assessment, Known, RegionState, assess};
 
-use super::{HealthTracker, has_any};
+use super::HealthTracker;
+use super::assessment::contains_any_check;
 
 /// The health of each region for each scope, as one site sees it or as the sites agree on it.
 #[derive(Clone, Debug, Default)]
 pub struct ScopeStates(Named<ScopeId, Named<RegionId, RegionState>>);
 
 impl ScopeStates {
-    /// `state` gets each [`Config::health_key`].
-    pub fn new(config: &Config, mut state: impl FnMut(&str) -> RegionState) -> Self {
+    /// Calls `initial_state` with the [`Config::health_key`] of each scope in each region.
+    pub fn new(config: &Config, mut initial_state: impl FnMut(&str) -> RegionState) -> Self {
         Self(config.scopes.all.map(|scope, _| {
             config
                 .regions
-                .map(|region, _| state(&config.health_key(Some(scope), region)))
+                .map(|region, _| initial_state(&config.health_key(Some(scope), region)))
         }))
     }
 
-    /// One of the states.
+    /// The state of a region for a scope.
     pub fn get(&self, scope: ScopeId, region: RegionId) -> &RegionState {
         &self.0[scope][region]
     }
 
-    /// Replaces one of the states.
+    /// Replaces the state of a region for a scope.
     pub fn set(&mut self, scope: ScopeId, region: RegionId, state: RegionState) {
         self.0[scope][region] = state;
     }
 
-    /// Records an assessment. Returns what must be stored, if that has changed.
+    /// Records an assessment. Returns the known health if it has changed and must be stored.
     pub fn take(
         &mut self,
         scope: ScopeId,
@@ -42,28 +44,29 @@ impl ScopeStates {
         let state = &mut self.0[scope][region];
         let before = state.known().map(Known::essence);
         state.take(region, assessment, now);
-        state
-            .known()
-            .filter(|known| Some(known.essence()) != before)
-            .cloned()
+
+        let known = state.known()?;
+        let has_changed = Some(known.essence()) != before;
+        has_changed.then(|| known.clone())
     }
 
-    /// All that is known, by [`Config::health_key`].
+    /// All known healths, by [`Config::health_key`].
     pub fn known(&self, config: &Config) -> impl Iterator<Item = (String, &Known)> {
         self.0.iter().flat_map(move |(scope, regions)| {
-            regions.iter().filter_map(move |(region, it)| {
-                Some((config.health_key(Some(scope), region), it.known()?))
+            regions.iter().filter_map(move |(region, state)| {
+                Some((config.health_key(Some(scope), region), state.known()?))
             })
         })
     }
 }
 
 impl HealthTracker {
-    /// The health of a region for a scope.
+    /// The health of a region for a scope, or the region's own health without a scope.
     pub fn state_in(&self, scope: Option<ScopeId>, region: RegionId) -> &RegionState {
-        scope.map_or(&self.regions[region], |scope| {
-            self.scopes.get(scope, region)
-        })
+        match scope {
+            Some(scope) => self.scopes.get(scope, region),
+            None => &self.regions[region],
+        }
     }
 
     /// Whether the newest results of a failed check contradict its failure.
@@ -73,13 +76,12 @@ impl HealthTracker {
         scope: Option<ScopeId>,
         region: RegionId,
     ) -> bool {
-        let checks = config
+        config
             .layer_sets(scope, region)
             .flatten()
-            .flat_map(|(_, it)| it.deciding());
-        checks
+            .flat_map(|(_, layer)| layer.deciding())
             .map(|id| &self.checks[id])
-            .any(|it| it.verdict() == Verdict::Fail && it.window().may_change_soon())
+            .any(|check| check.verdict() == Verdict::Fail && check.window().may_change_soon())
     }
 
     /// Whether the newest results contradict a known health, or may be caused by this site's own
@@ -88,31 +90,32 @@ impl HealthTracker {
         self.may_be_recovering(config, scope, region) || self.may_be_cut_off(region)
     }
 
+    /// Assesses the scopes whose checks have new results. Returns the healths that must be stored,
+    /// by [`Config::health_key`].
     pub(super) fn assess_scopes(
         &mut self,
         config: &Config,
-        stale: &IdSet<RegionId>,
-        sampled: &IdSet<CheckId>,
+        stale_regions: &IdSet<RegionId>,
+        stale_checks: &IdSet<CheckId>,
         now: Now,
     ) -> Vec<(String, Known)> {
         let mut changed = Vec::new();
-        for region in stale.iter() {
+        for region in stale_regions.iter() {
             for scope in config.scopes.all.ids() {
-                if !config
+                let has_new_results = config
                     .layer_sets(Some(scope), region)
-                    .any(|it| has_any(it, sampled))
-                {
+                    .any(|layers| contains_any_check(layers, stale_checks));
+                if !has_new_results {
                     continue;
                 }
 
-                let assessment = self.blinded().unwrap_or_else(|| {
-                    assess(
-                        config.layers_in(Some(scope), region).iter().copied(),
-                        &self.checks,
-                    )
+                let assessment = self.assessment_while_blind().unwrap_or_else(|| {
+                    let layers = config.layers_in(Some(scope), region);
+                    assess(layers.iter().copied(), &self.checks)
                 });
-                let known = self.scopes.take(scope, region, assessment, now);
-                changed.extend(known.map(|it| (config.health_key(Some(scope), region), it)));
+                if let Some(known) = self.scopes.take(scope, region, assessment, now) {
+                    changed.push((config.health_key(Some(scope), region), known));
+                }
             }
         }
 

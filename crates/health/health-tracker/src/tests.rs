@@ -1,6 +1,10 @@
 use std::collections::VecDeque;
 
-use pointsman_cluster::{CanaryFacts, Facts, NodeView};
+use pointsman_base::Now;
+use pointsman_check::{Finding, Sample};
+use pointsman_cluster::{CanaryFacts, Facts, Linearizable, LinearizableResult, NodeView, Round};
+use pointsman_config::CheckKind;
+use pointsman_region::assess;
 
 use super::*;
 
@@ -70,7 +74,7 @@ fn skipped_assessments_change_nothing() {
             if !health_tracker.has_news() {
                 quiet += 1;
                 let mut eager = health_tracker.clone();
-                eager.stale = config.regions.ids().collect();
+                eager.stale_regions = config.regions.ids().collect();
                 assert!(
                     eager.settle(now.mono) == (false, Vec::new()),
                     "nothing is decided by it"
@@ -78,8 +82,8 @@ fn skipped_assessments_change_nothing() {
                 let turns = eager.turns(&config, now);
                 assert!(turns.regions.is_empty(), "{:?}", turns.regions);
                 assert_eq!(
-                    eager.spans.values().collect::<Vec<_>>(),
-                    health_tracker.spans.values().collect::<Vec<_>>()
+                    eager.times_to_change.values().collect::<Vec<_>>(),
+                    health_tracker.times_to_change.values().collect::<Vec<_>>()
                 );
                 continue;
             }
@@ -88,13 +92,13 @@ fn skipped_assessments_change_nothing() {
             health_tracker.settle(now.mono);
             health_tracker.turns(&config, now);
             for (region, spec) in config.regions.iter() {
-                if health_tracker.blinded().is_none() {
+                if health_tracker.assessment_while_blind().is_none() {
                     let health = assess(&spec.layers, &health_tracker.checks).health;
                     assert_eq!(health_tracker.regions[region].health(), health);
                 }
                 assert_eq!(
-                    health_tracker.spans[region],
-                    health_tracker.turns_in(&spec.layers, &health_tracker.regions[region])
+                    health_tracker.times_to_change[region],
+                    health_tracker.time_to_change(&spec.layers, &health_tracker.regions[region])
                 );
             }
         }
@@ -323,7 +327,7 @@ fn a_failed_canary_program_counts_only_while_another_region_responds() {
         (
             found.iter().any(is_lost),
             found.last().is_some_and(is_lost),
-            health_tracker.blinded().is_some(),
+            health_tracker.assessment_while_blind().is_some(),
         )
     };
 

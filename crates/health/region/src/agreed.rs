@@ -4,10 +4,11 @@ use pointsman_base::Health;
 
 use crate::{Known, RegionState, Why};
 
-/// The health by which triggers start and executions end.
+/// The health that decides whether triggers start and executions end.
 ///
-/// It is not a [`RegionState`], so that what one site sees cannot be passed in its place. The two
-/// also count their flips separately: their generations and episodes must never be compared.
+/// This is a separate type, so that one site's own [`RegionState`] cannot be passed by accident. A
+/// site also counts its own flips separately from the agreed ones, so their generations and
+/// episodes must never be compared.
 #[derive(Clone, Copy, Debug)]
 pub struct Agreed<'a> {
     state: &'a RegionState,
@@ -15,7 +16,8 @@ pub struct Agreed<'a> {
 }
 
 impl<'a> Agreed<'a> {
-    /// The result of the sites' votes. A site whose results waver does not vote.
+    /// The result of the sites' votes. It never [wavers](Self::wavers), because a site whose newest
+    /// results contradict its known health does not vote.
     pub fn by_vote(state: &'a RegionState) -> Self {
         Self {
             state,
@@ -23,8 +25,8 @@ impl<'a> Agreed<'a> {
         }
     }
 
-    /// The view of a site that shares no store. `wavers`: its newest results contradict the known
-    /// health.
+    /// The view of a site that shares no store with other sites. `wavers` says that the site's
+    /// newest results contradict the known health.
     pub fn by_only_site(state: &'a RegionState, wavers: bool) -> Self {
         Self { state, wavers }
     }

@@ -57,80 +57,113 @@ pub struct Assessment {
     pub why: Why,
 }
 
-/// Assesses the layers of a region, or those that a service has of its own in a region.
+/// Assesses the layers of a region, or those that a service has of its own in a region. The layers
+/// must be sorted, the lowest first.
 ///
 /// `reach` comes before `quorum`: if the region cannot be reached, silent voters say nothing about
 /// their quorum, so the region is unreachable. A layer that cannot be measured makes the region
 /// unknown, unless another layer shows that the region does not serve.
 pub fn assess<'a>(
-    layers: impl IntoIterator<Item = (&'a Layer, &'a LayerChecks)> + Clone,
+    layers: impl IntoIterator<Item = (&'a Layer, &'a LayerChecks), IntoIter: Clone>,
     checks: &'a Named<CheckId, CheckState>,
 ) -> Assessment {
-    let votes = || {
-        layers.clone().into_iter().map(|(layer, spec)| Vote {
-            layer: *layer,
-            spec,
-            checks,
-        })
+    let votes = layers.into_iter().map(|(layer, spec)| Vote {
+        layer: *layer,
+        spec,
+        checks,
+    });
+
+    let Some(lowest) = votes.clone().find(|vote| vote.verdict() != Verdict::Pass) else {
+        return assess_passing(votes);
     };
 
-    let Some(lowest) = votes().find(|vote| vote.verdict() != Verdict::Pass) else {
-        let (health, description) = match votes().find_map(Vote::degradation) {
-            Some(why) => {
-                return Assessment {
-                    health: Health::Degraded,
-                    why,
-                };
-            }
-            None if votes().all(|vote| vote.spec.votes.is_empty()) => {
-                (Health::Unknown, "no checks decide")
-            }
-            None => (Health::Healthy, "every layer passes"),
-        };
-        return Assessment {
-            health,
-            why: Why {
-                description: description.to_owned(),
-                ..Why::default()
-            },
-        };
-    };
-
-    // A first result is about to arrive, and decides which health the outage gets.
-    let measured = votes().take_while(|vote| !vote.awaits_first_result());
-    let mut failed = measured.filter(|vote| vote.verdict() == Verdict::Fail);
-    let Some(failed) = failed.find(|vote| vote.layer == lowest.layer || vote.health().is_bad())
-    else {
+    let Some(failed) = deciding_failure(votes.clone(), lowest.layer) else {
         return Assessment {
             health: Health::Unknown,
-            why: lowest.blame(Verdict::Unknown),
+            why: lowest.explain(Verdict::Unknown),
         };
     };
 
-    let presumed = !failed
-        .fails_by(|it| matches!(it.loss(), Some(Loss::Regional | Loss::WholeGroup)))
-        && !votes().any(|vote| {
-            vote.health().is_bad() && vote.fails_by(|it| it.loss() == Some(Loss::Regional))
-        });
-    let why = Why {
-        cluster_loss: failed.is_cluster_loss(),
-        presumed,
-        unproven: presumed
-            && !failed.fails_by(|it| it.loss().is_some_and(|loss| loss != Loss::Unproven)),
-        replies: failed.layer == Layer::Service
-            && !failed.fails_by(|it| it.fault() == Fault::Other),
-        ..failed.blame(Verdict::Fail)
+    // Suppose that `reach` and `quorum` fail, and then `reach` can no longer be measured. The
+    // region must stay `unreachable` rather than flip to `no_quorum`, because an unknown result
+    // changes nothing.
+    let health = if lowest.fails_by(|check| check.window().has_failed()) {
+        lowest.health_if_failed()
+    } else {
+        failed.health_if_failed()
     };
 
-    // A layer that failed before it became unknown must not change the region's health.
-    let cause = if lowest.fails_by(|it| it.window().has_failed()) {
-        lowest
-    } else {
-        failed
-    };
     Assessment {
-        health: cause.health(),
-        why,
+        health,
+        why: explain_failure(failed, votes),
+    }
+}
+
+/// Assesses a region in which every layer passes.
+fn assess_passing<'a>(mut votes: impl Iterator<Item = Vote<'a>> + Clone) -> Assessment {
+    if let Some(why) = votes.clone().find_map(Vote::degradation) {
+        return Assessment {
+            health: Health::Degraded,
+            why,
+        };
+    }
+
+    let (health, description) = if votes.all(|vote| vote.spec.votes.is_empty()) {
+        (Health::Unknown, "no checks decide")
+    } else {
+        (Health::Healthy, "every layer passes")
+    };
+
+    Assessment {
+        health,
+        why: Why {
+            description: description.to_owned(),
+            ..Why::default()
+        },
+    }
+}
+
+/// The failed layer that decides the region's health; `None` if the health is unknown. `lowest` is
+/// the lowest layer that does not pass.
+fn deciding_failure<'a>(votes: impl Iterator<Item = Vote<'a>>, lowest: Layer) -> Option<Vote<'a>> {
+    for vote in votes {
+        // The first result of this layer is about to arrive. It decides which health the outage
+        // gets, so the layers above must wait for it.
+        if vote.awaits_first_result() {
+            return None;
+        }
+
+        // Above a layer that cannot be measured, a failure counts only if it shows that the region
+        // does not serve.
+        if vote.verdict() == Verdict::Fail
+            && (vote.layer == lowest || vote.health_if_failed().is_bad())
+        {
+            return Some(vote);
+        }
+    }
+
+    None
+}
+
+/// The reason for the health of a region in which the layer `failed` decides. `votes` are all
+/// layers of the region.
+fn explain_failure<'a>(failed: Vote<'a>, mut votes: impl Iterator<Item = Vote<'a>>) -> Why {
+    // The loss is certain if the deciding layer fails without its doubtful checks, or if any other
+    // layer proves that the region does not serve.
+    let is_certain = failed
+        .fails_by(|check| matches!(check.loss(), Some(Loss::Regional | Loss::WholeGroup)))
+        || votes.any(Vote::proves_regional_loss);
+    let depends_on_unproven_checks = !is_certain
+        && !failed.fails_by(|check| check.loss().is_some_and(|loss| loss != Loss::Unproven));
+    let fails_only_by_replies =
+        failed.layer == Layer::Service && !failed.fails_by(|check| check.fault() == Fault::Other);
+
+    Why {
+        cluster_loss: failed.is_cluster_loss(),
+        presumed: !is_certain,
+        unproven: depends_on_unproven_checks,
+        replies: fails_only_by_replies,
+        ..failed.explain(Verdict::Fail)
     }
 }
 
@@ -151,28 +184,30 @@ impl Vote<'_> {
         self.tally().verdict()
     }
 
-    /// Whether the failure of these checks alone fails the layer.
-    fn fails_by(self, fails: fn(&CheckState) -> bool) -> bool {
-        let verdict = |id| {
-            if fails(&self.checks[id]) {
+    /// Whether the layer would fail if the selected checks failed and all others passed.
+    fn fails_by(self, is_selected: fn(&CheckState) -> bool) -> bool {
+        let tally = Tally::of(self.spec, |id| {
+            if is_selected(&self.checks[id]) {
                 Verdict::Fail
             } else {
                 Verdict::Pass
             }
-        };
-        Tally::of(self.spec, verdict).verdict() == Verdict::Fail
+        });
+
+        tally.verdict() == Verdict::Fail
     }
 
+    /// Whether the layer is unknown, and one of its checks has not had its first verdict yet.
     fn awaits_first_result(self) -> bool {
         self.verdict() == Verdict::Unknown
             && self
                 .spec
                 .deciding()
-                .any(|id| !self.checks[id].window().seen())
+                .any(|id| !self.checks[id].window().is_initialized())
     }
 
     /// The health of a region in which this layer fails.
-    fn health(self) -> Health {
+    fn health_if_failed(self) -> Health {
         match self.layer {
             Layer::Reach | Layer::Service => Health::Unreachable,
             Layer::Quorum => Health::NoQuorum,
@@ -181,8 +216,16 @@ impl Vote<'_> {
         }
     }
 
-    /// If one check is enough to fail the layer, only the first failure counts. In a vote, any
-    /// group that is lost as a whole may have tipped it.
+    /// Whether this layer takes the region out of service by failures that need no confirmation.
+    fn proves_regional_loss(self) -> bool {
+        self.health_if_failed().is_bad()
+            && self.fails_by(|check| check.loss() == Some(Loss::Regional))
+    }
+
+    /// Whether the layer fails because a group of voters is lost as a whole.
+    ///
+    /// If the layer needs all of its checks, only the first failed check counts. Otherwise any of
+    /// the failed checks may have decided the vote.
     fn is_cluster_loss(self) -> bool {
         let mut losses = self.spec.deciding().filter_map(|id| self.checks[id].loss());
         if self.spec.needs_all() {
@@ -192,17 +235,21 @@ impl Vote<'_> {
         }
     }
 
-    /// Set if the layer passes only with clusters that cannot afford one more loss.
+    /// Why the layer is degraded: it passes only with the help of clusters that cannot afford to
+    /// lose another voter. `None` if it does not depend on such clusters.
     fn degradation(self) -> Option<Why> {
-        let first = self
+        let first_degraded = self
             .spec
             .deciding()
             .find(|id| self.checks[*id].degraded())?;
-        self.fails_by(|it| it.degraded() || it.verdict() != Verdict::Pass)
-            .then(|| self.why(first))
+
+        let depends_on_degraded =
+            self.fails_by(|check| check.degraded() || check.verdict() != Verdict::Pass);
+        depends_on_degraded.then(|| self.blame(first_degraded))
     }
 
-    fn why(self, id: CheckId) -> Why {
+    /// A reason that names this check as the cause.
+    fn blame(self, id: CheckId) -> Why {
         Why {
             layer: Some(self.layer),
             check: Some(self.checks.name(id).to_string()),
@@ -212,31 +259,39 @@ impl Vote<'_> {
         }
     }
 
-    /// Names the first check that has the layer's verdict, and in a vote also the count.
-    fn blame(self, verdict: Verdict) -> Why {
+    /// The reason for the layer's verdict: the first check that has this verdict, and the count of
+    /// the vote if the layer does not need all of its checks.
+    fn explain(self, verdict: Verdict) -> Why {
         let first = self
             .spec
             .deciding()
-            .find(|id| self.checks[*id].verdict() == verdict);
-        let mut why = self.why(first.expect("a layer has its verdict from one of its checks"));
+            .find(|id| self.checks[*id].verdict() == verdict)
+            .expect("a layer has its verdict from one of its checks");
+
+        let mut why = self.blame(first);
         if !self.spec.needs_all() {
-            let Tally {
-                passed,
-                unknown,
-                needed,
-            } = self.tally();
-            let unknown = if unknown > 0 {
-                format!(", {unknown} unknown")
-            } else {
-                String::new()
-            };
-            why.description += &format!(
-                " ({passed} of {} pass{unknown}; {needed} needed)",
-                self.spec.total()
-            );
+            why.description += &self.describe_tally();
         }
 
         why
+    }
+
+    fn describe_tally(self) -> String {
+        let Tally {
+            passed,
+            unknown,
+            needed,
+        } = self.tally();
+        let unknown = if unknown > 0 {
+            format!(", {unknown} unknown")
+        } else {
+            String::new()
+        };
+
+        format!(
+            " ({passed} of {} pass{unknown}; {needed} needed)",
+            self.spec.total()
+        )
     }
 }
 

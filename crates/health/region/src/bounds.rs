@@ -1,22 +1,23 @@
 //! The time bounds that a configuration guarantees, computed before anything runs.
-//! `pointsman check` prints them, and the end-to-end test holds the daemon to them.
+//! `pointsman check` prints them, and an end-to-end test verifies that the daemon meets them.
 
 use std::time::Duration;
 
 use pointsman_base::{CheckId, Named, RegionId, ScopeId};
 use pointsman_check::Verdict;
 use pointsman_config::{
-    CheckKind, ClusterKind, Config, Failback, Layer, LayerChecks, RETRIES_PER_SECOND, Schedule,
-    Service, SwitchedBy, SystemFamily,
+    CheckKind, Cluster, ClusterKind, Config, Failback, Layer, LayerChecks, RETRIES_PER_SECOND,
+    Schedule, Service, SwitchedBy, SystemFamily,
 };
 
-use super::{JITTER, ProbeTargets, breaks_in};
+use super::probe_targets::longest_interval;
+use super::{ProbeTargets, breaks_in};
 
-/// A target that answers or refuses a connection is assumed to do so within this.
-const ANSWER: Duration = Duration::from_millis(100);
-/// A round whose members all answer is over within this, which includes the wait for the proof of a
-/// quorum.
-const ROUND: Duration = Duration::from_millis(350);
+/// A target that answers or refuses a connection is assumed to do so within this time.
+const ANSWER_MAX: Duration = Duration::from_millis(100);
+/// A round whose members all answer is over within this time, which includes the wait for the proof
+/// of a quorum.
+const ROUND_MAX: Duration = Duration::from_millis(350);
 
 /// The longest time from the moment a target breaks to the verdict `fail`.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize)]
@@ -25,7 +26,8 @@ pub struct Detection {
     pub check: String,
     /// The longest time until it fails, whichever way the target breaks.
     pub within: Duration,
-    /// The same if the target, or a majority of a cluster, refuses connections.
+    /// The longest time until it fails if the target, or a majority of a cluster, refuses
+    /// connections.
     pub refused: Duration,
     /// The part of `within` that the members of a cluster may need to notice the failure
     /// themselves.
@@ -52,64 +54,56 @@ pub struct Guarantee {
     /// The longest time from a region's failure until the last client that honours TTLs has left
     /// it. For a service that a workflow switches, the workflow's own run time comes on top.
     pub staleness_max: Duration,
-    /// How long a region that was out stays out at least; `None` if an operator must let it back.
+    /// The minimum time for which a withdrawn region stays out of the answers; `None` if an
+    /// operator must bring it back.
     pub dwell_min: Option<Duration>,
 }
 
-/// The longest time in which a check notices that its target has broken: if the target falls
-/// silent, and if it refuses connections.
-///
-/// The target breaks right after a probe passed. The next probe starts up to one stretched interval
-/// later. The others that must fail as well follow at their turns or, where the schedule is eager,
-/// at once. The last one may take its whole timeout. A cluster also has its time to truth, which
-/// starts with the first round that sees no leader; a round is made when it is over. A target that
-/// reports itself may do so as seldom as once per ttl.
-pub fn detection(config: &Config, check: CheckId) -> (Duration, Duration) {
+/// The longest time that one check needs to fail after its target has broken.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CheckDetection {
+    /// If the target stops responding.
+    pub silent: Duration,
+    /// If the target refuses connections.
+    pub refused: Duration,
+}
+
+impl CheckDetection {
+    /// For a check that only receives reports, so that the kind of failure makes no difference.
+    fn for_any_failure(time: Duration) -> Self {
+        Self {
+            silent: time,
+            refused: time,
+        }
+    }
+}
+
+/// The longest time in which a check notices that its target has broken.
+pub fn detection(config: &Config, check: CheckId) -> CheckDetection {
     let spec = &config.checks[check];
-    let schedule = match spec.kind {
-        CheckKind::Cluster(cluster) => config.clusters[cluster].schedule,
-        _ => spec.schedule,
-    };
-    let turn = schedule.interval.mul_f64(1.0 + JITTER);
+    let schedule = &spec.schedule;
 
-    // From the start of one probe that fails to the start of the next.
-    let gap = |takes: Duration| {
-        if schedule.is_eager() {
-            (takes + schedule.falling()).min(turn)
-        } else {
-            turn
-        }
-    };
-
-    let falling = |takes: Duration| turn + gap(takes) * (schedule.fall - 1) + takes;
-    match spec.kind {
+    match &spec.kind {
         CheckKind::Cluster(cluster) => {
-            let truth = config.clusters[cluster].time_to_truth_max();
-            let lost = |takes: Duration| {
-                if schedule.is_eager() {
-                    turn + takes + truth.max(gap(takes)) + gap(takes) * (schedule.fall - 1)
-                } else {
-                    turn + takes + truth + falling(takes)
-                }
-            };
-
-            (
-                unnoticed(config, check) + lost(schedule.timeout),
-                lost(ROUND.min(schedule.timeout)),
-            )
+            let cluster = &config.clusters[*cluster];
+            let timeout = cluster.schedule.timeout;
+            CheckDetection {
+                silent: time_until_members_notice(config, check) + time_to_loss(cluster, timeout),
+                refused: time_to_loss(cluster, ROUND_MAX.min(timeout)),
+            }
         }
-        // Counted from the moment the alert fires.
-        CheckKind::Alertmanager(ref alerts) => {
-            let from = config.alertmanagers.get(&alerts.from);
-            let within =
-                from.map_or(Duration::ZERO, |from| from.group_interval) + falling(schedule.timeout);
-            (within, within)
+        // The time is counted from the moment when the alert fires.
+        CheckKind::Alertmanager(alerts) => {
+            let sender = config.alertmanagers.get(&alerts.from);
+            let delivery = sender.map_or(Duration::ZERO, |sender| sender.group_interval);
+            CheckDetection::for_any_failure(delivery + time_to_fail(schedule, schedule.timeout))
         }
-        // A target that still reports does so at least once per ttl; one that falls silent is
-        // noticed after its ttl.
-        CheckKind::Push(ref push) => {
-            let within = (push.ttl * schedule.fall).max(push.ttl + turn * schedule.fall);
-            (within, within)
+        // A target that reports its own failure may do so only once per ttl. A target that stops
+        // reporting is missed only after its last report has expired.
+        CheckKind::Push(push) => {
+            let if_reporting = push.ttl * schedule.fall;
+            let if_silent = push.ttl + longest_interval(schedule) * schedule.fall;
+            CheckDetection::for_any_failure(if_reporting.max(if_silent))
         }
         CheckKind::Tcp(_)
         | CheckKind::Tls(_)
@@ -119,129 +113,201 @@ pub fn detection(config: &Config, check: CheckId) -> (Duration, Duration) {
         | CheckKind::Icmp(_)
         | CheckKind::Exec(_)
         | CheckKind::Prometheus(_)
-        | CheckKind::Kubernetes(_) => (
-            falling(schedule.timeout),
-            falling(ANSWER.min(schedule.timeout)),
-        ),
+        | CheckKind::Kubernetes(_) => CheckDetection {
+            silent: time_to_fail(schedule, schedule.timeout),
+            refused: time_to_fail(schedule, ANSWER_MAX.min(schedule.timeout)),
+        },
+    }
+}
+
+/// The longest time from the start of a failing probe to the start of the next probe.
+fn failure_spacing(schedule: &Schedule, probe_time: Duration) -> Duration {
+    let interval = longest_interval(schedule);
+    if schedule.is_eager() {
+        (probe_time + schedule.falling()).min(interval)
+    } else {
+        interval
+    }
+}
+
+/// The longest time until `fall` probes have failed, if each takes `probe_time`.
+///
+/// In the worst case, the target breaks right after a probe has passed. The first failing probe
+/// then starts a whole interval later, and `fall - 1` more must follow.
+fn time_to_fail(schedule: &Schedule, probe_time: Duration) -> Duration {
+    let further_probes = failure_spacing(schedule, probe_time) * (schedule.fall - 1);
+    longest_interval(schedule) + further_probes + probe_time
+}
+
+/// Like [`time_to_fail`], for a cluster whose rounds each take `round_time`. The time to truth
+/// comes on top. It starts at the end of the first round that sees no leader.
+fn time_to_loss(cluster: &Cluster, round_time: Duration) -> Duration {
+    let schedule = &cluster.schedule;
+    let first_round = longest_interval(schedule) + round_time;
+    let time_to_truth = cluster.time_to_truth_max();
+
+    if schedule.is_eager() {
+        // An early round is scheduled for the moment when the time to truth ends.
+        let spacing = failure_spacing(schedule, round_time);
+        first_round + time_to_truth.max(spacing) + spacing * (schedule.fall - 1)
+    } else {
+        first_round + time_to_truth + time_to_fail(schedule, round_time)
     }
 }
 
 /// How long the members of a cluster may still report a quorum after they have lost it. They must
 /// notice the loss within `time_to_truth`; the same time is then allowed for an election.
-fn unnoticed(config: &Config, check: CheckId) -> Duration {
+fn time_until_members_notice(config: &Config, check: CheckId) -> Duration {
     let CheckKind::Cluster(cluster) = config.checks[check].kind else {
         return Duration::ZERO;
     };
-
     let cluster = &config.clusters[cluster];
     let profile = cluster.kind.profile();
-    match (profile.family, &cluster.kind) {
-        (SystemFamily::Database | SystemFamily::Canary, _) => Duration::ZERO,
-        // An active node that is cut off never notices. Only quorum probes expose it, and the first
-        // and the last of those may hang.
-        (_, ClusterKind::Vault(_)) => {
-            cluster.time_to_truth + profile.linearizable_timeout.unwrap_or_default() * 2
-        }
-        _ => cluster.time_to_truth_max(),
+
+    if matches!(
+        profile.family,
+        SystemFamily::Database | SystemFamily::Canary
+    ) {
+        return Duration::ZERO;
     }
+
+    // Vault's active node never notices that it is cut off. Only quorum probes reveal that, and
+    // both the first and the last of those probes may hang until their timeout.
+    if matches!(cluster.kind, ClusterKind::Vault(_)) {
+        return cluster.time_to_truth + profile.linearizable_timeout.unwrap_or_default() * 2;
+    }
+
+    cluster.time_to_truth_max()
 }
 
 /// How many targets may break at the same moment and still be detected in time, since early probes
 /// are rate-limited. `None` if no schedule is eager.
 pub fn together_max(config: &Config) -> Option<u32> {
-    let checks = config
+    let check_schedules = config
         .checks
         .values()
-        .filter(|check| !matches!(check.kind, CheckKind::Cluster(_)));
-    let schedules = checks
-        .map(|check| check.schedule)
-        .chain(config.clusters.values().map(|it| it.schedule));
-    let each = schedules.filter(Schedule::is_eager).map(|schedule| {
-        // The failures are first seen spread over one interval, and each needs `fall - 1` more
-        // probes.
-        schedule
-            .interval
-            .mul_f64(f64::from(RETRIES_PER_SECOND) / f64::from((schedule.fall - 1).max(1)))
-    });
-    each.min().map(|targets| targets.as_secs_f64() as u32)
+        .filter(|check| !matches!(check.kind, CheckKind::Cluster(_)))
+        .map(|check| check.schedule);
+    let cluster_schedules = config.clusters.values().map(|cluster| cluster.schedule);
+
+    check_schedules
+        .chain(cluster_schedules)
+        .filter(Schedule::is_eager)
+        .map(|schedule| targets_within_retry_limit(&schedule))
+        .min()
+}
+
+/// How many targets with this schedule can fail together without exceeding the rate limit of early
+/// probes. Their first failures are spread over one interval, and each needs `fall - 1` retries.
+fn targets_within_retry_limit(schedule: &Schedule) -> u32 {
+    let retries_per_target = (schedule.fall - 1).max(1);
+    let targets_per_second = f64::from(RETRIES_PER_SECOND) / f64::from(retries_per_target);
+
+    schedule.interval.mul_f64(targets_per_second).as_secs_f64() as u32
 }
 
 /// How long a silence in each region may wait until another failure domain confirms it.
 pub struct Waits {
-    of: Named<RegionId, Duration>,
+    by_region: Named<RegionId, Duration>,
     /// With anchors, answered failures wait for confirmation too.
-    anchored: bool,
+    has_anchors: bool,
 }
 
 impl Waits {
-    /// The waits of a configuration.
+    /// Computes the waiting times for a configuration.
     pub fn of(config: &Config) -> Self {
         let targets = ProbeTargets::of(config);
-        let each: Vec<_> = (0..targets.domains.len())
-            .map(|domain| targets.confirmation(domain))
+        let by_domain: Vec<Duration> = (0..targets.domains.len())
+            .map(|domain| targets.confirmation_wait(domain))
             .collect();
-        let of = config.regions.map(|region, _| {
-            targets
-                .domain_of(region)
-                .map_or(Duration::ZERO, |of| each[of])
-        });
+
+        let by_region = config
+            .regions
+            .map(|region, _| match targets.domain_of(region) {
+                Some(domain) => by_domain[domain],
+                None => Duration::ZERO,
+            });
+
         Self {
-            of,
-            anchored: targets.anchors.is_some(),
+            by_region,
+            has_anchors: targets.anchors.is_some(),
         }
     }
 }
 
-/// The slowest check that can take a service out of a region, up to the quorum layer: one of the
-/// region's, or one that the service has there. If a layer needs only some of its checks, it is the
-/// slowest of all that may have to fail. A silence also waits until another failure domain confirms
-/// it (see `self_check`), which is asked when the first silent probe is over.
+/// The detection time of the slowest check that can take a service out of a region; `None` if there
+/// is no such check.
+///
+/// The checks of the region, of the service and of the scope all count, except those in the
+/// `replication` layer. If a layer needs only some of its checks, all of them may have to fail.
 pub fn place_detection(
     config: &Config,
     waits: &Waits,
-    (service, scope): (&Service, Option<ScopeId>),
+    service: &Service,
+    scope: Option<ScopeId>,
     region: RegionId,
 ) -> Option<Detection> {
-    let wait = waits.of[region];
-    let deciding = config
+    let scope_layers = match scope {
+        Some(_) => config.layers_in(scope, region),
+        None => Vec::new(),
+    };
+
+    config
         .layers_of(service, region)
-        .chain(
-            scope
-                .into_iter()
-                .flat_map(|id| config.layers_in(Some(id), region))
-                .map(|(_, it)| it),
-        )
+        .chain(scope_layers.into_iter().map(|(_, layer)| layer))
         .flat_map(LayerChecks::deciding)
-        .filter(|check| config.checks[*check].layer < Layer::Replication);
-    let each = deciding.map(|check| {
-        let schedule = config.checks[check].schedule;
-        let meanwhile = if schedule.is_eager() {
-            (schedule.timeout + schedule.falling()) * (schedule.fall - 1)
-        } else {
-            Duration::ZERO
-        };
-        let (silent, refused) = detection(config, check);
-        let anchored = if waits.anchored { wait } else { Duration::ZERO };
-        let within = silent + wait.saturating_sub(meanwhile);
-        Detection {
-            check: config.checks.name(check).to_string(),
-            within,
-            refused: refused + anchored,
-            unnoticed: unnoticed(config, check),
-        }
-    });
-    each.reduce(|one, other| {
-        let refused = one.refused.max(other.refused);
-        let slowest = if other.within > one.within {
-            other
-        } else {
-            one
-        };
-        Detection { refused, ..slowest }
-    })
+        .filter(|check| config.checks[*check].layer < Layer::Replication)
+        .map(|check| confirmed_detection(config, waits, check, region))
+        .reduce(slower)
 }
 
-/// The time bounds of one service. `hold`: the longest hold-down of the workflows that move it.
+/// The detection time of a check, including the wait until the self-check has ruled out a failure
+/// of this site's own network.
+fn confirmed_detection(
+    config: &Config,
+    waits: &Waits,
+    check: CheckId,
+    region: RegionId,
+) -> Detection {
+    let unconfirmed = detection(config, check);
+    let wait = waits.by_region[region];
+
+    // The confirmation is requested when the first silent probe is over, so it runs in parallel
+    // with the retries of the check.
+    let schedule = config.checks[check].schedule;
+    let retries = if schedule.is_eager() {
+        (schedule.timeout + schedule.falling()) * (schedule.fall - 1)
+    } else {
+        Duration::ZERO
+    };
+    let wait_if_silent = wait.saturating_sub(retries);
+    let wait_if_refused = if waits.has_anchors {
+        wait
+    } else {
+        Duration::ZERO
+    };
+
+    Detection {
+        check: config.checks.name(check).to_string(),
+        within: unconfirmed.silent + wait_if_silent,
+        refused: unconfirmed.refused + wait_if_refused,
+        unnoticed: time_until_members_notice(config, check),
+    }
+}
+
+/// The detection with the longer `within`, combined with the longer `refused` of the two.
+fn slower(first: Detection, second: Detection) -> Detection {
+    let refused = first.refused.max(second.refused);
+    let slowest = if second.within > first.within {
+        second
+    } else {
+        first
+    };
+
+    Detection { refused, ..slowest }
+}
+
+/// The time bounds of one service. `hold` is the longest hold-down of the workflows that move it.
 pub fn guarantee(
     config: &Config,
     waits: &Waits,
@@ -250,69 +316,70 @@ pub fn guarantee(
     hold: Option<Duration>,
     scope: Option<ScopeId>,
 ) -> Guarantee {
-    let regions = &service.regions;
-    let detection: Vec<(String, Detection)> = regions
-        .iter()
-        .filter_map(|region| {
-            Some((
-                config.regions.name(*region).to_string(),
-                place_detection(config, waits, (service, scope), *region)?,
-            ))
-        })
-        .collect();
-    let detection_max = detection
-        .iter()
-        .map(|(_, detection)| detection.within)
-        .max()
-        .unwrap_or_default();
+    let mut by_region = Vec::new();
+    let mut detection_max = Duration::ZERO;
+    for &region in &service.regions {
+        if let Some(detection) = place_detection(config, waits, service, scope, region) {
+            detection_max = detection_max.max(detection.within);
+            by_region.push((config.regions.name(region).to_string(), detection));
+        }
+    }
 
-    // While every check passes, the answer cannot change before the fastest check has failed `fall`
-    // times.
-    let ttl = regions
-        .iter()
-        .filter_map(|region| {
-            let span = |check: CheckId| {
-                let schedule = config.checks[check].schedule;
-                schedule.interval * schedule.fall
-            };
-            let layers = config.layers_of(service, *region);
-            layers
-                .map(|layer| breaks_in(layer, |_| Verdict::Pass, span))
-                .min()
-        })
-        .max()
-        .unwrap_or(Duration::MAX)
-        .clamp(service.ttl.min, service.ttl.max);
-    let rise = regions
-        .iter()
-        .filter_map(|region| {
-            let checks = config
-                .layers_of(service, *region)
-                .flat_map(LayerChecks::deciding);
-            checks
-                .map(|check| config.checks[check].schedule)
-                .map(|schedule| schedule.rising() * (schedule.rise - 1))
-                .max()
-        })
-        .min()
-        .unwrap_or_default();
-    let dwell_min = match service.failback {
-        Failback::Auto { after } => Some(rise + after),
-        Failback::Manual => None,
-    };
     let hold = if service.switched_by == SwitchedBy::Workflow {
         hold
     } else {
         None
     };
+    let ttl = highest_ttl(config, service);
+    let dwell_min = match service.failback {
+        Failback::Auto { after } => Some(shortest_recovery(config, service) + after),
+        Failback::Manual => None,
+    };
+
     Guarantee {
         service: name.to_owned(),
         switched_by: service.switched_by,
-        detection,
+        detection: by_region,
         detection_max,
         hold,
         ttl,
         staleness_max: detection_max + hold.unwrap_or_default() + ttl,
         dwell_min,
     }
+}
+
+/// The highest TTL of a service's answers while all checks pass. An answer cannot change before the
+/// fastest check of its region has failed `fall` times.
+fn highest_ttl(config: &Config, service: &Service) -> Duration {
+    let check_fails_in = |check: CheckId| {
+        let schedule = config.checks[check].schedule;
+        schedule.interval * schedule.fall
+    };
+    let region_fails_in = |region: &RegionId| {
+        config
+            .layers_of(service, *region)
+            .map(|layer| breaks_in(layer, |_| Verdict::Pass, check_fails_in))
+            .min()
+    };
+
+    let longest = service.regions.iter().filter_map(region_fails_in).max();
+    longest
+        .unwrap_or(Duration::MAX)
+        .clamp(service.ttl.min, service.ttl.max)
+}
+
+/// The shortest time in which any region of a service can recover, counted from its first passing
+/// probe until its slowest check has passed `rise` times.
+fn shortest_recovery(config: &Config, service: &Service) -> Duration {
+    let region_recovers_in = |region: &RegionId| {
+        config
+            .layers_of(service, *region)
+            .flat_map(LayerChecks::deciding)
+            .map(|check| config.checks[check].schedule)
+            .map(|schedule| schedule.rising() * (schedule.rise - 1))
+            .max()
+    };
+
+    let shortest = service.regions.iter().filter_map(region_recovers_in).min();
+    shortest.unwrap_or_default()
 }

@@ -6,7 +6,9 @@ use std::time::Duration;
 use pointsman_base::{CheckId, Mono, Named};
 use pointsman_check::{Finding, Sample, Verdict, Window};
 use pointsman_cluster::{LagHistory, LossProof, Standing};
-use pointsman_config::{Check, CheckKind, Lag, LagBound, Layer, Layers, Schedule, SilentMeans};
+use pointsman_config::{
+    Check, CheckKind, Lag, LagBound, Layer, LayerChecks, Layers, Schedule, SilentMeans,
+};
 
 use super::Fault;
 use crate::Tally;
@@ -16,8 +18,8 @@ use crate::Tally;
 #[derive(Clone, Debug)]
 pub struct CheckState {
     window: Window,
-    /// Damps changes between `quorum` (pass) and `degraded` (fail), as `window` does for pass and
-    /// fail. Set only for clusters.
+    /// A second window, which applies `rise` and `fall` to changes between the standings `quorum`
+    /// (recorded as a pass) and `degraded` (recorded as a failure). Set only for clusters.
     grade: Option<Box<Window>>,
     /// What kind of loss the last failure was.
     loss: Loss,
@@ -25,7 +27,8 @@ pub struct CheckState {
     loss_proofs: BTreeSet<LossProof>,
     /// The lag history of a cluster with a `lag` bound.
     lag_history: LagHistory,
-    /// How many more replies of the application are needed before a failure counts as one by reply.
+    /// How many more replies of the application are needed before a failure counts as
+    /// [`Fault::Reply`].
     replies_needed: u8,
     /// The newest conclusive result is a failure.
     has_just_failed: bool,
@@ -47,26 +50,74 @@ pub enum Loss {
     Unproven,
 }
 
-/// After a failure without a reply, this many replies in a row are needed: an application that
-/// replies only now and then is overloaded or restarting.
+/// After a failure without a reply, this many replies in a row are needed before a failure counts
+/// as [`Fault::Reply`]. An application that replies only now and then is overloaded or restarting.
 const REPLIES_NEEDED: u8 = 2;
 
 /// The part of a check's state that can change its region's health, excluding descriptions and
 /// cluster state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Bearing {
+pub struct HealthInputs {
     verdict: Verdict,
     could_change_in: Duration,
-    wavers: bool,
-    seen: bool,
+    may_change_soon: bool,
+    is_initialized: bool,
     fault: Fault,
+}
+
+/// What one round of a group says about the region of a cluster's check.
+#[derive(Clone, Copy, Debug)]
+pub struct StandingReport<'a> {
+    /// The region's standing in the group.
+    pub standing: Standing,
+    /// The reason for the standing.
+    pub reason: &'a str,
+    /// How to treat a group whose voters are all unreachable.
+    pub silent_means: SilentMeans,
+    /// The kind of loss, if the standing is a failure.
+    pub loss: Loss,
+    /// The bound on the replica's lag; `None` if this check does not judge the lag.
+    pub lag_bound: Option<LagBound>,
+    /// The replica's lag, if it is known.
+    pub lag: Option<Lag>,
+}
+
+impl StandingReport<'_> {
+    /// The standing as the result of a check, regardless of the lag.
+    fn finding(&self) -> Finding {
+        let description = self.reason.to_owned();
+        match self.standing {
+            Standing::Quorum | Standing::Degraded => Finding::Pass(description),
+            Standing::Recovering => Finding::Hold(description),
+            Standing::ReadOnly | Standing::NoQuorum | Standing::SplitBrain => {
+                Finding::Fail(description)
+            }
+            Standing::Unreachable if self.silent_means == SilentMeans::NoQuorum => {
+                Finding::Fail(description)
+            }
+            Standing::Electing | Standing::Unreachable | Standing::Unknown => {
+                Finding::Unknown(description)
+            }
+        }
+    }
+
+    /// The result for the window of the grade; `None` if the standing is neither of the two grades.
+    fn grade_finding(&self) -> Option<Finding> {
+        match self.standing {
+            Standing::Quorum => Some(Finding::Pass(self.reason.to_owned())),
+            Standing::Degraded => Some(Finding::Fail(self.reason.to_owned())),
+            _ => None,
+        }
+    }
 }
 
 impl CheckState {
     /// The state before the first result.
     pub fn new(check: &Check) -> Self {
         let window = Window::new(&check.schedule);
-        let grade = matches!(check.kind, CheckKind::Cluster(_)).then(|| Box::new(window.clone()));
+        let is_cluster = matches!(check.kind, CheckKind::Cluster(_));
+        let grade = is_cluster.then(|| Box::new(window.clone()));
+
         Self {
             window,
             grade,
@@ -80,9 +131,9 @@ impl CheckState {
     }
 
     /// Presumes a verdict that an earlier process knew, until this process has measured the check.
-    pub fn presume(&mut self, pass: bool) {
-        self.window.presume(pass);
-        if !pass {
+    pub fn presume(&mut self, passes: bool) {
+        self.window.presume(passes);
+        if !passes {
             self.lag_history = LagHistory::behind();
         }
     }
@@ -104,32 +155,43 @@ impl CheckState {
 
     /// What the check's failure means; `None` unless it fails.
     pub fn loss(&self) -> Option<Loss> {
-        let is_unproven = self.is_unproven && self.loss != Loss::WholeGroup;
-        (self.verdict() == Verdict::Fail).then_some(if is_unproven {
-            Loss::Unproven
-        } else {
-            self.loss
-        })
-    }
-
-    /// Records a probe's result; returns whether the verdict changed.
-    pub fn sample(&mut self, sample: &Sample, now: Mono) -> bool {
-        match sample.finding {
-            Finding::Fail(_) if !sample.replied => self.replies_needed = REPLIES_NEEDED,
-            Finding::Fail(_) | Finding::Pass(_) => {
-                self.replies_needed = self.replies_needed.saturating_sub(1);
-            }
-            Finding::Unknown(_) | Finding::Hold(_) => {
-                return self.window.take(&sample.finding, now);
-            }
+        if self.verdict() != Verdict::Fail {
+            return None;
         }
 
-        self.has_just_failed = matches!(sample.finding, Finding::Fail(_));
-        self.window.take(&sample.finding, now)
+        if self.is_unproven && self.loss != Loss::WholeGroup {
+            Some(Loss::Unproven)
+        } else {
+            Some(self.loss)
+        }
     }
 
-    /// How the check fails. A dead region that begins to pass must not count as one that replies
-    /// with errors, or the floor would give it its clients back before its wait and its ramp.
+    /// Records a probe's result, and returns whether the verdict changed.
+    pub fn sample(&mut self, sample: &Sample, now: Mono) -> bool {
+        match sample.finding {
+            Finding::Pass(_) => {
+                self.has_just_failed = false;
+                self.replies_needed = self.replies_needed.saturating_sub(1);
+            }
+            Finding::Fail(_) => {
+                self.has_just_failed = true;
+                self.replies_needed = if sample.replied {
+                    self.replies_needed.saturating_sub(1)
+                } else {
+                    REPLIES_NEEDED
+                };
+            }
+            Finding::Unknown(_) | Finding::Hold(_) => {}
+        }
+
+        self.window.record(&sample.finding, now)
+    }
+
+    /// How the check fails.
+    ///
+    /// A failed check that has begun to pass is `Unclear`, not `Reply`. Otherwise a dead region
+    /// that comes back would look like a region that replies with errors, and the service's floor
+    /// would send clients to it at once, without the failback delay and the ramp.
     pub fn fault(&self) -> Fault {
         match self.verdict() {
             Verdict::Pass => Fault::None,
@@ -139,58 +201,41 @@ impl CheckState {
         }
     }
 
-    /// Records the region's standing in a group of voters, and its lag if there is a bound; returns
-    /// whether the verdict or the grade changed.
-    pub fn standing(
-        &mut self,
-        standing: Standing,
-        reason: &str,
-        silent_means: SilentMeans,
-        loss: Loss,
-        lag: Option<(LagBound, Option<Lag>)>,
-        now: Mono,
-    ) -> bool {
-        let description = reason.to_owned();
-        let finding = match standing {
-            Standing::Quorum | Standing::Degraded => Finding::Pass(description),
-            Standing::Recovering => Finding::Hold(description),
-            Standing::ReadOnly | Standing::NoQuorum | Standing::SplitBrain => {
-                Finding::Fail(description)
-            }
-            Standing::Unreachable if silent_means == SilentMeans::NoQuorum => {
-                Finding::Fail(description)
-            }
-            Standing::Electing | Standing::Unreachable | Standing::Unknown => {
-                Finding::Unknown(description)
-            }
-        };
-
-        let finding = match lag {
-            Some((bound, lag)) => self.lag_history.weigh(finding, bound, lag, now),
-            None => finding,
-        };
-        let before = self.grade.as_deref().map(Window::verdict);
-        if let Some(grade) = &mut self.grade {
-            match standing {
-                Standing::Quorum => drop(grade.take(&Finding::Pass(reason.to_owned()), now)),
-                Standing::Degraded => drop(grade.take(&Finding::Fail(reason.to_owned()), now)),
-                _ => {}
-            }
+    /// Records the region's standing in a group of voters, and its lag if there is a bound.
+    pub fn record_standing(&mut self, report: &StandingReport<'_>, now: Mono) {
+        let mut finding = report.finding();
+        if let Some(bound) = report.lag_bound {
+            finding = self.lag_history.weigh(finding, bound, report.lag, now);
         }
 
-        // While the region catches up or cannot be measured, the reason of its last failure still
-        // holds.
+        if let Some(grade) = &mut self.grade
+            && let Some(grade_finding) = report.grade_finding()
+        {
+            grade.record(&grade_finding, now);
+        }
+
+        // Only a failure replaces the kind of loss. While the region catches up or cannot be
+        // measured, the loss of its last failure still applies.
         if matches!(finding, Finding::Fail(_)) {
-            self.loss = loss;
+            self.loss = report.loss;
             self.replies_needed = REPLIES_NEEDED;
         }
 
-        self.window.take(&finding, now) || self.grade.as_deref().map(Window::verdict) != before
+        self.window.record(&finding, now);
     }
 
     /// The verdict on the newest results.
     pub fn verdict(&self) -> Verdict {
         self.window.verdict()
+    }
+
+    /// The verdict if error replies of the application counted as passes.
+    fn verdict_ignoring_replies(&self) -> Verdict {
+        match self.fault() {
+            Fault::None | Fault::Reply => Verdict::Pass,
+            Fault::Unclear => Verdict::Unknown,
+            Fault::Other | Fault::Quorum => Verdict::Fail,
+        }
     }
 
     /// Whether the cluster still has its quorum but cannot afford to lose one more voter.
@@ -201,9 +246,10 @@ impl CheckState {
     }
 
     /// How soon to probe again, if a few more results would change the verdict; else `None`.
-    pub fn again_in(&self) -> Option<Duration> {
-        let grade = self.grade.as_deref().and_then(Window::again_in);
-        self.window.again_in().into_iter().chain(grade).min()
+    pub fn retry_gap(&self) -> Option<Duration> {
+        let for_verdict = self.window.retry_gap();
+        let for_grade = self.grade.as_deref().and_then(Window::retry_gap);
+        for_verdict.into_iter().chain(for_grade).min()
     }
 
     /// The window behind the verdict.
@@ -212,12 +258,12 @@ impl CheckState {
     }
 
     /// The part of the state that can change the region's health.
-    pub fn bearing(&self) -> Bearing {
-        Bearing {
+    pub fn health_inputs(&self) -> HealthInputs {
+        HealthInputs {
             verdict: self.verdict(),
             could_change_in: self.window.could_change_in(),
-            wavers: self.window.may_change_soon(),
-            seen: self.window.seen(),
+            may_change_soon: self.window.may_change_soon(),
+            is_initialized: self.window.is_initialized(),
             fault: self.fault(),
         }
     }
@@ -243,30 +289,39 @@ impl CheckState {
 }
 
 impl Fault {
-    /// The fault of a region's layers. Unlike its health, this considers the layers above the first
-    /// that fails.
+    /// The most severe fault of a region's layers. Unlike the region's health, this also considers
+    /// the layers above the first one that fails.
     pub fn of(layers: &Layers, checks: &Named<CheckId, CheckState>) -> Self {
-        let faults = layers.iter().map(|(layer, votes)| {
-            let excused = |check: CheckId| match checks[check].verdict() {
-                Verdict::Fail if *layer == Layer::Service => match checks[check].fault() {
-                    Self::Reply => Verdict::Pass,
-                    Self::Unclear => Verdict::Unknown,
-                    _ => Verdict::Fail,
-                },
-                verdict => verdict,
-            };
-            match Tally::of(votes, excused).verdict() {
-                Verdict::Fail if *layer == Layer::Quorum => Self::Quorum,
-                Verdict::Fail => Self::Other,
-                Verdict::Unknown => Self::Unclear,
-                Verdict::Pass
-                    if Tally::of(votes, |id| checks[id].verdict()).verdict() == Verdict::Pass =>
-                {
-                    Self::None
-                }
-                Verdict::Pass => Self::Reply,
+        layers
+            .iter()
+            .map(|(layer, layer_checks)| Self::of_layer(*layer, layer_checks, checks))
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// Counts the layer's vote as if the application's error replies were passes. If the layer
+    /// passes only in this count, these replies are its only fault.
+    fn of_layer(
+        layer: Layer,
+        layer_checks: &LayerChecks,
+        checks: &Named<CheckId, CheckState>,
+    ) -> Self {
+        let ignoring_replies = Tally::of(layer_checks, |id| {
+            if layer == Layer::Service {
+                checks[id].verdict_ignoring_replies()
+            } else {
+                checks[id].verdict()
             }
         });
-        faults.max().unwrap_or_default()
+
+        match ignoring_replies.verdict() {
+            Verdict::Fail if layer == Layer::Quorum => Self::Quorum,
+            Verdict::Fail => Self::Other,
+            Verdict::Unknown => Self::Unclear,
+            Verdict::Pass => match Tally::of(layer_checks, |id| checks[id].verdict()).verdict() {
+                Verdict::Pass => Self::None,
+                Verdict::Unknown | Verdict::Fail => Self::Reply,
+            },
+        }
     }
 }

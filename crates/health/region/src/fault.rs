@@ -1,9 +1,9 @@
-//! Tells the kinds of failure apart: a floor may overlook an application's reply, and a lost quorum
-//! is never forgiven.
+//! The kinds of failure of a region. A service's floor (`serve_at_least`) may keep a region in the
+//! answers whose application replies with errors, but never a region that has lost its quorum.
 
 use serde::{Deserialize, Serialize};
 
-/// How a region fails. Of several faults, the greatest counts.
+/// How a region fails. The variants are ordered by severity, and the most severe fault counts.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]

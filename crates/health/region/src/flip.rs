@@ -4,11 +4,11 @@
 //!            ┌──────────── known ────────────┐
 //!            │ healthy ⇄ degraded            │   a flip leads from the last known health
 //!  never ──► │    ⇅          ⇅               │   to the next known one; unknown only hides
-//!  known     │ no_quorum ⇄ unreachable       │   the last known one and is no flip
+//!  known     │ no_quorum ⇄ unreachable       │   the last known one and is not a flip
 //!            └───────────────────────────────┘
 //! ```
-//! The first measurement of a region that was never known is no flip, whatever it shows. Automatic
-//! role changes act on a region only once it has been seen healthy.
+//! The first measurement of a region that was never known is not a flip, whatever it shows.
+//! Automatic role changes act on a region only once it has been seen healthy.
 
 use pointsman_base::{Health, Now, RegionId, Timestamp};
 
@@ -51,10 +51,53 @@ pub struct Known {
     pub armed: bool,
 }
 
+/// The fields of [`Known`] whose change must be stored. A new reason for the same health is left
+/// out.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct KnownChangeKey {
+    health: Health,
+    generation: u64,
+    episode: Option<u64>,
+    armed: bool,
+}
+
 impl Known {
-    /// What must be stored when it changes.
-    pub fn essence(&self) -> (Health, u64, Option<u64>, bool) {
-        (self.health, self.generation, self.episode, self.armed)
+    /// The value to compare in order to find out whether this state must be stored again.
+    pub fn essence(&self) -> KnownChangeKey {
+        KnownChangeKey {
+            health: self.health,
+            generation: self.generation,
+            episode: self.episode,
+            armed: self.armed,
+        }
+    }
+
+    /// The state after the first measurement of a region, which is not a flip.
+    fn first(health: Health, why: Why, at: Timestamp) -> Self {
+        Self {
+            health,
+            since: at,
+            why,
+            generation: 0,
+            episode: None,
+            armed: health == Health::Healthy,
+        }
+    }
+
+    /// Changes to another health, and counts the flip.
+    fn flip_to(&mut self, health: Health, why: Why, at: Timestamp) {
+        self.generation += 1;
+
+        // A change from one bad health to another continues the episode.
+        if health.serves() {
+            self.episode = None;
+        } else if self.health.serves() {
+            self.episode = Some(self.generation);
+        }
+
+        self.health = health;
+        self.since = at;
+        self.why = why;
     }
 }
 
@@ -62,10 +105,17 @@ impl Known {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RegionState {
     known: Option<Known>,
-    /// Why the region cannot be measured at present, and since when; `None` if it can.
-    unmeasured: Option<(Why, Now)>,
-    /// This process has measured it at least once.
+    /// Set while the region cannot be measured.
+    unmeasured: Option<Unmeasured>,
+    /// This process has measured the region at least once.
     measured: bool,
+}
+
+/// Why a region cannot be measured at present, and since when.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Unmeasured {
+    why: Why,
+    since: Now,
 }
 
 impl RegionState {
@@ -77,28 +127,20 @@ impl RegionState {
         }
     }
 
-    /// Records an assessment; returns the flip, if it causes one.
+    /// Records an assessment, and returns the flip if it causes one.
     pub fn take(&mut self, region: RegionId, assessment: Assessment, now: Now) -> Option<Flip> {
         let Assessment { health, why } = assessment;
         if health == Health::Unknown {
-            match &mut self.unmeasured {
-                Some((known_why, _)) => *known_why = why,
-                None => self.unmeasured = Some((why, now)),
-            }
+            let since = self.unknown_since().unwrap_or(now);
+            self.unmeasured = Some(Unmeasured { why, since });
             return None;
         }
 
         self.unmeasured = None;
         self.measured = true;
+
         let Some(known) = &mut self.known else {
-            self.known = Some(Known {
-                health,
-                since: now.wall,
-                why,
-                generation: 0,
-                episode: None,
-                armed: health == Health::Healthy,
-            });
+            self.known = Some(Known::first(health, why, now.wall));
             return None;
         };
 
@@ -109,27 +151,14 @@ impl RegionState {
             return None;
         }
 
-        let generation = known.generation + 1;
-        let episode = match (from.serves(), health.serves()) {
-            (_, true) => None,
-            (true, false) => Some(generation),
-            (false, false) => known.episode,
-        };
-        *known = Known {
-            health,
-            since: now.wall,
-            why: why.clone(),
-            generation,
-            episode,
-            armed: known.armed,
-        };
+        known.flip_to(health, why.clone(), now.wall);
         Some(Flip {
             region,
             from,
             to: health,
             at: now.wall,
             why,
-            generation,
+            generation: known.generation,
         })
     }
 
@@ -154,7 +183,7 @@ impl RegionState {
     /// Reason for the present health.
     pub fn why(&self) -> Why {
         match (&self.unmeasured, &self.known) {
-            (Some((why, _)), _) => why.clone(),
+            (Some(unmeasured), _) => unmeasured.why.clone(),
             (None, Some(known)) => known.why.clone(),
             (None, None) => Why {
                 description: "not measured yet".to_owned(),
@@ -165,7 +194,7 @@ impl RegionState {
 
     /// Since when the region cannot be measured; `None` if it can.
     pub fn unknown_since(&self) -> Option<Now> {
-        self.unmeasured.as_ref().map(|(_, since)| *since)
+        self.unmeasured.as_ref().map(|unmeasured| unmeasured.since)
     }
 
     /// Whether this process has measured the region, rather than restored what an earlier one knew.

@@ -1,15 +1,16 @@
 //! The verdict of one layer, from the verdicts of its checks: pass, fail or unknown.
 //!
 //! A layer is a weighted vote: it passes once the weights of its passing checks add up to what is
-//! needed. `all`, `any` and `at_least` are votes too. Unknown checks then need no guessing:
+//! needed. `all`, `any` and `at_least` are votes too. The outcome of unknown
+//! checks never has to be guessed:
 //!
 //! ```text
 //!    passed ≥ needed              pass, whatever the unknown checks are
 //!    passed + unknown < needed    fail, whatever they are
 //!    else                         unknown, because they would decide
 //! ```
-//! This is exact (Kleene's logic would not be, for formulas that name a check twice; a vote names
-//! each once), and a test compares it with every completion of the unknowns.
+//! The result is exact, because a vote names each check only once. A test compares it with every
+//! combination of outcomes that the unknown checks could have.
 
 use std::time::Duration;
 
@@ -59,56 +60,62 @@ impl Tally {
     }
 }
 
-/// The minimum time until a layer could stop passing, where `span` is the minimum time until a
-/// check can fail.
+/// The minimum time until a layer could stop passing. `fails_in` gives the minimum time until a
+/// check could fail.
 pub fn breaks_in(
     layer: &LayerChecks,
     verdict: impl Fn(CheckId) -> Verdict,
-    span: impl Fn(CheckId) -> Duration,
+    fails_in: impl Fn(CheckId) -> Duration,
 ) -> Duration {
-    let mut standing: Vec<(Duration, u64)> = layer
-        .votes
-        .iter()
-        .filter(|(check, _)| verdict(*check) != Verdict::Fail)
-        .map(|(check, weight)| (span(*check), u64::from(*weight)))
-        .collect();
-    let mut left: u64 = standing.iter().map(|(_, weight)| weight).sum();
-    standing.sort_unstable();
-    for (span, weight) in standing {
-        left -= weight;
-        if left < layer.needed {
-            return span;
+    // An unknown check may pass by now, so only the weight of failed checks is certainly lost.
+    let mut remaining_weight = 0;
+    let mut possible_failures = Vec::new();
+    for &(check, weight) in &layer.votes {
+        if verdict(check) != Verdict::Fail {
+            remaining_weight += u64::from(weight);
+            possible_failures.push((fails_in(check), u64::from(weight)));
+        }
+    }
+
+    // Let the checks fail, the fastest first, until too little weight remains.
+    possible_failures.sort_unstable();
+    for (time, weight) in possible_failures {
+        remaining_weight -= weight;
+        if remaining_weight < layer.needed {
+            return time;
         }
     }
 
     Duration::MAX
 }
 
-/// The minimum time until a layer could pass again, where `span` is the minimum time until a check
-/// can pass; zero if the layer passes.
+/// The minimum time until a layer could pass again; zero if it passes. `passes_in` gives the
+/// minimum time until a check could pass.
 pub fn recovers_in(
     layer: &LayerChecks,
     verdict: impl Fn(CheckId) -> Verdict,
-    span: impl Fn(CheckId) -> Duration,
+    passes_in: impl Fn(CheckId) -> Duration,
 ) -> Duration {
-    let mut have = 0;
-    let mut lacking = Vec::new();
-    for (check, weight) in &layer.votes {
-        match verdict(*check) {
-            Verdict::Pass => have += u64::from(*weight),
-            Verdict::Unknown | Verdict::Fail => lacking.push((span(*check), u64::from(*weight))),
+    let mut passing_weight = 0;
+    let mut possible_recoveries = Vec::new();
+    for &(check, weight) in &layer.votes {
+        if verdict(check) == Verdict::Pass {
+            passing_weight += u64::from(weight);
+        } else {
+            possible_recoveries.push((passes_in(check), u64::from(weight)));
         }
     }
 
-    if have >= layer.needed {
+    if passing_weight >= layer.needed {
         return Duration::ZERO;
     }
 
-    lacking.sort_unstable();
-    for (span, weight) in lacking {
-        have += weight;
-        if have >= layer.needed {
-            return span;
+    // Let the checks recover, the fastest first, until their weight is enough.
+    possible_recoveries.sort_unstable();
+    for (time, weight) in possible_recoveries {
+        passing_weight += weight;
+        if passing_weight >= layer.needed {
+            return time;
         }
     }
 

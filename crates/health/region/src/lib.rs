@@ -11,6 +11,7 @@ mod bounds;
 mod check_state;
 mod fault;
 mod flip;
+mod late_domains;
 mod layers;
 mod probe_targets;
 mod self_check;
@@ -18,13 +19,16 @@ mod self_check;
 pub use agreed::Agreed;
 pub use assess::{Assessment, Why, assess};
 pub use bounds::{
-    Detection, Guarantee, Waits, detection, guarantee, place_detection, together_max,
+    CheckDetection, Detection, Guarantee, Waits, detection, guarantee, place_detection,
+    together_max,
 };
-pub use check_state::{CheckState, Loss};
+pub use check_state::{CheckState, Loss, StandingReport};
 pub use fault::Fault;
-pub use flip::{Flip, Known, RegionState};
+pub use flip::{Flip, Known, KnownChangeKey, RegionState};
+pub use late_domains::late_domains;
 pub use layers::{Tally, breaks_in, recovers_in};
-pub use probe_targets::{JITTER, ProbeTargets, TargetOwner, late_domains};
+pub use probe_targets::{JITTER, ProbeTargets, TargetOwner};
 pub use self_check::{
-    Blindness, Doubt, Intake, LastContact, ProbeEcho, ProbeSource, RoundDoubt, SelfCheckState,
+    Blindness, ConfirmationRequest, DecidedSample, LastContact, ProbeEcho, ProbeSource, RoundDoubt,
+    SampleDecision, SelfCheckState,
 };

@@ -8,11 +8,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use pointsman_base::{CheckId, Diagnostics, GroupId, Index, Named, RegionId, show_span};
+use pointsman_base::{CheckId, GroupId, Index, Named, RegionId};
 use pointsman_config::{CheckKind, Config, Endpoint, Schedule};
 
 /// Intervals are stretched by up to this share, so that probes of many sites drift apart.
 pub const JITTER: f64 = 0.05;
+
+/// The longest time that a silence waits for confirmation by other targets.
+pub(super) const CONFIRM_MAX: Duration = Duration::from_secs(60);
+
+/// The interval of a schedule, stretched by the whole [`JITTER`].
+pub(super) fn longest_interval(schedule: &Schedule) -> Duration {
+    schedule.interval.mul_f64(1.0 + JITTER)
+}
 
 /// What a target belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -31,27 +39,73 @@ pub enum TargetOwner {
 impl TargetOwner {
     /// Whether the target belongs to this failure domain.
     pub fn is_of(self, domain: usize) -> bool {
-        matches!(self, Self::FailureDomain(of) | Self::Indirect(of) if of == domain)
+        matches!(self, Self::FailureDomain(id) | Self::Indirect(id) if id == domain)
     }
 }
 
 /// A target that is probed regularly.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Target {
-    /// What it belongs to.
-    pub who: TargetOwner,
+    /// What the target belongs to.
+    pub owner: TargetOwner,
     /// The longest time from one result to the next.
-    pub pace: Duration,
+    pub result_interval: Duration,
     /// The longest time until the result of an early probe. If the schedule is not eager, the
-    /// target is probed only at its next regular turn.
-    pub confirmation_time: Duration,
+    /// target is probed only at its next regular time.
+    pub early_result_within: Duration,
     /// The longest time from an outage until there are enough results for a verdict.
-    pub confirm_within: Duration,
+    pub time_to_fail: Duration,
     /// The number of consecutive timeouts that make the target fail.
     pub fall: u32,
     /// A third party reports on the target. A bad report does not count as a response, because the
     /// reporter may have lost contact together with this site.
-    pub by_others: bool,
+    pub is_reported_by_third_party: bool,
+}
+
+impl Target {
+    /// `report_ttl` is zero except for a `push` target, which is missed only after its last report
+    /// has expired.
+    fn new(
+        owner: TargetOwner,
+        reporter: Option<Reporter>,
+        schedule: &Schedule,
+        report_ttl: Duration,
+    ) -> Self {
+        let interval = longest_interval(schedule);
+        let result_interval = interval + schedule.timeout + report_ttl;
+        let early_result_within = if schedule.is_eager() {
+            schedule.timeout
+        } else {
+            result_interval
+        };
+
+        Self {
+            owner,
+            result_interval,
+            early_result_within,
+            time_to_fail: interval * schedule.fall + schedule.timeout + report_ttl,
+            fall: schedule.fall,
+            is_reported_by_third_party: reporter == Some(Reporter::ThirdParty),
+        }
+    }
+}
+
+/// Who reports on a target that this site does not probe directly.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Reporter {
+    /// The target pushes its own reports.
+    Target,
+    /// A program, Prometheus, Kubernetes or Alertmanager.
+    ThirdParty,
+}
+
+/// The size and the quorum of the anchors.
+#[derive(Clone, Copy, Debug)]
+pub struct AnchorQuorum {
+    /// How many anchors there are.
+    pub count: usize,
+    /// How many anchors must pass.
+    pub at_least: usize,
 }
 
 /// All targets of a configuration, and what each belongs to.
@@ -65,169 +119,27 @@ pub struct ProbeTargets {
     pub domains: Vec<Vec<RegionId>>,
     /// The failure domains that are probed directly. For the others there are only indirect
     /// reports.
-    pub asked: BTreeSet<usize>,
-    /// How many anchors there are, and how many must answer; `None` if none are configured.
-    pub anchors: Option<(usize, usize)>,
+    pub direct_domains: BTreeSet<usize>,
+    /// `None` if no anchors are configured.
+    pub anchors: Option<AnchorQuorum>,
 }
 
 impl ProbeTargets {
     /// Groups the targets of a configuration.
     pub fn of(config: &Config) -> Self {
-        let mut hosts: Vec<BTreeSet<String>> = vec![BTreeSet::new(); config.regions.len()];
-        for check in config.checks.values() {
-            if let (Some(region), Some(host)) = (check.region, host_of(&check.kind)) {
-                hosts[region.position()].insert(normalize_host(host));
-            }
-        }
-
-        for group in config.groups.values() {
-            for member in &group.members {
-                let host = host_of_member(&member.endpoint).map(normalize_host);
-                hosts[member.region.position()].extend(host);
-            }
-        }
-
-        // Regions that are probed at one address form one failure domain, and so do chains of such
-        // regions.
-        let mut components: Vec<usize> = (0..hosts.len()).collect();
-        for a in 0..hosts.len() {
-            for b in 0..a {
-                if components[a] != components[b] && !hosts[a].is_disjoint(&hosts[b]) {
-                    let old = components[a];
-                    let new = components[b];
-                    components
-                        .iter_mut()
-                        .filter(|component| **component == old)
-                        .for_each(|component| *component = new);
-                }
-            }
-        }
-
-        let checks = config
-            .checks
-            .values()
-            .filter(|check| indirect(&check.kind).is_some());
-        let members = config.groups.values().flat_map(|group| &group.members);
-        let members = members.filter(|member| host_of_member(&member.endpoint).is_none());
-        let reported: BTreeSet<RegionId> = checks
-            .filter_map(|check| check.region)
-            .chain(members.map(|member| member.region))
-            .collect();
-        let (mut domains, mut asked): (Vec<Vec<RegionId>>, BTreeSet<usize>) = Default::default();
-        let mut of_region = Vec::new();
-        let mut numbers: BTreeMap<usize, usize> = BTreeMap::new();
-        for region in config.regions.ids() {
-            let component = components[region.position()];
-            let probed = hosts
-                .iter()
-                .zip(&components)
-                .any(|(hosts, other)| *other == component && !hosts.is_empty());
-
-            // A region without any probes or reports is not a failure domain.
-            let number = (probed || reported.contains(&region)).then(|| {
-                *numbers.entry(component).or_insert_with(|| {
-                    domains.push(Vec::new());
-                    let number = domains.len() - 1;
-                    asked.extend(probed.then_some(number));
-                    number
-                })
-            });
-            if let Some(number) = number {
-                domains[number].push(region);
-            }
-
-            of_region.push(number);
-        }
-
-        let indirect_owner = |domain: usize| {
-            if asked.contains(&domain) {
-                TargetOwner::Indirect(domain)
-            } else {
-                TargetOwner::FailureDomain(domain)
-            }
-        };
-
-        let checks = config.checks.map(|id, check| {
-            let mut by_others = false;
-            let who = match check.region {
-                Some(region) => match indirect(&check.kind) {
-                    Some(others) => {
-                        by_others = others;
-                        indirect_owner(of_region[region.position()]?)
-                    }
-                    None => {
-                        host_of(&check.kind)?;
-                        TargetOwner::FailureDomain(of_region[region.position()]?)
-                    }
-                },
-                None => config
-                    .self_check
-                    .as_ref()
-                    .filter(|own| own.anchors.contains(&id))
-                    .map(|_| TargetOwner::Anchor)?,
-            };
-
-            let Target {
-                pace,
-                confirm_within,
-                ..
-            } = target(who, &check.schedule);
-
-            // A `push` target is missed only after its last report has expired.
-            let ttl = if let CheckKind::Push(push) = &check.kind {
-                push.ttl
-            } else {
-                Duration::ZERO
-            };
-            let pace = pace + ttl;
-            let confirm_within = confirm_within + ttl;
-            let confirmation_time = if check.schedule.is_eager() {
-                check.schedule.timeout
-            } else {
-                pace
-            };
-            Some(Target {
-                who,
-                pace,
-                confirmation_time,
-                confirm_within,
-                fall: check.schedule.fall,
-                by_others,
-            })
+        let domains = Domains::of(config);
+        let anchors = config.self_check.as_ref().map(|self_check| AnchorQuorum {
+            count: self_check.anchors.len(),
+            at_least: self_check.at_least as usize,
         });
-        let mut groups = BTreeMap::new();
-        for (id, group) in config.groups.iter() {
-            for member in &group.members {
-                let Some(number) = of_region[member.region.position()] else {
-                    continue;
-                };
 
-                let by_others = host_of_member(&member.endpoint).is_none();
-                let who = if by_others {
-                    indirect_owner(number)
-                } else {
-                    TargetOwner::FailureDomain(number)
-                };
-                let schedule = &config.clusters[group.cluster].schedule;
-                groups.insert(
-                    (id, member.region),
-                    Target {
-                        by_others,
-                        ..target(who, schedule)
-                    },
-                );
-            }
-        }
-
-        let anchors = config
-            .self_check
-            .as_ref()
-            .map(|own| (own.anchors.len(), own.at_least as usize));
         Self {
-            checks,
-            groups,
-            domains,
-            asked,
+            checks: config
+                .checks
+                .map(|id, _| check_target(config, &domains, id)),
+            groups: group_targets(config, &domains),
+            domains: domains.regions,
+            direct_domains: domains.direct,
             anchors,
         }
     }
@@ -239,17 +151,24 @@ impl ProbeTargets {
             .position(|regions| regions.contains(&region))
     }
 
-    /// Whether an answer of a failure domain can confirm the silence of a target: it must be
-    /// another domain, and one with only indirect reports counts only if no other domain is probed
-    /// directly.
-    pub(crate) fn can_confirm(&self, domain: usize, about: TargetOwner) -> bool {
-        let is_other = |domain: &usize| !about.is_of(*domain);
-        is_other(&domain) && (self.asked.contains(&domain) || !self.asked.iter().any(is_other))
+    /// Whether an answer from `domain` can confirm the silence of a target that belongs to
+    /// `silent`. No domain confirms its own silence. A domain with only indirect reports counts
+    /// only if no directly probed domain can be used instead.
+    pub(crate) fn can_confirm(&self, domain: usize, silent: TargetOwner) -> bool {
+        if silent.is_of(domain) {
+            return false;
+        }
+
+        self.direct_domains.contains(&domain)
+            || self
+                .direct_domains
+                .iter()
+                .all(|direct| silent.is_of(*direct))
     }
 
-    /// Whether answers of a failure domain can ever confirm a silence.
-    pub fn is_needed(&self, domain: usize) -> bool {
-        self.asked.contains(&domain) || self.asked.len() < 2
+    /// Whether [`Self::can_confirm`] can be true for this failure domain and any silent target.
+    pub fn can_ever_confirm(&self, domain: usize) -> bool {
+        self.direct_domains.contains(&domain) || self.direct_domains.len() < 2
     }
 
     /// All targets.
@@ -261,113 +180,207 @@ impl ProbeTargets {
             .copied()
     }
 
-    /// The longest that a silence of this failure domain waits for confirmation while one of the
-    /// others answers slowly; zero if there are no others.
-    pub fn confirmation(&self, domain: usize) -> Duration {
-        let confirmation_times = |who: &dyn Fn(TargetOwner) -> bool| {
-            let mut confirmation_times: Vec<Duration> = self
-                .targets()
-                .filter(|target| who(target.who))
-                .map(|target| target.confirmation_time)
-                .collect();
-            confirmation_times.sort_unstable();
-            confirmation_times
-        };
-
-        let confirmation_time = match self.anchors {
-            Some((_, at_least)) => confirmation_times(&|who| who == TargetOwner::Anchor)
-                .get(at_least.saturating_sub(1))
-                .copied(),
-            None => {
-                let can_confirm = |who| match who {
-                    TargetOwner::FailureDomain(other) => {
-                        self.can_confirm(other, TargetOwner::FailureDomain(domain))
-                    }
-                    TargetOwner::Anchor | TargetOwner::Indirect(_) => false,
-                };
-                confirmation_times(&can_confirm).first().copied()
+    /// The longest time that a silence of this failure domain waits for confirmation, if the other
+    /// targets answer slowly; zero if no target can confirm it.
+    pub fn confirmation_wait(&self, silent_domain: usize) -> Duration {
+        // If there are anchors, their quorum must answer. Otherwise, one answer from another
+        // failure domain is enough.
+        let answers_needed = self.anchors.map_or(1, |quorum| quorum.at_least);
+        let can_confirm = |target: &Target| match target.owner {
+            TargetOwner::Anchor => self.anchors.is_some(),
+            TargetOwner::FailureDomain(domain) => {
+                self.anchors.is_none()
+                    && self.can_confirm(domain, TargetOwner::FailureDomain(silent_domain))
             }
+            TargetOwner::Indirect(_) => false,
         };
 
-        confirmation_time.unwrap_or_default().min(CONFIRM_MAX)
-    }
-}
-
-/// A silence waits for confirmation by others no longer than this.
-pub(super) const CONFIRM_MAX: Duration = Duration::from_secs(60);
-
-/// A warning for each region whose silence would be noticed too late to show that this site is cut
-/// off.
-pub fn late_domains(config: &Config) -> Diagnostics {
-    let mut diagnostics = Diagnostics::default();
-    let targets = ProbeTargets::of(config);
-    if targets.anchors.is_some() || targets.domains.len() < 2 {
-        return diagnostics;
-    }
-
-    for (domain, regions) in targets
-        .domains
-        .iter()
-        .enumerate()
-        .filter(|(one, _)| targets.is_needed(*one))
-    {
-        let own = targets
+        let mut answer_times: Vec<Duration> = self
             .targets()
-            .filter(|target| target.who == TargetOwner::FailureDomain(domain));
-        let soonest = own
-            .map(|target| target.confirm_within)
-            .min()
-            .unwrap_or_default();
-        if soonest <= CONFIRM_MAX {
-            continue;
-        }
+            .filter(can_confirm)
+            .map(|target| target.early_result_within)
+            .collect();
+        answer_times.sort_unstable();
 
-        for region in regions {
-            let name = config.regions.name(*region);
-            let soonest = show_span(soonest);
-            let most = show_span(CONFIRM_MAX);
-            let message = format!(
-                "if this site is cut off, it notices that for `{name}` only after {soonest}, but \
-                 withdraws other regions after {most}"
-            );
-            diagnostics
-                .warn(&config.regions[*region].place, message)
-                .help(
-                    "give it a check with a shorter `interval` or `ttl`, or name anchors in \
-                     `self_check`",
-                );
+        match answer_times.get(answers_needed.saturating_sub(1)) {
+            Some(last_needed_answer) => CONFIRM_MAX.min(*last_needed_answer),
+            None => Duration::ZERO,
         }
     }
-
-    diagnostics
 }
 
-fn target(who: TargetOwner, schedule: &Schedule) -> Target {
-    let interval = schedule.interval.mul_f64(1.0 + JITTER);
-    let pace = interval + schedule.timeout;
-    Target {
-        who,
-        pace,
-        confirmation_time: if schedule.is_eager() {
-            schedule.timeout
+/// The failure domains of a configuration, numbered in the order of their first regions.
+#[derive(Default)]
+struct Domains {
+    /// The regions of each failure domain.
+    regions: Vec<Vec<RegionId>>,
+    /// The failure domains that are probed directly.
+    direct: BTreeSet<usize>,
+    /// The failure domain of each region. A region without probes or reports has none.
+    by_region: BTreeMap<RegionId, usize>,
+}
+
+impl Domains {
+    fn of(config: &Config) -> Self {
+        let hosts = probed_hosts(config);
+        let components = connected_components(&hosts);
+        let reported = regions_with_reports(config);
+
+        let mut domains = Self::default();
+        let mut domain_of_component = BTreeMap::new();
+        for region in config.regions.ids() {
+            let is_probed = !hosts[region.position()].is_empty();
+            if !is_probed && !reported.contains(&region) {
+                continue;
+            }
+
+            let component = components[region.position()];
+            let domain = *domain_of_component.entry(component).or_insert_with(|| {
+                domains.regions.push(Vec::new());
+                domains.regions.len() - 1
+            });
+
+            domains.regions[domain].push(region);
+            domains.by_region.insert(region, domain);
+            if is_probed {
+                domains.direct.insert(domain);
+            }
+        }
+
+        domains
+    }
+
+    /// The owner of a target in this region. If a failure domain has only indirect reports, they
+    /// take the place of its probes.
+    fn owner(&self, region: RegionId, reporter: Option<Reporter>) -> Option<TargetOwner> {
+        let domain = *self.by_region.get(&region)?;
+        if reporter.is_some() && self.direct.contains(&domain) {
+            Some(TargetOwner::Indirect(domain))
         } else {
-            pace
-        },
-        confirm_within: interval * schedule.fall + schedule.timeout,
-        fall: schedule.fall,
-        by_others: false,
+            Some(TargetOwner::FailureDomain(domain))
+        }
     }
 }
 
-/// Whether a check gives indirect reports: `Some(true)` if a third party reports on the target,
-/// `Some(false)` if the target pushes its own reports, `None` if it is probed directly.
-fn indirect(kind: &CheckKind) -> Option<bool> {
+/// The hosts that this site connects to in each region, indexed by the region's position.
+fn probed_hosts(config: &Config) -> Vec<BTreeSet<String>> {
+    let mut hosts = vec![BTreeSet::new(); config.regions.len()];
+
+    for check in config.checks.values() {
+        if let Some(region) = check.region
+            && let Some(host) = host_of(&check.kind)
+        {
+            hosts[region.position()].insert(normalize_host(host));
+        }
+    }
+
+    for member in config.groups.values().flat_map(|group| &group.members) {
+        if let Some(host) = host_of_member(&member.endpoint) {
+            hosts[member.region.position()].insert(normalize_host(host));
+        }
+    }
+
+    hosts
+}
+
+/// Gives each region a label. Regions that share a host get the same label, and so do chains of
+/// such regions.
+fn connected_components(hosts: &[BTreeSet<String>]) -> Vec<usize> {
+    let mut labels: Vec<usize> = (0..hosts.len()).collect();
+
+    for region in 0..hosts.len() {
+        for earlier in 0..region {
+            let old_label = labels[region];
+            let new_label = labels[earlier];
+            if old_label == new_label || hosts[region].is_disjoint(&hosts[earlier]) {
+                continue;
+            }
+
+            for label in &mut labels {
+                if *label == old_label {
+                    *label = new_label;
+                }
+            }
+        }
+    }
+
+    labels
+}
+
+/// The regions for which there are indirect reports.
+fn regions_with_reports(config: &Config) -> BTreeSet<RegionId> {
+    let by_checks = config
+        .checks
+        .values()
+        .filter(|check| reporter_of(&check.kind).is_some())
+        .filter_map(|check| check.region);
+    let by_members = config
+        .groups
+        .values()
+        .flat_map(|group| &group.members)
+        .filter(|member| reporter_of_member(&member.endpoint).is_some())
+        .map(|member| member.region);
+
+    by_checks.chain(by_members).collect()
+}
+
+/// The target of a check; `None` if its results say nothing about this site's network.
+fn check_target(config: &Config, domains: &Domains, id: CheckId) -> Option<Target> {
+    let check = &config.checks[id];
+    let report_ttl = match &check.kind {
+        CheckKind::Push(push) => push.ttl,
+        _ => Duration::ZERO,
+    };
+
+    let Some(region) = check.region else {
+        let is_anchor = config.self_check.as_ref()?.anchors.contains(&id);
+        return is_anchor
+            .then(|| Target::new(TargetOwner::Anchor, None, &check.schedule, report_ttl));
+    };
+
+    let reporter = reporter_of(&check.kind);
+    if reporter.is_none() && host_of(&check.kind).is_none() {
+        return None;
+    }
+
+    let owner = domains.owner(region, reporter)?;
+    Some(Target::new(owner, reporter, &check.schedule, report_ttl))
+}
+
+/// One target for each region in which a group has members.
+fn group_targets(config: &Config, domains: &Domains) -> BTreeMap<(GroupId, RegionId), Target> {
+    let mut targets = BTreeMap::new();
+
+    for (id, group) in config.groups.iter() {
+        let schedule = &config.clusters[group.cluster].schedule;
+        for member in &group.members {
+            let reporter = reporter_of_member(&member.endpoint);
+            if let Some(owner) = domains.owner(member.region, reporter) {
+                let target = Target::new(owner, reporter, schedule, Duration::ZERO);
+                targets.insert((id, member.region), target);
+            }
+        }
+    }
+
+    targets
+}
+
+/// A program reports on the members that have no host. `None` if the member is probed directly.
+fn reporter_of_member(endpoint: &Endpoint) -> Option<Reporter> {
+    match host_of_member(endpoint) {
+        Some(_) => None,
+        None => Some(Reporter::ThirdParty),
+    }
+}
+
+/// Who reports on the target of a check; `None` if the target is probed directly.
+fn reporter_of(kind: &CheckKind) -> Option<Reporter> {
     match kind {
-        CheckKind::Push(_) => Some(false),
+        CheckKind::Push(_) => Some(Reporter::Target),
         CheckKind::Exec(_)
         | CheckKind::Prometheus(_)
         | CheckKind::Kubernetes(_)
-        | CheckKind::Alertmanager(_) => Some(true),
+        | CheckKind::Alertmanager(_) => Some(Reporter::ThirdParty),
         CheckKind::Tcp(_)
         | CheckKind::Tls(_)
         | CheckKind::Http(_)
@@ -408,7 +421,7 @@ fn host_of_member(endpoint: &Endpoint) -> Option<&str> {
     match endpoint {
         Endpoint::Http(url) => url.host_str(),
         Endpoint::Postgres(target) => Some(&target.address.host),
-        Endpoint::Port(at) => Some(&at.host),
+        Endpoint::Port(address) => Some(&address.host),
         Endpoint::Redis(target) => Some(&target.address.host),
         // A program's report takes another route.
         Endpoint::Named(_) => None,
@@ -421,11 +434,20 @@ fn normalize_host(host: &str) -> String {
         .trim_matches(['[', ']'])
         .trim_end_matches('.')
         .to_ascii_lowercase();
-    let own =
-        host == "localhost" || host == "::1" || host.strip_prefix("127.").is_some_and(is_rest);
-    if own { "localhost".to_owned() } else { host }
+
+    if is_loopback(&host) {
+        "localhost".to_owned()
+    } else {
+        host
+    }
 }
 
-fn is_rest(rest: &str) -> bool {
-    rest.split('.').count() == 3 && rest.split('.').all(|part| part.parse::<u8>().is_ok())
+fn is_loopback(host: &str) -> bool {
+    match host.strip_prefix("127.") {
+        Some(octets) => {
+            octets.split('.').count() == 3
+                && octets.split('.').all(|octet| octet.parse::<u8>().is_ok())
+        }
+        None => host == "localhost" || host == "::1",
+    }
 }

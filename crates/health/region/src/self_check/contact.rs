@@ -1,4 +1,4 @@
-//! When this site has last heard from a region.
+//! When this site last got a response from a region.
 
 use pointsman_base::{GroupId, Mono, RegionId};
 
@@ -19,13 +19,14 @@ impl SelfCheckState {
     pub fn contact_with(&self, region: RegionId) -> Option<LastContact> {
         let id = self
             .targets
-            .asked
+            .direct_domains
             .iter()
             .find(|id| self.targets.domains[**id].contains(&region))?;
         let domain = &self.domains[*id];
+
         Some(LastContact {
-            is_silent: domain.dark.is_some(),
-            last_response: domain.heard,
+            is_silent: domain.dark_since.is_some(),
+            last_response: domain.last_answer,
         })
     }
 
@@ -34,7 +35,7 @@ impl SelfCheckState {
         let state = self.states.get(&ProbeSource::Voters(group, region))?;
         Some(LastContact {
             is_silent: state.silent_voters.is_some(),
-            last_response: state.answered,
+            last_response: state.last_answer,
         })
     }
 }

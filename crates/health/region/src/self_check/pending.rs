@@ -2,17 +2,19 @@
 //! count.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use pointsman_base::{CheckId, Mono};
+use pointsman_base::{CheckId, Mono, RegionId};
 use pointsman_check::{Finding, Sample};
 use pointsman_cluster::{CanaryFacts, Facts, NodeView, Round};
 use pointsman_config::Group;
 
+use super::SelfCheckState;
 use super::target::{ProbeEcho, ProbeSource};
-use super::{PendingFailure, SelfCheckState};
+use crate::probe_targets::TargetOwner;
 
-/// Pending failures of one check; the oldest are dropped, as if they had not been measured.
+/// The most failures that one check may have pending. Older ones are dropped, as if they had not
+/// been measured.
 const PENDING_MAX: usize = 64;
 
 /// Why a silence counts as not measured.
@@ -22,63 +24,139 @@ const NO_ANCHORS: &str = "the anchors of `self_check` have not passed since";
 
 /// The self-check's decision on one probe result.
 #[derive(Debug)]
-pub struct Intake<'s> {
-    /// Earlier pending results of the check, with their times, which this result turns into "not
-    /// measured".
-    pub earlier: Vec<(Sample, Mono)>,
+pub struct SampleDecision<'s> {
+    /// Earlier pending failures of the check, which this result turns into "not measured".
+    pub superseded: Vec<DecidedSample>,
     /// The result, if it counts; `None` if it is pending.
     pub counted: Option<Cow<'s, Sample>>,
     /// The result may change a decision, so it must not wait for the next tick.
-    pub news: bool,
+    pub is_urgent: bool,
     /// Set if the result is pending and could change the check's verdict.
-    pub doubt: Option<Doubt>,
+    pub confirmation: Option<ConfirmationRequest>,
+}
+
+/// A result that is no longer pending.
+#[derive(Debug)]
+pub struct DecidedSample {
+    /// The failure if it counts, and otherwise an unknown result.
+    pub sample: Sample,
+    /// When the probe ended.
+    pub ended: Mono,
 }
 
 /// How to confirm a pending failure quickly.
 #[derive(Debug)]
-pub struct Doubt {
+pub struct ConfirmationRequest {
     /// How many failures of the check are pending, this one included.
-    pub pending: u32,
+    pub pending_failures: u32,
     /// The targets to probe early for confirmation.
-    pub ask: Vec<ProbeSource>,
+    pub targets_to_probe: Vec<ProbeSource>,
 }
 
 /// Which results of a round this site's own network may have caused.
 #[derive(Debug, Default)]
 pub struct RoundDoubt {
-    /// The silence of its voters is not confirmed yet and counts as not measured.
-    pub silence: bool,
+    /// The silence of some voters is not confirmed yet, and counts as not measured.
+    pub has_unconfirmed_silence: bool,
     /// Why the round cannot prove a loss of quorum; `None` if it can.
-    pub why: Option<&'static str>,
+    pub why_inconclusive: Option<&'static str>,
     /// The targets to probe early for confirmation.
-    pub ask: Vec<ProbeSource>,
+    pub targets_to_probe: Vec<ProbeSource>,
+}
+
+/// A timeout, or a failure whose answer may have come from a middlebox.
+#[derive(Clone, Debug)]
+struct PendingFailure {
+    sample: Sample,
+    started: Mono,
+    ended: Mono,
+}
+
+impl PendingFailure {
+    fn into_failure(self) -> DecidedSample {
+        DecidedSample {
+            sample: self.sample,
+            ended: self.ended,
+        }
+    }
+
+    /// Turns a failure that could not be confirmed into an unknown result.
+    fn into_unknown(self) -> DecidedSample {
+        let why = if self.sample.heard {
+            NO_ANCHORS
+        } else {
+            NO_OTHERS
+        };
+        let description = format!("{}; {why}", self.sample.finding.describe());
+
+        DecidedSample {
+            sample: Sample {
+                finding: Finding::Unknown(description),
+                ..self.sample
+            },
+            ended: self.ended,
+        }
+    }
+}
+
+/// Failures that wait until the answers of other failure domains show whether they count.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PendingFailures {
+    by_check: BTreeMap<CheckId, VecDeque<PendingFailure>>,
+    /// The owners of pending failures that could change a verdict. An answer that confirms one of
+    /// them is acted on at once, without waiting for the next tick.
+    awaited: BTreeSet<TargetOwner>,
+}
+
+impl PendingFailures {
+    /// Adds a failure, and returns how many its check now has pending.
+    fn push(&mut self, failure: PendingFailure) -> u32 {
+        let failures = self.by_check.entry(failure.sample.check).or_default();
+        if failures.len() >= PENDING_MAX {
+            failures.pop_front();
+        }
+
+        failures.push_back(failure);
+        failures.len() as u32
+    }
+
+    /// Removes the pending failures of a check, and returns them as unknown results.
+    fn take_as_unknown(&mut self, check: CheckId) -> Vec<DecidedSample> {
+        let failures = self.by_check.remove(&check).unwrap_or_default();
+        failures
+            .into_iter()
+            .map(PendingFailure::into_unknown)
+            .collect()
+    }
 }
 
 impl SelfCheckState {
-    /// Records the result of a check's probe, and returns whether it counts. `passes`: an anchor
-    /// with this result passes. `settled`: another pending failure would not change the check's
+    /// Records the result of a check's probe, and decides whether it counts now or is pending.
+    ///
+    /// `passes` says whether an anchor or a third party's report with this result counts as
+    /// passing. `is_settled` says that another pending failure would not change the check's
     /// verdict.
     pub fn sample<'s>(
         &mut self,
         mut sample: Cow<'s, Sample>,
         passes: bool,
-        settled: bool,
+        is_settled: bool,
         now: Mono,
-    ) -> Intake<'s> {
+    ) -> SampleDecision<'s> {
         let source = ProbeSource::Check(sample.check);
-        let started = Mono(now.0.saturating_sub(sample.took));
+        let started = now - sample.took;
         let fails = matches!(sample.finding, Finding::Fail(_));
+        let is_third_party = self.is_reported_by_third_party(source);
 
         // A Prometheus server that reports a failure may have lost contact with the region together
-        // with us.
-        let is_indirect = self.is_indirect(source);
-        if fails && sample.heard && is_indirect {
+        // with this site, so its report is treated like a timeout.
+        if is_third_party && fails && sample.heard {
             sample.to_mut().heard = false;
         }
 
-        // A middlebox may answer in an anchor's place, so only a pass counts as the anchor's
-        // answer.
-        let answered = if self.is_anchor(source) || is_indirect {
+        // A middlebox may answer in an anchor's place, and a third party answers even if the region
+        // does not. For both, only a pass counts as an answer.
+        let answered = if is_third_party || self.is_anchor(source) {
             passes
         } else {
             sample.heard
@@ -91,123 +169,135 @@ impl SelfCheckState {
             ProbeEcho::Answer
         };
 
-        let was_dark = self.is_dark(source);
-
         // A reporter that has never had a result, such as an Alertmanager in its first hours, is
         // not silent.
-        let is_new = is_indirect && sample.heard && !answered && !self.was_heard(source);
-        if !is_new {
+        let has_no_data_yet =
+            is_third_party && sample.heard && !answered && !self.has_ever_answered(source);
+        let was_dark = self.is_dark(source);
+        if !has_no_data_yet {
             self.record(source, echo, started, now);
         }
 
-        let is_doubtful = fails && (!sample.heard || !self.confirms(source, started));
-        let is_news = is_doubtful && !settled;
-        let settles = || {
-            self.pending
-                .awaited
-                .iter()
-                .any(|who| self.can_confirm(source, *who))
+        let is_confirmed = || sample.heard && self.is_confirmed_failure(source, started);
+        let is_doubtful = fails && !is_confirmed();
+        let may_change_verdict = is_doubtful && !is_settled;
+        let mut decision = SampleDecision {
+            superseded: Vec::new(),
+            counted: None,
+            is_urgent: may_change_verdict
+                || self.is_dark(source) != was_dark
+                || (answered && self.can_confirm_pending(source)),
+            confirmation: None,
         };
-        let news = is_news || self.is_dark(source) != was_dark || (answered && settles());
+
         if !is_doubtful {
-            let earlier = self
-                .pending
-                .by_check
-                .remove(&sample.check)
-                .unwrap_or_default();
-            let earlier = earlier
-                .into_iter()
-                .map(|failure| (unconfirmed(failure.sample), failure.ended));
-            return Intake {
-                earlier: earlier.collect(),
-                counted: Some(sample),
-                news,
-                doubt: None,
-            };
+            decision.superseded = self.pending.take_as_unknown(sample.check);
+            decision.counted = Some(sample);
+            return decision;
         }
 
-        if self.is_alone(source) {
-            return Intake {
-                earlier: Vec::new(),
-                counted: Some(sample),
-                news,
-                doubt: None,
-            };
+        if self.has_no_reference(source) {
+            decision.counted = Some(sample);
+            return decision;
         }
 
-        let waiting = self.pending.by_check.entry(sample.check).or_default();
-        if waiting.len() >= PENDING_MAX {
-            waiting.pop_front();
-        }
-
-        waiting.push_back(PendingFailure {
+        let pending_failures = self.pending.push(PendingFailure {
             sample: sample.into_owned(),
             started,
             ended: now,
         });
-        let pending = waiting.len() as u32;
-        let doubt = is_news.then(|| Doubt {
-            pending,
-            ask: self.targets_to_probe(source, started),
-        });
-        if is_news {
+        if may_change_verdict {
             self.pending.awaited.extend(self.owner_of(source));
+            decision.confirmation = Some(ConfirmationRequest {
+                pending_failures,
+                targets_to_probe: self.targets_to_probe(source, started),
+            });
         }
 
-        Intake {
-            earlier: Vec::new(),
-            counted: None,
-            news,
-            doubt,
-        }
+        decision
     }
 
-    /// Decides the pending failures that can be decided by now. Returns them in their order, each
-    /// with its time: as failures where they count, as unknown where they were not measured.
-    pub fn decide(&mut self, now: Mono) -> Vec<(Sample, Mono)> {
+    /// Whether an answer of this target may confirm a pending failure that a verdict waits for.
+    fn can_confirm_pending(&self, source: ProbeSource) -> bool {
+        self.pending
+            .awaited
+            .iter()
+            .any(|owner| self.can_confirm(source, *owner))
+    }
+
+    /// Decides the pending failures that can be decided by now. Returns them grouped by check, the
+    /// oldest of each check first.
+    pub fn decide(&mut self, now: Mono) -> Vec<DecidedSample> {
         let mut decided = Vec::new();
         let mut by_check = std::mem::take(&mut self.pending.by_check);
-        for (check, waiting) in &mut by_check {
-            let source = ProbeSource::Check(*check);
-            let is_late =
-                |failure: &PendingFailure| now.since(failure.ended) >= self.confirm_within(source);
-            let counts = |failure: &PendingFailure| {
-                if failure.sample.heard {
-                    let late = || is_late(failure) && !self.fails_with_anchors(source);
-                    return self.blind.is_none()
-                        && (self.confirms(source, failure.started) || late());
-                }
-                self.counts(source, failure.started, failure.ended, now)
-            };
 
-            // An undecided failure keeps waiting, unless a later one is decided: then it can never
-            // be confirmed.
-            let count = match self.blind {
-                Some(_) => waiting.len(),
-                None => waiting.iter().rposition(counts).map_or(0, |last| last + 1),
-            };
-            let late = waiting.iter().filter(|failure| is_late(failure)).count();
-            for failure in waiting.drain(..count.max(late)) {
-                let counts = counts(&failure);
-                let PendingFailure { sample, ended, .. } = failure;
-                decided.push((if counts { sample } else { unconfirmed(sample) }, ended));
+        for failures in by_check.values_mut() {
+            let decidable = self.count_decidable(failures, now);
+            for failure in failures.drain(..decidable) {
+                if self.failure_counts(&failure, now) {
+                    decided.push(failure.into_failure());
+                } else {
+                    decided.push(failure.into_unknown());
+                }
             }
         }
 
-        by_check.retain(|_, waiting| !waiting.is_empty());
+        by_check.retain(|_, failures| !failures.is_empty());
         self.pending.by_check = by_check;
         decided
     }
 
-    /// Records which owners have pending failures that could still change a verdict. Call it after
-    /// the decided failures have been applied. `settled`: as for [`Self::sample`].
-    pub fn await_answers(&mut self, settled: impl Fn(CheckId) -> bool) {
-        let open = self
+    /// How many of a check's pending failures, from the oldest on, need not wait any longer.
+    fn count_decidable(&self, failures: &VecDeque<PendingFailure>, now: Mono) -> usize {
+        // While the site is blind, none of them counts.
+        if self.blindness.is_some() {
+            return failures.len();
+        }
+
+        // Once a failure counts, the unconfirmed failures before it can never be confirmed.
+        let up_to_last_counted = failures
+            .iter()
+            .rposition(|failure| self.failure_counts(failure, now))
+            .map_or(0, |last| last + 1);
+        let overdue = failures
+            .iter()
+            .filter(|failure| self.is_overdue(failure, now))
+            .count();
+
+        up_to_last_counted.max(overdue)
+    }
+
+    /// Whether a pending failure counts against its target by now.
+    fn failure_counts(&self, failure: &PendingFailure, now: Mono) -> bool {
+        let source = ProbeSource::Check(failure.sample.check);
+        if !failure.sample.heard {
+            return self.silence_counts(source, failure.started, failure.ended, now);
+        }
+
+        if self.blindness.is_some() {
+            return false;
+        }
+
+        // An answered failure that the anchors have not confirmed in time counts too, unless it
+        // began when they lost their quorum.
+        self.is_confirmed_failure(source, failure.started)
+            || (self.is_overdue(failure, now) && !self.fails_with_anchors(source))
+    }
+
+    /// Whether the time to confirm a pending failure is over.
+    fn is_overdue(&self, failure: &PendingFailure, now: Mono) -> bool {
+        let source = ProbeSource::Check(failure.sample.check);
+        now.since(failure.ended) >= self.confirm_within(source)
+    }
+
+    /// Records which owners have pending failures that could still change a verdict. Call this
+    /// after the decided failures have been applied. For `is_settled`, see [`Self::sample`].
+    pub fn await_answers(&mut self, is_settled: impl Fn(CheckId) -> bool) {
+        self.pending.awaited = self
             .pending
             .by_check
             .keys()
-            .filter(|check| !settled(**check));
-        self.pending.awaited = open
+            .filter(|check| !is_settled(**check))
             .filter_map(|check| self.owner_of(ProbeSource::Check(*check)))
             .collect();
     }
@@ -217,46 +307,47 @@ impl SelfCheckState {
         self.pending
             .by_check
             .iter()
-            .map(|(check, waiting)| (*check, waiting.len()))
+            .map(|(check, failures)| (*check, failures.len()))
     }
 
     /// Records a round of a group's voters, and returns which of its results this site's own
     /// network may have caused.
     pub fn round(&mut self, group: &Group, round: &Round, now: Mono) -> RoundDoubt {
-        let started = Mono(now.0.saturating_sub(round.took));
-        let mut doubt = RoundDoubt::default();
-        for region in group
-            .members
-            .iter()
-            .map(|member| member.region)
-            .collect::<BTreeSet<_>>()
-        {
-            let source = ProbeSource::Voters(round.group, region);
-            let views = group.members.iter().zip(&round.views);
-            let mut views = views
-                .filter(|(member, _)| member.region == region)
-                .map(|(_, view)| view);
-            let is_indirect = self.is_indirect(source);
-            let echo = if !is_indirect {
-                echo_of(views)
-            } else if views.any(passed) {
-                ProbeEcho::Answer
-            } else {
-                ProbeEcho::Silence
-            };
+        let started = now - round.took;
+        let regions: BTreeSet<RegionId> =
+            group.members.iter().map(|member| member.region).collect();
 
+        let mut doubt = RoundDoubt::default();
+        for region in regions {
+            let source = ProbeSource::Voters(round.group, region);
+            let is_third_party = self.is_reported_by_third_party(source);
+
+            let views = views_in_region(group, round, region);
+            let echo = if is_third_party {
+                echo_of_reports(views)
+            } else {
+                echo_of_voters(views)
+            };
             self.record(source, echo, started, now);
-            match echo {
-                ProbeEcho::Failure if !self.confirms(source, started) => {
-                    doubt.ask.extend(self.targets_to_probe(source, started));
-                    doubt.why = Some(NO_ANCHORS);
+
+            if echo == ProbeEcho::Failure && !self.is_confirmed_failure(source, started) {
+                doubt
+                    .targets_to_probe
+                    .extend(self.targets_to_probe(source, started));
+                doubt.why_inconclusive = Some(NO_ANCHORS);
+            }
+
+            if echo == ProbeEcho::Silence && !self.decide_silent_round(source, started, now) {
+                doubt
+                    .targets_to_probe
+                    .extend(self.targets_to_probe(source, started));
+                doubt.has_unconfirmed_silence = true;
+
+                // The judge sees a program's bad report as an answer, not as a silence, so the loss
+                // that it concludes must be held back separately.
+                if is_third_party {
+                    doubt.why_inconclusive.get_or_insert(NO_OTHERS);
                 }
-                ProbeEcho::Silence if !self.counts_round(source, started, now) => {
-                    doubt.silence = true;
-                    doubt.ask.extend(self.targets_to_probe(source, started));
-                    doubt.why = doubt.why.or(is_indirect.then_some(NO_OTHERS));
-                }
-                _ => {}
             }
         }
 
@@ -264,26 +355,39 @@ impl SelfCheckState {
     }
 }
 
-/// Turns a failure that could not be confirmed into an unknown result.
-fn unconfirmed(sample: Sample) -> Sample {
-    let why = if sample.heard { NO_ANCHORS } else { NO_OTHERS };
-    let description = format!("{}; {why}", sample.finding.describe());
-    Sample {
-        finding: Finding::Unknown(description),
-        ..sample
+/// What the members of a group in one region have answered in a round.
+fn views_in_region<'r>(
+    group: &Group,
+    round: &'r Round,
+    region: RegionId,
+) -> impl Iterator<Item = &'r NodeView> {
+    group
+        .members
+        .iter()
+        .zip(&round.views)
+        .filter(move |(member, _)| member.region == region)
+        .map(|(_, view)| view)
+}
+
+/// The best outcome among directly probed voters: an answer, else a refusal, else silence.
+fn echo_of_voters<'v>(views: impl Iterator<Item = &'v NodeView>) -> ProbeEcho {
+    let mut echo = ProbeEcho::Silence;
+    for view in views {
+        match view {
+            NodeView::Silent(_) | NodeView::Unmeasured(_) => {}
+            NodeView::Refused(_) => echo = ProbeEcho::Failure,
+            _ => return ProbeEcho::Answer,
+        }
     }
+
+    echo
 }
 
-/// The combined outcome of the voters in one region.
-fn echo_of<'v>(views: impl Iterator<Item = &'v NodeView>) -> ProbeEcho {
-    views.fold(ProbeEcho::Silence, |echo, view| match view {
-        NodeView::Silent(_) | NodeView::Unmeasured(_) => echo,
-        NodeView::Refused(_) if echo != ProbeEcho::Answer => ProbeEcho::Failure,
-        _ => ProbeEcho::Answer,
-    })
-}
-
-/// Whether a canary passed, as the program that sent it reports.
-fn passed(view: &NodeView) -> bool {
-    matches!(view, NodeView::Answered(Facts::Canary(CanaryFacts::Passed)))
+/// The outcome of a program's reports on canaries. Only a canary that passed is an answer.
+fn echo_of_reports<'v>(mut views: impl Iterator<Item = &'v NodeView>) -> ProbeEcho {
+    if views.any(|view| matches!(view, NodeView::Answered(Facts::Canary(CanaryFacts::Passed)))) {
+        ProbeEcho::Answer
+    } else {
+        ProbeEcho::Silence
+    }
 }

@@ -6,16 +6,16 @@ use pointsman_base::{CheckId, GroupId, Mono, RegionId};
 
 use crate::probe_targets::Target;
 
-/// A target that was silent for this long while others of its failure domain answered is broken
-/// itself.
-const CHRONIC: Duration = Duration::from_secs(600);
+/// A target that was silent for longer than this while others of its failure domain answered is
+/// broken itself, so its silence says nothing about the domain.
+const BROKEN_AFTER: Duration = Duration::from_secs(600);
 
 /// A target, identified by what probes it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ProbeSource {
     /// A check.
     Check(CheckId),
-    /// The voters of a group that lie in a region.
+    /// The voters of a group that are in one region.
     Voters(GroupId, RegionId),
 }
 
@@ -30,15 +30,15 @@ pub enum ProbeEcho {
     Answer,
 }
 
-/// Failures in a row that were answered, and the silences between them.
+/// Consecutive answered failures of a target, including any silences between them.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Failing {
-    /// When the probe started that brought the first of them.
+pub(super) struct FailureRun {
+    /// When the first of the failed probes started.
     pub since: Mono,
     pub count: u32,
     /// A quorum of the anchors passed from before the first failure until after it, so the failures
     /// do not come from a middlebox.
-    pub own: bool,
+    pub is_confirmed: bool,
 }
 
 /// Voters that are silent round after round.
@@ -46,25 +46,25 @@ pub(super) struct Failing {
 pub(super) struct SilentVoters {
     /// When the first round started whose silence another failure domain can still confirm.
     pub since: Mono,
-    /// Another failure domain has confirmed the silence: our uplink works.
-    pub own: bool,
+    /// The silence has counted in an earlier round, so this site's uplink did not cause it.
+    pub is_confirmed: bool,
 }
 
 /// One target and its newest results.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TargetState {
     pub target: Target,
-    /// When its newest answer arrived.
-    pub answered: Option<Mono>,
-    /// When the probe started that brought its newest answer.
-    pub asked: Option<Mono>,
-    pub failing: Option<Failing>,
-    /// Since when every probe of it was answered.
-    pub streak: Option<Mono>,
-    /// Silences since its failure domain last answered.
+    /// When the newest answer arrived.
+    pub last_answer: Option<Mono>,
+    /// When the probe started that brought the newest answer.
+    pub last_answered_probe: Option<Mono>,
+    pub failure_run: Option<FailureRun>,
+    /// Since when the target has answered every probe; `None` if the newest probe was silent.
+    pub answering_since: Option<Mono>,
+    /// The number of silent probes since the target's failure domain last answered.
     pub silences: u32,
     /// When the first of these silent probes started.
-    pub since: Option<Mono>,
+    pub silent_since: Option<Mono>,
     /// Set only for voters.
     pub silent_voters: Option<SilentVoters>,
 }
@@ -73,34 +73,66 @@ impl TargetState {
     pub fn new(target: Target) -> Self {
         Self {
             target,
-            answered: None,
-            asked: None,
-            failing: None,
-            streak: None,
+            last_answer: None,
+            last_answered_probe: None,
+            failure_run: None,
+            answering_since: None,
             silences: 0,
-            since: None,
+            silent_since: None,
             silent_voters: None,
         }
     }
 
-    /// Since when this target alone shows its failure domain to be dark; `None` if it does not.
-    /// `heard`: when the domain last answered.
-    pub fn dark(&self, heard: Option<Mono>) -> Option<Mono> {
-        let is_credible = match (heard, self.answered) {
-            (None, _) => true,
-            (Some(heard), Some(answered)) => heard.since(answered) <= CHRONIC,
-            (Some(_), None) => false,
-        };
-        if is_credible && self.silences >= self.target.fall {
-            self.since
-        } else {
-            None
-        }
+    pub fn record_answer(&mut self, started: Mono, now: Mono) {
+        self.last_answer = Some(now);
+        self.last_answered_probe = Some(started);
+        self.answering_since.get_or_insert(now);
+        self.silent_voters = None;
+        self.clear_silences();
     }
 
-    /// Failures that are enough for a verdict, but may come from a middlebox.
-    pub fn disputed_failure(&self) -> Option<Failing> {
-        self.failing
-            .filter(|failing| failing.count >= self.target.fall && !failing.own)
+    pub fn count_silence(&mut self, started: Mono) {
+        self.silences = self.silences.saturating_add(1);
+        self.silent_since.get_or_insert(started);
+    }
+
+    pub fn clear_silences(&mut self) {
+        self.silences = 0;
+        self.silent_since = None;
+    }
+
+    /// Whether the target was silent `fall` times in a row.
+    pub fn has_failed_by_silence(&self) -> bool {
+        self.silences >= self.target.fall
+    }
+
+    /// Whether the target has answered every probe from `moment`, or earlier, until now.
+    pub fn has_answered_all_since(&self, moment: Mono) -> bool {
+        self.answering_since.is_some_and(|since| since <= moment)
+    }
+
+    /// Since when this target alone shows its failure domain to be dark; `None` if it does not.
+    pub fn shows_dark_since(&self, domain_last_answer: Option<Mono>) -> Option<Mono> {
+        if !self.has_failed_by_silence() {
+            return None;
+        }
+
+        // A target that has never answered, or not for a long time, while the rest of its domain
+        // did, is broken itself.
+        if let Some(domain_answer) = domain_last_answer
+            && self
+                .last_answer
+                .is_none_or(|answer| domain_answer.since(answer) > BROKEN_AFTER)
+        {
+            return None;
+        }
+
+        self.silent_since
+    }
+
+    /// The run of failures, if it is long enough for a verdict but may come from a middlebox.
+    pub fn disputed_failures(&self) -> Option<FailureRun> {
+        self.failure_run
+            .filter(|run| run.count >= self.target.fall && !run.is_confirmed)
     }
 }

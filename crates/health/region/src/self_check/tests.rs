@@ -100,7 +100,8 @@ fn indirect_reports_need_confirmation_and_confirm_only_where_nothing_else_is_pro
             reported_region,
         ]);
         assert!(
-            !self_check.is_alone(indirect) && !self_check.is_confirmed_silence(indirect, at(10))
+            !self_check.has_no_reference(indirect)
+                && !self_check.is_confirmed_silence(indirect, at(10))
         );
         self_check.record(asked, ProbeEcho::Answer, at(5), at(5));
         self_check.record(asked, ProbeEcho::Answer, at(25), at(25));
@@ -117,7 +118,7 @@ fn indirect_reports_need_confirmation_and_confirm_only_where_nothing_else_is_pro
         self_check.record(indirect, ProbeEcho::Answer, at(4), at(4));
         self_check.record(indirect, ProbeEcho::Answer, at(30), at(30));
         assert!(
-            !self_check.answers_since(asked, at(30))
+            !self_check.others_answered_since(asked, at(30))
                 && !self_check.is_confirmed_silence(asked, at(10))
         );
         assert!(self_check.is_confirmed_silence(other, at(10)));
@@ -126,12 +127,12 @@ fn indirect_reports_need_confirmation_and_confirm_only_where_nothing_else_is_pro
     // No other region is probed directly, so the program's report is all there is to compare with.
     let mut two = self_check(&[region("a", "192.0.2.1:80"), reported_region("b")]);
     let indirect = ProbeSource::Check(CheckId(1));
-    assert!(!two.is_alone(asked) && !two.is_confirmed_silence(asked, at(10)));
+    assert!(!two.has_no_reference(asked) && !two.is_confirmed_silence(asked, at(10)));
     two.record(indirect, ProbeEcho::Answer, at(5), at(5));
     two.record(indirect, ProbeEcho::Answer, at(25), at(25));
     assert!(two.is_confirmed_silence(asked, at(10)));
     assert!(
-        self_check(&[reported_region("a")]).is_alone(asked),
+        self_check(&[reported_region("a")]).has_no_reference(asked),
         "there is nobody to ask"
     );
 
@@ -140,13 +141,13 @@ fn indirect_reports_need_confirmation_and_confirm_only_where_nothing_else_is_pro
         "  a: {layers: {reach: [{tcp: {address: \"192.0.2.1:80\"}}], service: [{push: {name: b, \
          token: {env: T}, ttl: 9s}}]}}\n"
             .to_owned();
-    assert!(self_check(std::slice::from_ref(&own)).is_alone(indirect));
+    assert!(self_check(std::slice::from_ref(&own)).has_no_reference(indirect));
     let mut beside = self_check(&[own, region("c", "192.0.2.3:80")]);
     for second in [5, 25] {
         beside.record(asked, ProbeEcho::Answer, at(second), at(second));
     }
 
-    assert!(!beside.is_alone(indirect) && !beside.is_confirmed_silence(indirect, at(10)));
+    assert!(!beside.has_no_reference(indirect) && !beside.is_confirmed_silence(indirect, at(10)));
 }
 
 #[test]
@@ -324,25 +325,30 @@ fn incremental_dark_state_matches_a_rebuild() {
                 state
                     .domains
                     .iter()
-                    .map(|domain| (domain.dark, domain.passed))
+                    .map(|domain| (domain.dark_since, domain.last_passed_probe))
                     .collect()
             };
 
             assert_eq!(known(&self_check), known(&rebuilt));
-            assert!(self_check.clear.keys().eq(rebuilt.clear.keys()));
+            assert!(
+                self_check
+                    .answering_domains
+                    .keys()
+                    .eq(rebuilt.answering_domains.keys())
+            );
             let is_earlier = |(old, new): (&Mono, &Mono)| old > new;
             assert!(
                 !self_check
-                    .clear
+                    .answering_domains
                     .values()
-                    .zip(rebuilt.clear.values())
+                    .zip(rebuilt.answering_domains.values())
                     .any(is_earlier),
                 "it claims no more"
             );
             dark += self_check
                 .domains
                 .iter()
-                .filter(|domain| domain.dark.is_some())
+                .filter(|domain| domain.dark_since.is_some())
                 .count();
         }
     }
@@ -395,7 +401,7 @@ fn a_domain_that_was_silent_too_confirms_nothing() {
         !self_check.is_confirmed_silence(source, at(101)),
         "the way out is open again, and was not then"
     );
-    assert!(self_check.answers_since(source, at(102)));
+    assert!(self_check.others_answered_since(source, at(102)));
     let (self_check, _) = run(&["aa", "s."]);
     assert!(
         !self_check.is_confirmed_silence(source, at(101)),
@@ -489,10 +495,10 @@ fn what_is_left_of_anchors_that_are_long_gone_has_no_veto() {
     let (self_check, targets) = without_anchors(&region("a", "192.0.2.1:80"), 1030, silent);
     assert_eq!(self_check.blind(), None);
     assert!(
-        !self_check.counts(targets[0], at(1000), at(1002), at(1005)),
+        !self_check.silence_counts(targets[0], at(1000), at(1002), at(1005)),
         "it may be ours yet"
     );
-    assert!(self_check.counts(targets[0], at(1000), at(1002), at(1030)));
+    assert!(self_check.silence_counts(targets[0], at(1000), at(1002), at(1030)));
 }
 
 /// Voters are asked more often than the anchors, all of which must pass: some anchors have answered
@@ -534,7 +540,7 @@ fn silent_voters_count_even_with_slow_anchors() {
         self_check.record(voters, echo, at(second + 1), at(second + 3));
         if second > 60 {
             counts.push(
-                if self_check.counts_round(voters, at(second + 1), at(second + 3)) {
+                if self_check.decide_silent_round(voters, at(second + 1), at(second + 3)) {
                     '!'
                 } else {
                     '.'
@@ -646,7 +652,7 @@ fn a_site_that_is_cut_off_waits_for_the_reports_of_others() {
         );
         match second {
             ..=62 if second % 10 == 0 => {
-                self_check.record(z, ProbeEcho::Answer, at(second), at(second))
+                self_check.record(z, ProbeEcho::Answer, at(second), at(second));
             }
             91.. => self_check.record(z, ProbeEcho::Silence, at(second) - ttl, at(second)),
             _ => {}
@@ -654,7 +660,7 @@ fn a_site_that_is_cut_off_waits_for_the_reports_of_others() {
 
         self_check.update_blindness(at(second + 2));
         assert!(
-            !is_cut_off || !self_check.counts(a, at(65), at(67), at(second + 2)),
+            !is_cut_off || !self_check.silence_counts(a, at(65), at(67), at(second + 2)),
             "at {second} s"
         );
     }

@@ -5,13 +5,13 @@
 //! two reveals such steps.
 //!
 //! ```text
-//!              wall and monotonic clock part by more than STEP
+//!              wall and monotonic clock differ by over STEP_MIN
 //!    ┌────────┐ ─────────────────────────────────────────────► ┌─────────┐
 //!    │ steady │                                                │ stepped │
 //!    └────────┘ ◄───────────────────────────────────────────── └─────────┘
-//!              stepped back, or no further step for STEADY
+//!              set right again, or no step for STEADY_AFTER
 //! ```
-//! While the clock counts as stepped, a failure that rests on a date is reported as not measured.
+//! While the clock counts as stepped, a failure that depends on a date is reported as not measured.
 //! Steps of a few minutes, as time servers make after a start, are ignored: they can only expire a
 //! certificate that was about to expire anyway.
 
@@ -19,66 +19,79 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Now, rounded_span, show_span};
 
-/// Smaller differences between the clocks are ignored.
-const STEP: Duration = Duration::from_secs(5 * 60);
+/// Differences between the clocks up to this size are ignored.
+const STEP_MIN: Duration = Duration::from_secs(5 * 60);
 /// After a step, the clock is trusted again once it has run this long without another one.
-const STEADY: Duration = Duration::from_secs(3600);
+const STEADY_AFTER: Duration = Duration::from_secs(3600);
 
-/// Compares the wall clock with the monotonic clock.
+/// Detects steps of the wall clock by comparing it with the monotonic clock.
 #[derive(Clone, Debug, Default)]
-pub struct Dates {
-    last: Option<Now>,
-    stepped: Option<ClockStep>,
+pub struct ClockMonitor {
+    last_reading: Option<Now>,
+    /// `None` while the wall clock is steady.
+    step: Option<ClockStep>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct ClockStep {
+    /// When the latest step was detected.
     at: Mono,
-    /// Sum of all steps since the clock was last steady, in milliseconds; negative if it was set
-    /// back.
-    by: i128,
+    /// The sum of all steps since the clock was last steady; negative if the clock was set back.
+    offset_millis: i128,
 }
 
-impl Dates {
+impl ClockMonitor {
     /// Records both clocks, and detects a step of the wall clock since the previous call.
     pub fn observe(&mut self, now: Now) {
-        let Some(last) = self.last.replace(now) else {
+        let Some(previous) = self.last_reading.replace(now) else {
             return;
         };
 
-        let wall = i128::from(now.wall.as_millisecond()) - i128::from(last.wall.as_millisecond());
-        let apart = wall - now.mono.since(last.mono).as_millis() as i128;
-        if is_step(apart) {
-            let by = self.stepped.map_or(0, |step| step.by) + apart;
-            self.stepped = is_step(by).then_some(ClockStep { at: now.mono, by });
-        } else if self
-            .stepped
-            .is_some_and(|step| now.mono.since(step.at) >= STEADY)
+        let wall_millis =
+            i128::from(now.wall.as_millisecond()) - i128::from(previous.wall.as_millisecond());
+        let mono_millis = now.mono.since(previous.mono).as_millis() as i128;
+        let jump_millis = wall_millis - mono_millis;
+
+        if is_step(jump_millis) {
+            // A step that cancels the earlier steps sets the clock right again.
+            let offset_millis = self.step.map_or(0, |step| step.offset_millis) + jump_millis;
+            self.step = is_step(offset_millis).then_some(ClockStep {
+                at: now.mono,
+                offset_millis,
+            });
+        } else if let Some(step) = self.step
+            && now.mono.since(step.at) >= STEADY_AFTER
         {
-            self.stepped = None;
+            self.step = None;
         }
     }
 
-    /// Explains why dates cannot be trusted at the moment; `None` if they can.
-    pub fn doubt(&self) -> Option<String> {
-        let step = self.stepped?;
-        let now = self.last?;
-        let by =
-            Duration::from_secs(u64::try_from(step.by.unsigned_abs() / 1000).unwrap_or(u64::MAX));
-        let way = if step.by > 0 { "ahead" } else { "back" };
+    /// Explains why the wall clock cannot be trusted at the moment; `None` if it can.
+    pub fn reason_to_distrust(&self) -> Option<String> {
+        let step = self.step?;
+        let now = self.last_reading?;
+
+        let direction = if step.offset_millis > 0 {
+            "ahead"
+        } else {
+            "back"
+        };
+        let offset_seconds = step.offset_millis.unsigned_abs() / 1000;
+        let offset = Duration::from_secs(u64::try_from(offset_seconds).unwrap_or(u64::MAX));
         let ago = Duration::from_secs(now.mono.since(step.at).as_secs());
+
         Some(format!(
-            "our own clock was set {way} by {} {} ago, and failures that depend on the date do not \
-             count until it has run steadily for {}",
-            rounded_span(by),
+            "our own clock was set {direction} by {} {} ago, and failures that depend on the date \
+             do not count until it has run steadily for {}",
+            rounded_span(offset),
             rounded_span(ago),
-            show_span(STEADY)
+            show_span(STEADY_AFTER)
         ))
     }
 }
 
 fn is_step(millis: i128) -> bool {
-    millis.unsigned_abs() > STEP.as_millis()
+    millis.unsigned_abs() > STEP_MIN.as_millis()
 }
 
 #[cfg(test)]
@@ -90,14 +103,14 @@ mod tests {
     /// Feeds readings of the monotonic and the wall clock, in minutes; returns after each whether
     /// dates are doubted.
     fn run(moments: &[(u64, i64)]) -> Vec<bool> {
-        let mut dates = Dates::default();
+        let mut clock = ClockMonitor::default();
         let doubts = moments.iter().map(|(mono, wall)| {
             let wall = Timestamp::from_second(1_700_000_000 + wall * 60).expect("a date");
-            dates.observe(Now {
+            clock.observe(Now {
                 mono: Mono(Duration::from_secs(mono * 60)),
                 wall,
             });
-            dates.doubt().is_some()
+            clock.reason_to_distrust().is_some()
         });
         doubts.collect()
     }
