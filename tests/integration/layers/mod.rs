@@ -293,17 +293,28 @@ fn product_code(name: &str) -> Vec<(PathBuf, Vec<String>)> {
 
 #[test]
 fn the_daemon_only_sequences_its_parts() {
-    let has = |line: &str, name| {
+    let names_daemon = |line: &String| {
         line.split(|c: char| !c.is_alphanumeric())
-            .any(|token| token == name)
+            .any(|token| token == "Daemon")
     };
-    let mut files = product_code("decide");
-    files.retain(|(path, lines)| {
-        !path.ends_with("lib.rs") && lines.iter().any(|line| has(line, "Daemon"))
+    let mut paths = Vec::new();
+    for (path, lines) in product_code("decide") {
+        if lines.iter().any(names_daemon) {
+            paths.push(path);
+        }
+    }
+
+    let source = crates()["decide"].join("src");
+    assert!(paths.contains(&source.join("daemon.rs")), "{paths:#?}");
+
+    // lib.rs only exports the type.
+    paths.retain(|path| {
+        *path != source.join("lib.rs")
+            && *path != source.join("daemon.rs")
+            && !path.starts_with(source.join("daemon"))
     });
-    let paths: Vec<_> = files.iter().map(|(path, _)| path).collect();
     assert!(
-        paths.len() <= 4,
+        paths.is_empty(),
         "a part takes what it reads as arguments, never the daemon: {paths:#?}"
     );
 }
