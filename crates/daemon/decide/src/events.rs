@@ -7,20 +7,20 @@ pub(crate) mod notice;
 pub(crate) mod remark;
 pub(crate) mod text;
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use pointsman_base::{Generation, Health, Timestamp};
 use pointsman_check::Verdict;
 use pointsman_cluster::{Evidence, Standing};
-use pointsman_policy::DrainTarget;
-use pointsman_policy::{Duty, Portion};
+use pointsman_policy::{DrainTarget, Duty, Portion};
 use pointsman_region::Why;
 use serde::{Deserialize, Serialize};
 
+use self::alias_state::AliasState;
 use self::database::DatabaseEvent;
-use super::AliasState;
 
-/// Something that happened.
+/// Something that happened in the daemon.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum Event {
@@ -48,7 +48,7 @@ pub enum Event {
     },
     /// New geolocation data was loaded, without a configuration change.
     Relocated {
-        /// The databases, as text.
+        /// A description of the geolocation databases.
         #[serde(rename = "words")]
         description: String,
     },
@@ -111,21 +111,21 @@ pub enum Event {
         /// Duty now.
         to: Duty,
     },
-    /// The answers of services changed, even if only in their TTL or in the rule behind them.
+    /// The answers of services changed, even if only in their TTL or in the rule that chose them.
     Answers {
         /// The first table with these answers.
         table: Generation,
         /// The services and their current answers.
         services: Vec<ServiceAnswer>,
     },
-    /// The portion of its clients that a region keeps in services that spill has changed. This is
+    /// In services that spill, a region keeps another portion of its clients than before. This is
     /// not journaled.
     Spill {
         /// Name of the region.
         region: String,
         /// The new portion.
         keep: Portion,
-        /// The load behind it.
+        /// The load that has caused the change.
         why: String,
     },
     /// The state or the addresses of an alias target changed.
@@ -155,14 +155,15 @@ pub enum Event {
         records: Option<(usize, usize)>,
         /// What is wrong with the new version; `None` if nothing is.
         problem: Option<String>,
-        /// Only dynamic updates have made the version. The journal has those already.
+        /// The version differs only by dynamic updates. This is not journaled, because the journal
+        /// has the updates already.
         #[serde(skip)]
         by_update: bool,
     },
     /// Updated record sets conflict with a zone's file or with the configuration. This is not
     /// journaled.
     UpdateConflicts {
-        /// A line for each of the first sets.
+        /// One line for each record set, up to a limit.
         conflicts: Vec<String>,
     },
     /// An update has added a name below one that a wildcard service answered for. This is not
@@ -192,7 +193,7 @@ pub enum Event {
         /// Name of the service.
         service: String,
         /// Regions and their shares.
-        shares: std::collections::BTreeMap<String, u32>,
+        shares: BTreeMap<String, u32>,
         /// An execution and its stage, or an operator.
         by: String,
         /// Reason for the dial.
@@ -237,20 +238,20 @@ pub enum Event {
     PartDrained {
         /// What is drained.
         target: DrainTarget,
-        /// Who gave the order.
+        /// Operator who gave the order.
         owner: String,
-        /// Why.
+        /// Reason that the operator gave.
         reason: String,
         /// When the drain ends.
         expires: Timestamp,
     },
-    /// Such a drain has ended.
+    /// The drain of an address, or of a region for one service, has ended.
     PartReleased {
         /// What was drained.
         target: DrainTarget,
-        /// `None` if the drain has expired.
+        /// Operator who released it; `None` if it expired.
         owner: Option<String>,
-        /// Why.
+        /// Reason that the operator gave, or that the drain expired.
         reason: String,
     },
     /// Addresses of a pool have failed or recovered.
@@ -322,8 +323,8 @@ pub enum Event {
         /// Why it lost leadership; empty if it is the leader.
         reason: String,
     },
-    /// An order is no longer in force, because one that was given at an isolated site was admitted
-    /// again.
+    /// An order is no longer in force. The leader has received an order that an isolated site had
+    /// applied alone, and has dropped either that order or one that conflicts with it.
     OrderDropped {
         /// Which order has lost, and why.
         reason: String,
@@ -362,7 +363,7 @@ pub enum SitesEvent {
     Stalled,
     /// A credential or a person was revoked.
     Revoked,
-    /// Such a revocation was lifted.
+    /// The revocation of a credential or a person was lifted.
     Reinstated,
     /// An evacuation was ordered or steered, or has ended.
     Evacuation,
@@ -377,8 +378,8 @@ pub enum SitesEvent {
 pub struct ServiceAnswer {
     /// Name of the service.
     pub service: String,
-    /// The regions for clients about whom nothing is known, with their shares; without shares, all
-    /// are answered together.
+    /// The regions for clients in no particular class, with their shares. Regions without shares
+    /// are all in the same answer.
     pub regions: Vec<(String, Option<u32>)>,
     /// The different answers for other classes of clients.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -396,8 +397,8 @@ impl ServiceAnswer {
     /// Its approximate size in the journal, in octets.
     fn octets(&self) -> usize {
         let regions = self.regions.iter().chain(self.elsewhere.iter().flatten());
-        let regions: usize = regions.map(|(region, _)| region.len() + 16).sum();
-        regions + self.service.len() + self.rule.len() + 64
+        let region_octets: usize = regions.map(|(region, _)| region.len() + 16).sum();
+        region_octets + self.service.len() + self.rule.len() + 64
     }
 }
 
@@ -405,52 +406,59 @@ impl ServiceAnswer {
 /// takes at a time.
 const ANSWERS_OCTETS_MAX: usize = 400_000;
 
+/// Splits the answers that belong in the journal into lists that each fit into one record.
+fn split_answers(answers: &[ServiceAnswer]) -> Vec<Vec<ServiceAnswer>> {
+    let mut lists: Vec<Vec<ServiceAnswer>> = Vec::new();
+    let mut last_list_octets = 0;
+    for answer in answers.iter().filter(|answer| !answer.only_ttl) {
+        let octets = answer.octets();
+        if let Some(list) = lists.last_mut()
+            && last_list_octets + octets <= ANSWERS_OCTETS_MAX
+        {
+            list.push(answer.clone());
+            last_list_octets += octets;
+        } else {
+            lists.push(vec![answer.clone()]);
+            last_list_octets = octets;
+        }
+    }
+    lists
+}
+
 impl Event {
+    /// An event that says why the store cannot be used.
+    pub(crate) fn store_failure(reason: String) -> Self {
+        Self::Store {
+            healthy: false,
+            reason,
+        }
+    }
+
     /// The journal records of this event. Long lists of answers are split. Answers with only a new
     /// TTL are left out, and so are alias targets with only new addresses.
     pub fn records(&self) -> Vec<Self> {
-        if matches!(
-            self,
+        match self {
+            Self::Answers { table, services } => split_answers(services)
+                .into_iter()
+                .map(|services| Self::Answers {
+                    table: *table,
+                    services,
+                })
+                .collect(),
             Self::Alias {
                 only_addresses: true,
                 ..
-            } | Self::Spill { .. }
-                | Self::Database { .. }
-                | Self::Sites { .. }
-                | Self::Zone {
-                    by_update: true,
-                    ..
-                }
-                | Self::UpdateConflicts { .. }
-                | Self::WildcardHidden { .. }
-        ) {
-            return Vec::new();
-        }
-
-        let Self::Answers { table, services } = self else {
-            return vec![self.clone()];
-        };
-
-        let mut records: Vec<Vec<ServiceAnswer>> = Vec::new();
-        let mut octets = ANSWERS_OCTETS_MAX;
-        for answer in services.iter().filter(|answer| !answer.only_ttl) {
-            octets += answer.octets();
-            match records.last_mut() {
-                Some(record) if octets <= ANSWERS_OCTETS_MAX => record.push(answer.clone()),
-                _ => {
-                    records.push(vec![answer.clone()]);
-                    octets = answer.octets();
-                }
             }
+            | Self::Zone {
+                by_update: true, ..
+            }
+            | Self::Spill { .. }
+            | Self::Database { .. }
+            | Self::Sites { .. }
+            | Self::UpdateConflicts { .. }
+            | Self::WildcardHidden { .. } => Vec::new(),
+            _ => vec![self.clone()],
         }
-
-        records
-            .into_iter()
-            .map(|services| Self::Answers {
-                table: *table,
-                services,
-            })
-            .collect()
     }
 
     /// Name of the event in the journal and in logs.
@@ -485,46 +493,18 @@ impl Event {
             Self::Blind { .. } => "site.blind",
             Self::Leader { .. } => "site.leader",
             Self::OrderDropped { .. } => "site.order_dropped",
-            Self::Sites {
-                what: SitesEvent::Restored,
-                ..
-            } => "store.restored",
-            Self::Sites {
-                what: SitesEvent::CopyDiscarded,
-                ..
-            } => "store.copy_discarded",
-            Self::Sites {
-                what: SitesEvent::ClockSkew,
-                ..
-            } => "site.clock_skew",
-            Self::Sites {
-                what: SitesEvent::Stalled,
-                ..
-            } => "workflow.stalled",
-            Self::Sites {
-                what: SitesEvent::Waived,
-                ..
-            } => "site.waived",
-            Self::Sites {
-                what: SitesEvent::Evacuation,
-                ..
-            } => "region.evacuation",
-            Self::Sites {
-                what: SitesEvent::Drained,
-                ..
-            } => "site.drained",
-            Self::Sites {
-                what: SitesEvent::Released,
-                ..
-            } => "site.released",
-            Self::Sites {
-                what: SitesEvent::Revoked,
-                ..
-            } => "api.revoked",
-            Self::Sites {
-                what: SitesEvent::Reinstated,
-                ..
-            } => "api.reinstated",
+            Self::Sites { what, .. } => match what {
+                SitesEvent::Restored => "store.restored",
+                SitesEvent::CopyDiscarded => "store.copy_discarded",
+                SitesEvent::ClockSkew => "site.clock_skew",
+                SitesEvent::Stalled => "workflow.stalled",
+                SitesEvent::Waived => "site.waived",
+                SitesEvent::Evacuation => "region.evacuation",
+                SitesEvent::Drained => "site.drained",
+                SitesEvent::Released => "site.released",
+                SitesEvent::Revoked => "api.revoked",
+                SitesEvent::Reinstated => "api.reinstated",
+            },
             Self::Store { .. } => "store",
         }
     }

@@ -5,15 +5,15 @@
 //! - The crate performs no I/O, never waits and reads no clock, so the simulators run the same code
 //!   as the daemon.
 //! - DNS answers follow health even while the store fails. Workflows act only on what is stored.
-//! - Every start of a workflow that can move something, automatic or manual, passes the same guards
-//!   (`against_start`). A workflow that a return starts (`triggers::returned_writer`) moves
-//!   nothing.
+//! - Every start of a workflow that can move something, automatic or manual, passes the same safety
+//!   checks (`against_start`). The exception is a workflow that starts when a former writer returns
+//!   (`triggers::returned_writer`), because it moves nothing.
 //! - Among sites that share a store, only the leader runs workflows and writes shared state.
 //!
 //! [`Daemon`] owns the parts and sequences them; the module documentation of `daemon` gives the
 //! order of its calls. Every other module is a part, and never sees the daemon. Its methods take
 //! what they read and change as arguments. [`Situation`] and [`Planner`] bundle the arguments that
-//! guards and plans read. [`view`] has the types that the API serves.
+//! safety checks and plans read. [`view`] has the types that the API serves.
 
 mod daemon;
 pub mod databases;

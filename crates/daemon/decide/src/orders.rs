@@ -1,4 +1,4 @@
-//! An operator's order: permission, validation, preview, repetition and reply.
+//! An operator's order: permission, preview, repetition and reply.
 
 pub(crate) mod idempotency;
 pub(crate) mod permissions;

@@ -25,6 +25,8 @@ use pointsman_workflow::{Engine, Entry, Mark};
 use serde::Serialize;
 use serde_json::Value;
 
+pub(crate) use self::knowledge::Waiver;
+pub(crate) use self::lead::EngineWrite;
 pub(crate) use self::orders::Pending;
 use self::update_log::UpdateLog;
 use crate::{Event, Remark};
@@ -34,7 +36,7 @@ use crate::{Event, Remark};
 pub struct Storage {
     /// What this site writes to its own store.
     outbox: Outbox,
-    /// The other sites; `None` if this one decides alone.
+    /// The other sites; `None` if the sites share no store.
     sites: Option<Sites>,
     /// Why there is no store to write to; `None` if there is one.
     storeless: Option<String>,
@@ -47,7 +49,8 @@ pub struct Storage {
 }
 
 impl Storage {
-    /// `epoch`, `head`: those of the embedded store.
+    /// `epoch` and `head` are those of this site's own store. The copy of the shared state
+    /// overrides them, if there is one.
     pub(crate) fn new(
         sites: Option<Sites>,
         storeless: Option<String>,
@@ -84,6 +87,12 @@ impl Storage {
         self.sites_mut().filter(|sites| sites.leads())
     }
 
+    /// Whether the sites share a store, and this site leads them.
+    pub(crate) fn is_leader(&self) -> bool {
+        self.sites().is_some_and(Sites::leads)
+    }
+
+    /// Why there is no store to write to; `None` if there is one.
     pub(crate) fn storeless(&self) -> Option<&str> {
         self.storeless.as_deref()
     }
@@ -101,7 +110,7 @@ impl Storage {
         self.epoch = self.epoch.max(highest + 1);
     }
 
-    /// Continues the tokens from the newest write in this site's copy.
+    /// Continues the fencing tokens from the newest write in this site's copy of the shared state.
     pub(crate) fn follow_head(&mut self) {
         if let Some(head) = self.shared_head() {
             self.epoch = head.epoch;
@@ -109,13 +118,15 @@ impl Storage {
         }
     }
 
-    /// Shows the executions that another site runs.
+    /// Replaces the engine by one that shows the executions of the leader site. Returns an event if
+    /// the shared journal cannot be replayed.
     #[must_use]
     pub(crate) fn follow_engine(&self, engine: &mut Engine, now: Now) -> Option<Event> {
         replace_engine(engine, self.sites()?.followed_engine(now))
     }
 
-    /// The owner and the reason of an order's end that this site knows only from the shared store.
+    /// Who ended an order, and why, for an end that this site knows only from the shared store.
+    /// `token` is that of the ended dial.
     pub(crate) fn ended_by(
         &self,
         subject: StateKey<'_>,
@@ -126,20 +137,22 @@ impl Storage {
             .unwrap_or_default()
     }
 
+    /// Notices a step of this site's clock, and stores new measurements of the other sites' clocks.
     pub(crate) fn watch_clock(&mut self, now: Now) {
-        self.outbox.extend(
-            self.sites
-                .iter_mut()
-                .flat_map(|sites| sites.watch_clock(now)),
-        );
+        if let Some(sites) = &mut self.sites {
+            self.outbox.extend(sites.watch_clock(now));
+        }
     }
 
     /// Takes the write to this site's own store that has become durable. Its first record has the
-    /// index `first`.
-    pub(crate) fn stored(&mut self, first: u64) -> Option<Written> {
+    /// index `first_index`.
+    pub(crate) fn stored(&mut self, first_index: u64) -> Option<Written> {
         let written = self.outbox.stored()?;
+
+        // With a shared store, the fencing tokens count the records of the shared journal instead.
         if !self.is_shared() {
-            self.head = self.head.max((first + written.entries).saturating_sub(1));
+            let last_index = (first_index + written.entries).saturating_sub(1);
+            self.head = self.head.max(last_index);
         }
         Some(written)
     }
@@ -160,29 +173,27 @@ impl Storage {
 
     /// Queues an event for this site's journal.
     pub(crate) fn fact(&mut self, at: Timestamp, event: Event) {
-        self.outbox.fact(entry(at, event.kind(), &event));
+        self.outbox.fact(journal_entry(at, event.kind(), &event));
     }
 
     /// Queues a record that only the history reads.
     pub(crate) fn remark(&mut self, at: Timestamp, remark: Remark) {
-        self.outbox.fact(entry(at, remark.kind(), &remark));
+        self.outbox.fact(journal_entry(at, remark.kind(), &remark));
     }
 
-    /// Stores the verdicts on a pool's addresses, for the next start.
-    pub(crate) fn keep_pool(
+    /// Stores the verdicts on a pool's addresses for the next start, or removes them if the
+    /// configuration does not have the pool.
+    pub(crate) fn store_pool_verdicts(
         &mut self,
         config: &Config,
         health_tracker: &HealthTracker,
-        pool: &str,
+        name: &str,
     ) {
-        self.outbox.set(
-            StateKey::Pool(pool),
-            config
-                .pools
-                .get(pool)
-                .map(|it| health_tracker.pool_verdicts(it))
-                .as_ref(),
-        );
+        let verdicts = config
+            .pools
+            .get(name)
+            .map(|pool| health_tracker.pool_verdicts(pool));
+        self.outbox.set(StateKey::Pool(name), verdicts.as_ref());
     }
 
     /// Whether the sites share a store.
@@ -242,12 +253,12 @@ impl Storage {
         self.outbox.state()
     }
 
-    /// How many facts never reached the journal because the store failed for too long.
+    /// How many events never reached the journal, because the store failed for too long.
     pub fn facts_given_up(&self) -> u64 {
         self.outbox.given_up()
     }
 
-    /// Stands for everything that has happened so far; see [`Self::has_journaled`].
+    /// A ticket for everything that has been queued so far; see [`Self::has_journaled`].
     pub fn journal_ticket(&self) -> u64 {
         self.outbox.ticket()
     }
@@ -259,18 +270,17 @@ impl Storage {
             || self.outbox.has_written(ticket)
     }
 
+    /// Whether everything that can be written is written, and all accepted updates are served.
     pub(crate) fn is_settled(&self, updates: &UpdateLog) -> bool {
-        let shared = self
-            .sites
-            .as_ref()
+        let is_shared_settled = self
+            .sites()
             .is_none_or(|sites| !sites.leads() || sites.outbox().is_settled());
-        shared && self.is_settled_here() && updates.served.commits == updates.accepted()
+        let is_local_settled = self.storeless.is_some() || self.outbox.is_settled();
+        is_shared_settled && is_local_settled && updates.served.commits == updates.accepted()
     }
 
-    fn is_settled_here(&self) -> bool {
-        self.storeless.is_some() || self.outbox.is_settled()
-    }
-
+    /// Whether this site runs workflows and carries out orders: it is the leader, or it shares no
+    /// store.
     pub(crate) fn decides(&self) -> bool {
         self.sites.as_ref().is_none_or(Sites::leads)
     }
@@ -281,7 +291,8 @@ impl Storage {
         engine.has_run(mark);
     }
 
-    /// Stores a value where the next process that runs workflows finds it.
+    /// Stores or removes a value for the next process that runs workflows. The leader writes it to
+    /// the shared store, and any other site to its own.
     pub(crate) fn remember(&mut self, key: impl ToString, value: Option<&impl Serialize>) {
         match &mut self.sites {
             Some(sites) if sites.leads() => sites.remember(&key.to_string(), value),
@@ -290,7 +301,7 @@ impl Storage {
     }
 }
 
-fn entry(at: Timestamp, kind: &'static str, body: &impl Serialize) -> Entry {
+fn journal_entry(at: Timestamp, kind: &'static str, body: &impl Serialize) -> Entry {
     let body = serde_json::to_string(body).expect("keys are strings and numbers are finite");
     Entry {
         at,
@@ -301,13 +312,13 @@ fn entry(at: Timestamp, kind: &'static str, body: &impl Serialize) -> Entry {
     }
 }
 
-/// Returns an event if the journal could not be replayed.
+/// Returns an event, and leaves the engine as it is, if the journal could not be replayed.
 fn replace_engine(engine: &mut Engine, replayed: Result<Engine, String>) -> Option<Event> {
-    replayed
-        .map(|replayed| *engine = replayed)
-        .err()
-        .map(|reason| Event::Store {
-            healthy: false,
-            reason,
-        })
+    match replayed {
+        Ok(replayed) => {
+            *engine = replayed;
+            None
+        }
+        Err(reason) => Some(Event::store_failure(reason)),
+    }
 }

@@ -1,5 +1,11 @@
-//! Lends groups of the daemon's fields to its parts. A method would borrow the whole daemon, so
-//! that no part could change its own state meanwhile.
+//! Lends groups of the daemon's fields to its parts.
+//!
+//! Some of these are macros, because a method borrows the whole daemon. A part could then not
+//! change its own state while it reads the other fields.
+
+use crate::daemon::Daemon;
+use crate::status::site_reporter::SiteReporter;
+use crate::zones::updates::Updater;
 
 macro_rules! situation {
     ($daemon:ident) => {
@@ -16,7 +22,7 @@ macro_rules! situation {
             outside: &$daemon.outside,
             storage: &$daemon.storage,
             sites: $daemon.storage.sites(),
-            off: $daemon.off.as_ref(),
+            off: $daemon.automation_off.as_ref(),
             stopping: $daemon.stopping,
             scope: None,
         }
@@ -42,7 +48,7 @@ macro_rules! edit_traffic {
             health_tracker: &$daemon.health_tracker,
             traffic: &mut $daemon.traffic,
             writers: &mut $daemon.writers,
-            off: &mut $daemon.off,
+            off: &mut $daemon.automation_off,
             storage: &mut $daemon.storage,
             events: Vec::new(),
         };
@@ -50,4 +56,28 @@ macro_rules! edit_traffic {
         $daemon.events.extend(editor.events);
         result
     }};
+}
+
+impl Daemon {
+    pub(super) fn updater(&mut self) -> Updater<'_> {
+        Updater {
+            setup: &self.setup,
+            storage: &self.storage,
+            publisher: &self.publisher,
+            aliases: &self.aliases,
+            traffic: &self.traffic,
+            updates: &mut self.updates,
+        }
+    }
+
+    pub(super) fn site_reporter(&self) -> SiteReporter<'_> {
+        SiteReporter {
+            situation: self.situation(),
+            anycast: &self.anycast,
+            balancer: &self.balancer,
+            oversight: &self.oversight,
+            publisher: &self.publisher,
+            triggers: &self.triggers,
+        }
+    }
 }

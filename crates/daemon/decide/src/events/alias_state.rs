@@ -9,7 +9,7 @@ pub enum AliasState {
     /// No address was found yet.
     #[default]
     Unresolved,
-    /// Its addresses are answered.
+    /// Its addresses are up to date, and are served.
     Current,
     /// Lookups fail, and the TTL of the last known addresses has expired. These addresses are still
     /// served.

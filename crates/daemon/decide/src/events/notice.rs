@@ -1,4 +1,4 @@
-//! What a part returns when operators should hear of something. The daemon logs and delivers it.
+//! The events and notifications that parts return, for the daemon to log and deliver.
 
 use crate::events::Event;
 
@@ -14,19 +14,22 @@ pub(crate) enum Output {
 #[derive(Debug)]
 #[must_use]
 pub(crate) struct Notice {
+    /// Identifies the incident, so that a channel can match its end with its beginning.
     pub incident: String,
+    /// The state of the incident, in one word.
     pub state: String,
     pub message: String,
     /// The incident is resolved.
     pub is_settled: bool,
     pub recipients: Recipients,
-    /// A restart or a change of leader does not lose it.
+    /// The notice is stored, so that it survives a restart or a change of leader.
     pub is_stored: bool,
 }
 
 /// The channels that get a [`Notice`].
 #[derive(Debug)]
 pub(crate) enum Recipients {
+    /// The channels for messages that concern no particular workflow.
     General,
     /// The general channels without this one.
     Except(String),
@@ -37,12 +40,12 @@ pub(crate) enum Recipients {
 }
 
 impl Notice {
+    /// A notice for the general channels, which is not stored.
     pub fn new(incident: &str, state: &str, message: &str, is_settled: bool) -> Self {
-        let [incident, state, message] = [incident, state, message].map(str::to_owned);
         Self {
-            incident,
-            state,
-            message,
+            incident: incident.to_owned(),
+            state: state.to_owned(),
+            message: message.to_owned(),
             is_settled,
             recipients: Recipients::General,
             is_stored: false,

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum Remark {
-    /// A reload was refused: of one zone, or of everything.
+    /// A reload of one zone, or of the whole configuration, was refused.
     ReloadRefused {
         zone: Option<String>,
         why: String,

@@ -1,6 +1,6 @@
 //! Decides whether roles allow an order.
 //!
-//! An order needs some [actions](Action), and has a [`RequestReach`]. For each action, one single
+//! An order needs some [actions](Action), and has a [`RequestReach`]. For each action, a single
 //! role must allow it and cover the whole reach: limits of different roles are never combined.
 //! Everything else is denied.
 
@@ -10,11 +10,11 @@ use std::fmt;
 use pointsman_base::{ClusterId, Now, listed};
 use pointsman_config::{Action, ApiRole, Scope};
 use pointsman_order::{OrderKind, OrderRequest};
-use pointsman_policy::Override;
-use pointsman_routing::DatabaseServices;
-use pointsman_workflow::{ExecutionId, ExecutionView, Moved, Op, Subject};
+use pointsman_policy::{DrainTarget, Override};
+use pointsman_routing::{DatabaseServices, places_of};
+use pointsman_workflow::{ExecutionId, ExecutionView, Moved, ObligationId, Op, Subject};
 
-use crate::orders::idempotency::Answers;
+use crate::orders::idempotency::ReplyCache;
 use crate::situation::Situation;
 use crate::workflows::planner::Planner;
 
@@ -69,24 +69,32 @@ impl RequestReach {
         action: Action,
         mut roles: impl Iterator<Item = &'a ApiRole>,
     ) -> bool {
-        // `override_guards` goes with any order, so the limits of its role must fit the kind of
-        // order too.
+        roles.any(|role| role.has(action) && self.is_within_limits_of(role))
+    }
+
+    fn is_within_limits_of(&self, role: &ApiRole) -> bool {
+        // The action `override_guards` can accompany any order, so the limits of its role must suit
+        // the kind of order too.
         let kind = if self.workflows == Scope::NONE {
             Action::Dial
         } else {
             Action::Run
         };
-        roles.any(|role| {
-            // Such a role says nothing about services, so only the entry's parameters keep it from
-            // those of other teams.
-            let is_limited_by_entry = role.workflows != Scope::All && role.services == Scope::All;
-            role.has(action)
-                && (self.replaced.is_empty() || !is_limited_by_entry)
-                && role.conflict(kind).is_none()
-                && role.services.covers(&self.services)
-                && role.regions.covers(&self.regions)
-                && role.workflows.covers(&self.workflows)
-        })
+        if role.conflict(kind).is_some() {
+            return false;
+        }
+
+        // A role that lists workflows but no services is confined only by the parameters in the
+        // workflow's entry. If its holder could replace them, one team could promote the database
+        // of another team.
+        let is_limited_by_entry = role.workflows != Scope::All && role.services == Scope::All;
+        if is_limited_by_entry && !self.replaced.is_empty() {
+            return false;
+        }
+
+        role.services.covers(&self.services)
+            && role.regions.covers(&self.regions)
+            && role.workflows.covers(&self.workflows)
     }
 }
 
@@ -97,15 +105,18 @@ impl fmt::Display for RequestReach {
             ("service", &self.services),
             ("region", &self.regions),
         ];
-        let parts = kinds.into_iter().filter_map(|(kind, scope)| match scope {
-            Scope::All => Some(format!("all {kind}s")),
-            Scope::Only(names) if names.is_empty() => None,
-            Scope::Only(names) => {
-                let plural = if names.len() == 1 { "" } else { "s" };
-                Some(format!("{kind}{plural} {}", listed(&Vec::from_iter(names))))
+        let mut parts = Vec::new();
+        for (kind, scope) in kinds {
+            match scope {
+                Scope::All => parts.push(format!("all {kind}s")),
+                Scope::Only(names) if names.is_empty() => {}
+                Scope::Only(names) => {
+                    let plural = if names.len() == 1 { "" } else { "s" };
+                    parts.push(format!("{kind}{plural} {}", listed(&Vec::from_iter(names))));
+                }
             }
-        });
-        f.write_str(&parts.collect::<Vec<_>>().join("; "))?;
+        }
+        f.write_str(&parts.join("; "))?;
 
         if let Some(database) = &self.unowned_database {
             write!(
@@ -131,25 +142,13 @@ impl Planner<'_> {
     ///
     /// # Errors
     /// The order names something that does not exist, or its workflow cannot be planned.
-    pub fn reach_of(&self, what: &OrderKind, now: Now) -> Result<RequestReach, String> {
-        match what {
+    pub fn reach_of(&self, order: &OrderKind, now: Now) -> Result<RequestReach, String> {
+        match order {
             OrderKind::Override { region, .. } | OrderKind::Release { region } => {
                 Ok(RequestReach::of_region(region))
             }
             OrderKind::DrainPart { target, .. } | OrderKind::ReleasePart { target } => {
-                let config = &self.situation.setup.config;
-                let mut reach = RequestReach::NOTHING;
-                for (service, region) in pointsman_routing::places_of(config, target) {
-                    reach.services.add(config.services.name(service));
-                    reach.regions.add(config.regions.name(region));
-                }
-
-                // The leader's configuration may have a target that this site lacks.
-                Ok(if reach == RequestReach::NOTHING {
-                    RequestReach::EVERYTHING
-                } else {
-                    reach
-                })
+                Ok(self.situation.reach_of_drain(target))
             }
             OrderKind::Dial { service, .. } | OrderKind::ReleaseDial { service } => {
                 let mut reach = RequestReach::NOTHING;
@@ -176,22 +175,7 @@ impl Planner<'_> {
             OrderKind::Steer {
                 of: Subject::Obligation(id),
                 ..
-            } => {
-                let obligation = self
-                    .situation
-                    .obligations(now)
-                    .into_iter()
-                    .find(|obligation| obligation.id == *id);
-                let obligation =
-                    obligation.ok_or_else(|| format!("there is no open obligation {id}"))?;
-                let mut reach = self
-                    .situation
-                    .reach_of_execution(&obligation.execution, now)?;
-                reach
-                    .regions
-                    .add(obligation.within.as_ref().unwrap_or(&obligation.region));
-                Ok(reach)
-            }
+            } => self.situation.reach_of_obligation(id, now),
             OrderKind::AutomationOff { .. }
             | OrderKind::AutomationOn
             | OrderKind::DrainSite { .. }
@@ -222,23 +206,23 @@ impl Planner<'_> {
         let plan = self.plan(workflow, activate, deactivate, parameters)?;
         let mut reach = RequestReach::of_workflow(&plan.workflow);
 
-        // The choice of the target depends on health, which may change before the order is carried
-        // out.
+        // Without `activate`, the target is chosen by health, which may change before the order is
+        // carried out. Any region may therefore become the target.
         if activate.is_none() {
             reach.regions = Scope::All;
         }
 
-        for region in plan
-            .uses()
-            .chain([plan.activate.as_str(), plan.deactivate.as_str()])
-        {
+        for region in plan.uses() {
             reach.regions.add(region);
         }
+        reach.regions.add(&plan.activate);
+        reach.regions.add(&plan.deactivate);
 
         for stage in plan.all_stages() {
             if let Op::Dial(dial) = stage.op.inner() {
-                dial.services()
-                    .for_each(|service| self.situation.add_service_to(&mut reach, service));
+                for service in dial.services() {
+                    self.situation.add_service_to(&mut reach, service);
+                }
             }
             if let Some(database) = stage.op.database() {
                 reach.regions.add(&database.region);
@@ -259,9 +243,11 @@ impl Planner<'_> {
 }
 
 impl<'a> Situation<'a> {
+    /// The override that a request would end earlier than planned. A repeated order does nothing,
+    /// so it shortens no override.
     pub(crate) fn shortened_override(
         &self,
-        answers: &Answers,
+        reply_cache: &ReplyCache,
         request: &OrderRequest,
         now: Now,
     ) -> Option<&'a Override> {
@@ -275,44 +261,73 @@ impl<'a> Situation<'a> {
             return None;
         };
 
-        let current = self
-            .traffic
-            .override_of(self.setup.config.regions.id(region)?)?;
+        let region = self.setup.config.regions.id(region)?;
+        let current = self.traffic.override_of(region)?;
         let is_shortened = current.kind == *kind && *expires < current.expires.at;
-        (is_shortened && answers.would_repeat(*self, request, now) != Ok(true)).then_some(current)
+        if !is_shortened || reply_cache.would_repeat(*self, request, now) == Ok(true) {
+            return None;
+        }
+
+        Some(current)
     }
 
-    /// A dial also takes clients from the regions that it does not name, so it reaches all regions
-    /// of its service.
+    fn reach_of_drain(&self, target: &DrainTarget) -> RequestReach {
+        let config = &self.setup.config;
+        let mut reach = RequestReach::NOTHING;
+        for (service, region) in places_of(config, target) {
+            reach.services.add(config.services.name(service));
+            reach.regions.add(config.regions.name(region));
+        }
+
+        // This site does not know the target, but the leader's configuration may have it. The drain
+        // could then affect anything.
+        if reach == RequestReach::NOTHING {
+            return RequestReach::EVERYTHING;
+        }
+        reach
+    }
+
+    fn reach_of_obligation(&self, id: &ObligationId, now: Now) -> Result<RequestReach, String> {
+        let obligations = self.obligations(now);
+        let Some(obligation) = obligations.iter().find(|obligation| obligation.id == *id) else {
+            return Err(format!("there is no open obligation {id}"));
+        };
+
+        let mut reach = self.reach_of_execution(&obligation.execution, now)?;
+        let region = obligation.within.as_ref().unwrap_or(&obligation.region);
+        reach.regions.add(region);
+        Ok(reach)
+    }
+
+    /// Adds a service with all its regions, because a dial also takes clients from the regions that
+    /// it does not name.
     fn add_service_to(&self, reach: &mut RequestReach, name: &str) {
         reach.services.add(name);
         let config = &self.setup.config;
         match config.services.get(name) {
             Some(service) => {
-                service
-                    .regions
-                    .iter()
-                    .for_each(|id| reach.regions.add(config.regions.name(*id)));
+                for &region in &service.regions {
+                    reach.regions.add(config.regions.name(region));
+                }
             }
             None => reach.regions = Scope::All,
         }
     }
 
-    /// Adds a database that the workflow's entry does not select: to move it affects all of its
-    /// services.
+    /// Adds a database that the workflow's entry does not select. Moving it affects all services
+    /// that use it.
     fn add_database_to(&self, reach: &mut RequestReach, cluster: ClusterId) {
         let config = &self.setup.config;
         match self.setup.services_of(cluster) {
             DatabaseServices::Only(services) => {
-                services
-                    .into_iter()
-                    .for_each(|id| self.add_service_to(reach, config.services.name(id)));
+                for service in services {
+                    self.add_service_to(reach, config.services.name(service));
+                }
             }
             DatabaseServices::All => {
-                config
-                    .services
-                    .names()
-                    .for_each(|name| self.add_service_to(reach, name));
+                for name in config.services.names() {
+                    self.add_service_to(reach, name);
+                }
             }
             DatabaseServices::Unknown => {
                 let unowned_database = Some(config.clusters.name(cluster).to_string());
@@ -327,22 +342,18 @@ impl<'a> Situation<'a> {
     /// The database with this name, if the entry of the workflow does not select it.
     fn foreign_database(&self, workflow: &str, name: &str) -> Option<ClusterId> {
         let configured = &self.setup.workflows[self.setup.fleet.position(workflow)?];
-        self.setup
-            .config
-            .clusters
-            .id(name)
-            .filter(|id| !configured.affected_clusters().contains(id))
+        let cluster = self.setup.config.clusters.id(name)?;
+        let is_selected = configured.affected_clusters().contains(&cluster);
+        (!is_selected).then_some(cluster)
     }
 
     fn reach_of_execution(&self, id: &ExecutionId, now: Now) -> Result<RequestReach, String> {
-        // A workflow's name also finds an execution, but may mean another one when the order is
-        // carried out.
-        let view = self
-            .engine
-            .execution(&id.0, now)
-            .filter(|view| view.id == *id);
-        let view = view.ok_or_else(|| format!("there is no execution `{id}`"))?;
-        Ok(self.reach_of_view(&view))
+        // The engine also finds an execution by its workflow's name. That name may mean another
+        // execution by the time the order is carried out, so only the exact ID counts.
+        match self.engine.execution(&id.0, now) {
+            Some(view) if view.id == *id => Ok(self.reach_of_view(&view)),
+            _ => Err(format!("there is no execution `{id}`")),
+        }
     }
 
     /// The things that an order for this execution can affect.
@@ -351,9 +362,12 @@ impl<'a> Situation<'a> {
         let mut reach = RequestReach::of_workflow(workflow);
         reach.regions.add(&view.activate);
         reach.regions.add(&view.deactivate);
-        for each in &view.moves {
-            each.to.iter().for_each(|region| reach.regions.add(region));
-            match &each.what {
+
+        for movement in &view.moves {
+            for region in &movement.to {
+                reach.regions.add(region);
+            }
+            match &movement.what {
                 Moved::Service(service) => self.add_service_to(&mut reach, service),
                 Moved::Database(name) => {
                     if let Some(cluster) = self.foreign_database(workflow, name) {
@@ -366,19 +380,20 @@ impl<'a> Situation<'a> {
         reach
     }
 
-    /// One line for each approval by a revoked person that a second person could still complete.
+    /// A line of warning for each approval by a revoked person that a second person could still
+    /// complete.
     pub(crate) fn warn_of_revoked_approvals(&self, now: Now) -> String {
+        let revocations = self.storage.revocations();
         let mut warnings = String::new();
         for execution in self.engine.executions(now) {
-            let waiting = execution
+            let id = &execution.id;
+            let revoked_approvers = execution
                 .stages
                 .iter()
-                .filter(|stage| stage.ended.is_none());
-            let approvers = waiting.flat_map(|stage| &stage.approved_by);
-            for approver in
-                approvers.filter(|it| self.storage.revocations().barring_owner(it).is_some())
-            {
-                let id = &execution.id;
+                .filter(|stage| stage.ended.is_none())
+                .flat_map(|stage| &stage.approved_by)
+                .filter(|approver| revocations.barring_owner(approver).is_some());
+            for approver in revoked_approvers {
                 warnings += &format!(
                     "\nwarning: the approval of {id} by {approver} still counts; `pointsman \
                      workflow decline {id}` discards it"

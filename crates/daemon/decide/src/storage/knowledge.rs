@@ -10,6 +10,16 @@ use pointsman_wire::Name;
 use crate::storage::update_log::UpdateLog;
 use crate::{Event, Remark, SitesEvent, Storage};
 
+/// The result of an order that lifts a safeguard.
+#[derive(Debug)]
+#[must_use]
+pub(crate) struct Waiver {
+    /// The reply to the operator.
+    pub(crate) reply: String,
+    /// The event for the log.
+    pub(crate) event: Event,
+}
+
 impl Storage {
     /// How much of the shared state this site had at the last conclusion; `None` if it shares no
     /// store.
@@ -48,7 +58,7 @@ impl Storage {
         self.sites()?.store_summary(now)
     }
 
-    /// The other sites that may answer for a zone with other keys than those with this digest.
+    /// The other sites that may sign a zone with keys other than those that have this digest.
     pub fn sites_without_keys(&self, setup: &Setup, zone: &Name, digest: u64) -> Vec<String> {
         self.sites()
             .map(|sites| sites.sites_without_keys(setup, zone, digest))
@@ -56,10 +66,12 @@ impl Storage {
     }
 
     pub(crate) fn starts_without_state(&mut self) {
-        self.outbox
-            .extend(self.sites.as_mut().map(Sites::start_without_state));
+        if let Some(sites) = &mut self.sites {
+            self.outbox.extend([sites.start_without_state()]);
+        }
     }
 
+    /// Updates [`Self::knowledge`]. `keyless` are the zones whose signing keys this site lacks.
     pub(crate) fn assess_knowledge<'a>(
         &mut self,
         setup: &Setup,
@@ -72,79 +84,77 @@ impl Storage {
         }
     }
 
-    /// Lets this site answer from its files until it gets the shared state. Returns the reply.
+    /// Lets this site answer from its files until it gets the shared state.
     pub(crate) fn start_empty(
         &mut self,
         site: &str,
         order: Order,
         now: Now,
-    ) -> Result<(String, Event), Refused> {
-        let unshared =
-            || RefusedKind::Invalid.because("nothing was done: this site has no `store.etcd`");
-        self.outbox
-            .extend([self.sites.as_mut().ok_or_else(unshared)?.start_empty()?]);
-        let what = format!(
+    ) -> Result<Waiver, Refused> {
+        let Some(sites) = &mut self.sites else {
+            let why = "nothing was done: this site has no `store.etcd`";
+            return Err(RefusedKind::Invalid.because(why));
+        };
+        self.outbox.extend([sites.start_empty()?]);
+
+        let effect = format!(
             "{site} answers without earlier dials and dynamic updates until it reaches etcd"
         );
-        Ok(self.record_waiver(what, order, now))
+        Ok(self.record_waiver(effect, order, now))
     }
 
-    /// Lets rollovers continue without a site. Returns the reply.
+    /// Lets key rollovers continue without waiting for a site.
     pub(crate) fn roll_without(
         &mut self,
         setup: &Setup,
         site: &str,
         order: Order,
         now: Now,
-    ) -> Result<(String, Event), Refused> {
-        let unshared = || {
-            RefusedKind::Invalid.because("the sites share no keys, so no rollover waits for a site")
-        };
+    ) -> Result<Waiver, Refused> {
         self.check_site_name(setup, site)?;
-        if !setup.config.store.shares_keys() {
-            return Err(unshared());
+        match &mut self.sites {
+            Some(sites) if setup.config.store.shares_keys() => sites.roll_without(site)?,
+            _ => {
+                let why = "the sites share no keys, so no rollover waits for a site";
+                return Err(RefusedKind::Invalid.because(why));
+            }
         }
 
-        self.sites_mut().ok_or_else(unshared)?.roll_without(site)?;
-        let what = format!("key rollovers continue without {site} until it has the newest keys");
-        let (what, event) = self.record_waiver(what, order, now);
-        Ok((
-            format!(
-                "{what}\n\
-                 make sure that no queries reach {site} until then, or validation will fail"
-            ),
-            event,
-        ))
-    }
-
-    /// Logs and journals that an operator has lifted a safeguard. Returns `what`.
-    #[must_use]
-    pub(crate) fn record_waiver(
-        &mut self,
-        what: String,
-        order: Order,
-        now: Now,
-    ) -> (String, Event) {
-        let Order { owner, reason, .. } = order;
-        let description = format!("{what}, by order of {owner}: {reason}");
-
-        self.remark(
-            now.wall,
-            Remark::Waiver {
-                what: what.clone(),
-                owner,
-                reason,
-            },
+        let effect = format!("key rollovers continue without {site} until it has the newest keys");
+        let reply = format!(
+            "{effect}\n\
+             make sure that no queries reach {site} until then, or validation will fail"
         );
-        (
-            what,
-            Event::Sites {
-                what: SitesEvent::Waived,
-                description,
-            },
-        )
+        Ok(Waiver {
+            reply,
+            ..self.record_waiver(effect, order, now)
+        })
     }
 
+    /// Journals that an operator has lifted a safeguard. `effect` describes what changes, and
+    /// becomes the reply.
+    pub(crate) fn record_waiver(&mut self, effect: String, order: Order, now: Now) -> Waiver {
+        let Order { owner, reason, .. } = order;
+        let event = Event::Sites {
+            what: SitesEvent::Waived,
+            description: format!("{effect}, by order of {owner}: {reason}"),
+        };
+
+        let remark = Remark::Waiver {
+            what: effect.clone(),
+            owner,
+            reason,
+        };
+        self.remark(now.wall, remark);
+
+        Waiver {
+            reply: effect,
+            event,
+        }
+    }
+
+    /// Whether this site has no shared state yet, and so knows only the orders that were given
+    /// here.
     pub(crate) fn lacks_orders(&self) -> bool {
         self.knowledge().is_some_and(Knowledge::lacks_orders)
     }

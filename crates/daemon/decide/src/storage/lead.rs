@@ -12,8 +12,26 @@ use serde_json::Value;
 use crate::storage::update_log::UpdateLog;
 use crate::{Event, Storage};
 
+/// What a site starts with when it becomes the leader.
+#[derive(Debug)]
+pub(crate) struct TermStart {
+    /// The shared state.
+    pub(crate) state: BTreeMap<String, Value>,
+    /// The event to report if the shared journal could not be replayed.
+    pub(crate) replay_failure: Option<Event>,
+}
+
+/// A durable write that has records of the workflow engine.
+#[derive(Debug)]
+pub(crate) struct EngineWrite {
+    /// The index of its first record in the journal.
+    pub(crate) first_index: u64,
+    /// The executions whose end it records.
+    pub(crate) settled: Vec<ExecutionView>,
+}
+
 impl Storage {
-    /// Makes this site the leader, with the engine of the shared journal. Returns the shared state.
+    /// Makes this site the leader, and replaces the engine by that of the shared journal.
     #[must_use]
     pub(crate) fn begin_term(
         &mut self,
@@ -21,11 +39,15 @@ impl Storage {
         rng: &mut fastrand::Rng,
         resumed: bool,
         now: Now,
-    ) -> Option<(BTreeMap<String, Value>, Option<Event>)> {
+    ) -> Option<TermStart> {
         let term = self.sites_mut()?.begin_term(rng, resumed, now)?;
         self.epoch = term.epoch;
         self.head = term.head;
-        Some((term.state, super::replace_engine(engine, term.engine)))
+
+        Some(TermStart {
+            state: term.state,
+            replay_failure: super::replace_engine(engine, term.engine),
+        })
     }
 
     /// Makes this site a follower. Returns the shared state.
@@ -35,20 +57,24 @@ impl Storage {
         Some(sites.state())
     }
 
-    /// Takes the leader's write once it is durable. If it has records of the engine, returns the
-    /// index of the first one, and the executions that have ended.
+    /// Takes the leader's write once it is durable. Returns the write only if it has records of the
+    /// engine.
     pub(crate) fn shared_written(
         &mut self,
         updates: &mut UpdateLog,
         now: Now,
-    ) -> Option<(u64, Vec<ExecutionView>)> {
+    ) -> Option<EngineWrite> {
         let sites = self.sites.as_mut()?;
         let written = sites.take_written()?;
         updates.written();
         sites.note_written(updates.durable(), now.mono);
-        let first = self.head + 1;
+
+        let first_index = self.head + 1;
         self.head += written.entries;
-        written.engine.then_some((first, written.settled))
+        written.engine.then_some(EngineWrite {
+            first_index,
+            settled: written.settled,
+        })
     }
 
     /// Notifies all sites that a region is released, also those where it waits for failback.
@@ -58,23 +84,25 @@ impl Storage {
         }
     }
 
-    /// Passes the outcomes of late calls on.
+    /// Passes on the outcomes of calls that a former leader could not journal. That site publishes
+    /// them, and the present leader gives them to its engine.
     pub(crate) fn settle_outcomes(&mut self, setup: &Setup, engine: &mut Engine) {
         let Some(sites) = &mut self.sites else { return };
+
         self.outbox.extend(sites.settle_outcomes(setup, engine));
-        sites
-            .late_outcomes()
-            .for_each(|outcome| engine.accept_late(outcome));
+        for outcome in sites.late_outcomes() {
+            engine.accept_late(outcome);
+        }
     }
 
-    /// What to write to the shared store. `stands`: this site wants to lead.
+    /// What this site must write to the shared store now; `None` if the sites share no store.
     pub(crate) fn next_shared_work(
         &mut self,
         setup: &Setup,
         updates: &mut UpdateLog,
         rng: &mut fastrand::Rng,
         report: SiteReport,
-        stands: bool,
+        wants_to_lead: bool,
         now: Now,
     ) -> Option<SharedWork> {
         let sites = self.sites.as_mut()?;
@@ -88,11 +116,15 @@ impl Storage {
                 now,
             )
         } else {
+            // During a recovery, a site writes its copy back before it can lead.
             let fill = sites.continue_fill(setup, rng, now);
-            if stands { fill } else { None }
+            if wants_to_lead { fill } else { None }
         };
 
-        let own = sites.take_own(report, updates.served.head, now);
-        Some(SharedWork { write, own, stands })
+        Some(SharedWork {
+            write,
+            own: sites.take_own(report, updates.served.head, now),
+            stands: wants_to_lead,
+        })
     }
 }

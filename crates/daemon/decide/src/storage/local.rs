@@ -32,22 +32,21 @@ impl Storage {
         self.outbox.frame(frame);
     }
 
-    /// Returns whether a store that fails has cost recorded answers.
+    /// Drops the recorded answers that have waited too long for a failing store. Returns whether it
+    /// has dropped any.
     pub(crate) fn drop_excess_frames(&mut self) -> bool {
         self.outbox.drop_excess_frames()
     }
 
-    /// The write that is due. It has the dynamic updates too, unless the sites share a store.
+    /// The write that is due. It includes the dynamic updates, unless these go to a shared store.
     pub(crate) fn next_write(&mut self, updates: &mut UpdateLog, now: Mono) -> Option<Write> {
-        let mut write = self
-            .outbox
-            .next(now, !self.is_shared() && updates.waiting() > 0)?;
-        if !self.is_shared() {
-            write
-                .state
-                .extend(updates.next_write(self.outbox.writes_until(), None));
+        if self.is_shared() {
+            return self.outbox.next(now, false);
         }
 
+        let mut write = self.outbox.next(now, updates.waiting() > 0)?;
+        let until_round = self.outbox.writes_until();
+        write.state.extend(updates.next_write(until_round, None));
         Some(write)
     }
 
@@ -55,10 +54,12 @@ impl Storage {
         self.outbox.failed(why, now)
     }
 
+    /// When the next write is tried after a failure.
     pub(crate) fn retry_at(&self) -> Option<Mono> {
         self.outbox.retry_at()
     }
 
+    /// Counts the store as failing while a write hangs.
     pub(crate) fn watch_disk(&mut self, now: Mono) {
         self.outbox.watch_disk(now);
     }
@@ -67,11 +68,13 @@ impl Storage {
         self.outbox.trouble(why);
     }
 
-    /// Holds all writes back, because another process still has the store.
+    /// Holds back all writes except reserved numbers, because another process may still have to
+    /// resume from the store.
     pub(crate) fn hold(&mut self) {
         self.outbox.hold();
     }
 
+    /// Ends [`Self::hold`].
     pub(crate) fn release(&mut self) {
         self.outbox.release();
     }

@@ -15,20 +15,24 @@ pub(crate) type StateChange = (String, Option<Value>);
 pub(crate) struct Stored<T> {
     prefix: &'static str,
     values: BTreeMap<String, T>,
+    /// The names whose changes the store has not been given yet.
     changed: BTreeSet<String>,
 }
 
 impl<T: Serialize + DeserializeOwned> Stored<T> {
     pub(crate) fn read(prefix: &'static str, state: &BTreeMap<String, Value>) -> Self {
-        let values = state.iter().filter_map(|(key, value)| {
-            Some((
-                key.strip_prefix(prefix)?.to_owned(),
-                T::deserialize(value).ok()?,
-            ))
-        });
+        let mut values = BTreeMap::new();
+        for (key, value) in state {
+            if let Some(name) = key.strip_prefix(prefix)
+                && let Ok(value) = T::deserialize(value)
+            {
+                values.insert(name.to_owned(), value);
+            }
+        }
+
         Self {
             prefix,
-            values: values.collect(),
+            values,
             changed: BTreeSet::new(),
         }
     }
@@ -49,11 +53,11 @@ impl<T: Serialize + DeserializeOwned> Stored<T> {
         self.changed.insert(name.to_owned());
     }
 
-    /// Removes the values with other names, also from the store.
-    pub(crate) fn retain(&mut self, keeps: impl Fn(&str) -> bool) {
-        self.changed
-            .extend(self.values.keys().filter(|name| !keeps(name)).cloned());
-        self.values.retain(|name, _| keeps(name));
+    /// Removes the values whose names do not pass `is_kept`, also from the store.
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(&str) -> bool) {
+        let removed = self.values.keys().filter(|name| !is_kept(name));
+        self.changed.extend(removed.cloned());
+        self.values.retain(|name, _| is_kept(name));
     }
 
     /// Applies a change that the leader site has written, if its key has this prefix.
@@ -65,17 +69,14 @@ impl<T: Serialize + DeserializeOwned> Stored<T> {
 
     /// The changes that the store has not been given yet.
     pub(crate) fn take_changes(&mut self) -> Vec<StateChange> {
-        let json =
-            |value| serde_json::to_value(value).expect("keys are strings and numbers are finite");
-        let changed = std::mem::take(&mut self.changed).into_iter();
-        changed
-            .map(|name| {
-                (
-                    format!("{}{name}", self.prefix),
-                    self.values.get(&name).map(json),
-                )
-            })
-            .collect()
+        let mut changes = Vec::new();
+        for name in std::mem::take(&mut self.changed) {
+            let value = self.values.get(&name).map(|value| {
+                serde_json::to_value(value).expect("keys are strings and numbers are finite")
+            });
+            changes.push((format!("{}{name}", self.prefix), value));
+        }
+        changes
     }
 
     fn replace(&mut self, name: &str, value: Option<T>) {

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use pointsman_base::ServiceId;
 use pointsman_config::Config;
 use pointsman_health_tracker::{HealthTracker, place_name};
 use pointsman_routing::{DialBook, ServiceMemory, Setup, StoredDial, Traffic, TrafficConditions};
 use pointsman_store_protocol::StateKey;
-use serde::Deserialize as _;
+use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
 
 use crate::storage::Storage;
 
-/// Drops the state of deleted objects, which would otherwise fill the store. A dial stays, in case
-/// they return.
+/// Drops the state of the services of deleted Kubernetes objects, which would otherwise fill the
+/// store. The state of a dialled service stays, in case its object returns.
 pub(crate) fn forget_deleted(
     traffic: &Traffic,
     parked: &mut BTreeMap<String, Value>,
@@ -20,20 +21,22 @@ pub(crate) fn forget_deleted(
     old: &Config,
     new: &Config,
 ) {
-    for (id, _) in old
-        .services
-        .iter()
-        .filter(|(id, _)| traffic.ordered(*id).0.is_none())
-    {
-        let name = old.services.name(id);
-        if new.services.id(name).is_none()
-            && parked
-                .remove(&StateKey::Service(name).to_string())
-                .is_some()
-        {
-            storage.remove_local(StateKey::Service(name));
+    for service in old.services.ids() {
+        let name = old.services.name(service);
+        if has_dial(traffic, service) || new.services.id(name).is_some() {
+            continue;
+        }
+
+        let key = StateKey::Service(name).to_string();
+        if parked.remove(&key).is_some() {
+            storage.remove_local(key);
         }
     }
+}
+
+fn has_dial(traffic: &Traffic, service: ServiceId) -> bool {
+    let (dial, _) = traffic.ordered(service);
+    dial.is_some()
 }
 
 /// Adds the dials of parked services, so that the preview of a reload that brings one back shows
@@ -44,23 +47,26 @@ pub(crate) fn add_parked_dials(
     parked: &BTreeMap<String, Value>,
 ) {
     let Some(now) = traffic.stepped() else { return };
+
     for (key, value) in parked {
-        if let StateKey::Service(service) = StateKey::parse(key)
-            && let Ok(StoredDial {
-                dial: Some(mut dial),
-                ..
-            }) = StoredDial::deserialize(value)
-            && !dial.shares.is_empty()
-            && !dial
+        let StateKey::Service(service) = StateKey::parse(key) else {
+            continue;
+        };
+        let Some(mut dial) = StoredDial::deserialize(value)
+            .ok()
+            .and_then(|stored| stored.dial)
+        else {
+            continue;
+        };
+
+        let has_ended = dial.shares.is_empty()
+            || dial
                 .expires
                 .as_mut()
-                .is_some_and(|expires| expires.is_over(now))
-        {
-            conditions
-                .services
-                .entry(service.to_owned())
-                .or_default()
-                .dial = dial.shares;
+                .is_some_and(|expires| expires.is_over(now));
+        if !has_ended {
+            let condition = conditions.services.entry(service.to_owned()).or_default();
+            condition.dial = dial.shares;
         }
     }
 }
@@ -73,23 +79,21 @@ pub(crate) fn dials_in_force(
 ) -> DialBook {
     let config = &setup.config;
     let mut dials = local_dials(parked);
-    for service in config
-        .services
-        .ids()
-        .filter(|service| traffic.ordered(*service).0.is_some())
-    {
+    for service in config.services.ids() {
+        if !has_dial(traffic, service) {
+            continue;
+        }
+
         let ServiceMemory {
             dial, left, names, ..
         } = traffic.memory(config, service);
-        dials.set(
-            config.services.name(service),
-            Some(StoredDial {
-                dial,
-                left,
-                at: None,
-                names,
-            }),
-        );
+        let stored = StoredDial {
+            dial,
+            left,
+            at: None,
+            names,
+        };
+        dials.set(config.services.name(service), Some(stored));
     }
 
     dials
@@ -104,58 +108,51 @@ pub(crate) fn park(
     old: &Config,
     new: &Config,
 ) {
-    let mut park = |key: StateKey<'_>, value: serde_json::Result<Value>| {
-        parked.insert(
-            key.to_string(),
-            value.expect("keys are strings and numbers are finite"),
-        );
-    };
     for region in old.regions.ids() {
         let name = old.regions.name(region);
         if new.regions.id(name).is_some() {
             continue;
         }
-        if let Some(known) = health_tracker.regions[region].known() {
-            park(StateKey::Region(name), serde_json::to_value(known));
-        }
 
+        if let Some(known) = health_tracker.regions[region].known() {
+            park_value(parked, StateKey::Region(name), known);
+        }
         if let Some(region_override) = traffic.override_of(region) {
-            park(
-                StateKey::Override(name),
-                serde_json::to_value(region_override),
-            );
+            park_value(parked, StateKey::Override(name), region_override);
         }
     }
 
-    for (key, known) in health_tracker
-        .scopes
-        .known(old)
-        .filter(|(key, _)| new.read_health_key(key).is_none())
-    {
-        park(StateKey::Region(&key), serde_json::to_value(known));
+    for (key, known) in health_tracker.scopes.known(old) {
+        if new.read_health_key(&key).is_none() {
+            park_value(parked, StateKey::Region(&key), known);
+        }
     }
 
     for (&(service, region), state) in &health_tracker.places {
         let place = place_name(old, service, region);
-        let stays = !is_unknown_to(new, StateKey::Place(&place));
-        if !stays && let Some(known) = state.known() {
-            park(StateKey::Place(&place), serde_json::to_value(known));
+        if !has_place(new, &place)
+            && let Some(known) = state.known()
+        {
+            park_value(parked, StateKey::Place(&place), known);
         }
     }
 
-    for service in old
-        .services
-        .ids()
-        .filter(|id| new.services.id(old.services.name(*id)).is_none())
-    {
+    for service in old.services.ids() {
+        let name = old.services.name(service);
+        if new.services.id(name).is_some() {
+            continue;
+        }
+
         let memory = traffic.memory(old, service);
         if memory != ServiceMemory::default() {
-            park(
-                StateKey::Service(old.services.name(service)),
-                serde_json::to_value(memory),
-            );
+            park_value(parked, StateKey::Service(name), memory);
         }
     }
+}
+
+fn park_value(parked: &mut BTreeMap<String, Value>, key: StateKey<'_>, value: impl Serialize) {
+    let value = serde_json::to_value(value).expect("keys are strings and numbers are finite");
+    parked.insert(key.to_string(), value);
 }
 
 /// Whether a state key is about a region or a service that the configuration does not have.
@@ -164,12 +161,16 @@ pub(crate) fn is_unknown_to(config: &Config, key: StateKey<'_>) -> bool {
         StateKey::Region(key) => config.read_health_key(key).is_none(),
         StateKey::Override(name) => config.regions.id(name).is_none(),
         StateKey::Service(name) => config.services.id(name).is_none(),
-        StateKey::Place(place) => {
-            let (service, region) = place.split_once('/').unwrap_or((place, ""));
-            let service = config.services.id(service).map(|id| &config.services[id]);
-            let there = config.regions.id(region).zip(service);
-            !there.is_some_and(|(region, service)| service.layers.contains_key(&region))
-        }
+        StateKey::Place(place) => !has_place(config, place),
+        _ => false,
+    }
+}
+
+/// Whether the service in `SERVICE/REGION` has its own layers in that region.
+fn has_place(config: &Config, place: &str) -> bool {
+    let (service, region) = place.split_once('/').unwrap_or((place, ""));
+    match (config.services.get(service), config.regions.id(region)) {
+        (Some(service), Some(region)) => service.layers.contains_key(&region),
         _ => false,
     }
 }

@@ -15,33 +15,36 @@ use serde_json::Value;
 use crate::Storage;
 use crate::storage::parked::local_dials;
 
-/// Long enough to notice and revert the removal of a service.
+/// How long unused state is kept. This is long enough to notice and revert the removal of a
+/// service.
 const KEPT_FOR: Duration = Duration::from_secs(30 * 24 * 3600);
 const SWEEP_EVERY: Duration = Duration::from_secs(3600);
 /// Limits the stored list, and the work of one sweep. Further keys wait for their turn.
 const KEYS_MAX: usize = 10_000;
 const KEY: &str = "unused";
 
+/// Tracks for how long keys have been unused.
 #[derive(Debug)]
 pub(crate) struct Retention {
     /// Keys of this site's state and of the shared store, and since when they have been unused.
     unused: BTreeMap<String, Timestamp>,
-    swept: Option<Mono>,
+    last_sweep: Option<Mono>,
 }
 
 impl Retention {
     pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
+        let unused = state
+            .get(KEY)
+            .and_then(|value| BTreeMap::deserialize(value).ok())
+            .unwrap_or_default();
         Self {
-            unused: state
-                .get(KEY)
-                .and_then(|it| BTreeMap::deserialize(it).ok())
-                .unwrap_or_default(),
-            swept: None,
+            unused,
+            last_sweep: None,
         }
     }
 
-    /// The first sweep comes an hour after the start, when Kubernetes objects and the other sites
-    /// are known.
+    /// Once an hour, removes the keys that have been unused for [`KEPT_FOR`]. The first sweep comes
+    /// an hour after the start, when Kubernetes objects and the other sites are known.
     pub(crate) fn sweep(
         &mut self,
         config: &Config,
@@ -49,42 +52,65 @@ impl Retention {
         storage: &mut Storage,
         now: Now,
     ) {
-        if now.mono.since(*self.swept.get_or_insert(now.mono)) < SWEEP_EVERY {
+        let last_sweep = *self.last_sweep.get_or_insert(now.mono);
+        if now.mono.since(last_sweep) < SWEEP_EVERY {
             return;
         }
+        self.last_sweep = Some(now.mono);
 
-        self.swept = Some(now.mono);
-        let dials = local_dials(parked);
-        let local = parked.keys().filter(|key| match StateKey::parse(key) {
-            StateKey::Service(service) => dials.has_ended(service, now.wall),
-            key => matches!(key, StateKey::Place(_)),
-        });
-        let shared = storage
-            .sites()
-            .into_iter()
-            .flat_map(|sites| sites.unused_keys(config, now.wall));
-        let found: BTreeSet<String> = local.cloned().chain(shared).collect();
+        let found = find_unused(config, parked, storage, now.wall);
         let before = self.unused.clone();
         self.unused.retain(|key, _| found.contains(key));
         for key in found {
-            match (
-                self.unused.get(&key),
-                key.strip_prefix(STATE).zip(storage.sites_mut()),
-            ) {
-                (None, _) if self.unused.len() < KEYS_MAX => {
-                    self.unused.insert(key, now.wall);
+            if let Some(&unused_since) = self.unused.get(&key) {
+                if now.wall >= unused_since + KEPT_FOR {
+                    remove_key(key, parked, storage);
                 }
-                (since, _) if since.is_none_or(|since| now.wall < *since + KEPT_FOR) => {}
-                (_, Some((shared, sites))) => sites.forget(StateKey::parse(shared)),
-                (_, None) => {
-                    parked.remove(&key);
-                    storage.remove_local(key);
-                }
+            } else if self.unused.len() < KEYS_MAX {
+                self.unused.insert(key, now.wall);
             }
         }
 
         if self.unused != before {
             storage.put_local(KEY, &self.unused);
         }
+    }
+}
+
+/// The unused keys of this site's state and of the shared store. The shared ones begin with
+/// [`STATE`].
+fn find_unused(
+    config: &Config,
+    parked: &BTreeMap<String, Value>,
+    storage: &Storage,
+    now: Timestamp,
+) -> BTreeSet<String> {
+    let dials = local_dials(parked);
+    let mut unused = BTreeSet::new();
+    for key in parked.keys() {
+        let is_unused = match StateKey::parse(key) {
+            StateKey::Service(service) => dials.has_ended(service, now),
+            StateKey::Place(_) => true,
+            _ => false,
+        };
+        if is_unused {
+            unused.insert(key.clone());
+        }
+    }
+
+    if let Some(sites) = storage.sites() {
+        unused.extend(sites.unused_keys(config, now));
+    }
+    unused
+}
+
+fn remove_key(key: String, parked: &mut BTreeMap<String, Value>, storage: &mut Storage) {
+    if let Some(shared_key) = key.strip_prefix(STATE)
+        && let Some(sites) = storage.sites_mut()
+    {
+        sites.forget(StateKey::parse(shared_key));
+    } else {
+        parked.remove(&key);
+        storage.remove_local(key);
     }
 }

@@ -15,18 +15,29 @@ use serde_json::Value;
 use crate::storage::Pending;
 use crate::{Event, Remark, SitesEvent, Storage};
 
-/// How long the reply waits for connected sites.
-const OTHERS_WAIT: Duration = Duration::from_secs(1);
+/// How long the reply to a revocation waits for the connected sites to apply it.
+const OTHER_SITES_WAIT: Duration = Duration::from_secs(1);
+
+/// How the revocations of another site compare with those of this site.
+enum SiteRevocations {
+    Same,
+    Different,
+    /// The site's release does not know revocations.
+    Unsupported,
+    /// This site has no report of the other site.
+    Disconnected,
+    /// The sites share no store.
+    NotShared,
+}
 
 pub(super) fn stored_revocations(state: &BTreeMap<String, Value>) -> Revocations {
-    Revocations::of(
-        state
-            .iter()
-            .filter_map(|(key, value)| match StateKey::parse(key) {
-                StateKey::Access(id) => Some((id, AccessRecord::deserialize(value).ok()?)),
-                _ => None,
-            }),
-    )
+    let records = state
+        .iter()
+        .filter_map(|(key, value)| match StateKey::parse(key) {
+            StateKey::Access(id) => Some((id, AccessRecord::deserialize(value).ok()?)),
+            _ => None,
+        });
+    Revocations::of(records)
 }
 
 impl Storage {
@@ -35,7 +46,8 @@ impl Storage {
         &self.revocations
     }
 
-    /// Applies the record of an order that was given at this site.
+    /// Applies a revocation or a reinstatement that was ordered at this site. `id` is the random ID
+    /// of its record.
     #[must_use]
     pub(crate) fn change_access(
         &mut self,
@@ -48,14 +60,17 @@ impl Storage {
         let mut message = record.to_string();
         let event = self.apply_access(&format!("{id:016x}"), record.clone(), now);
         if record.revokes() {
-            let caveats = self.revocations.caveats(api, &record.target);
-            message.extend(caveats.iter().map(|it| format!("\nwarning: {it}")));
+            for caveat in self.revocations.caveats(api, &record.target) {
+                message += &format!("\nwarning: {caveat}");
+            }
         }
 
-        (
-            Pending::Sites(Accepted::stored(message), ticket, now.mono + OTHERS_WAIT),
-            event,
-        )
+        let pending = Pending::OtherSites {
+            accepted: Accepted::stored(message),
+            ticket,
+            deadline: now.mono + OTHER_SITES_WAIT,
+        };
+        (pending, event)
     }
 
     fn apply_access(&mut self, id: &str, record: AccessRecord, now: Now) -> Event {
@@ -65,6 +80,7 @@ impl Storage {
             SitesEvent::Reinstated
         };
         let description = format!("{record} by {}: {}", record.owner, record.reason);
+
         self.outbox.put(StateKey::Access(id), &record);
         self.remark(
             now.wall,
@@ -72,6 +88,7 @@ impl Storage {
                 record: record.clone(),
             },
         );
+
         Arc::make_mut(&mut self.revocations).insert(id, record);
         if let Some(sites) = &mut self.sites {
             sites.note_access_changed();
@@ -80,22 +97,23 @@ impl Storage {
         Event::Sites { what, description }
     }
 
-    /// Applies the records of the store and of the other sites, and offers them those that they
-    /// lack.
+    /// Applies the records of the shared store and of the other sites, and offers the other sites
+    /// the records that they lack.
     #[must_use]
     pub(crate) fn merge_revocations(&mut self, now: Now) -> Vec<Event> {
         let Some(sites) = &self.sites else {
             return Vec::new();
         };
 
+        // The records are sorted only for readers of the log. The result does not depend on their
+        // order.
         let mut found = Vec::from_iter(sites.records_beyond(&self.revocations));
-
-        // The order matters only to readers of the log.
         found.sort_by_key(|(_, record)| record.at);
         let events = found
             .into_iter()
             .map(|(id, record)| self.apply_access(&id, record, now))
             .collect();
+
         if let Some(sites) = &mut self.sites {
             sites.offer_revocations(&self.revocations);
         }
@@ -103,55 +121,66 @@ impl Storage {
         events
     }
 
-    /// The reply with the sites that have not applied the order; `None` while it waits for
-    /// connected ones.
+    /// Extends the reply to a revocation by the sites at which it is in force, and those at which
+    /// it is not. Returns `None` until the connected sites have applied it, or the deadline has
+    /// passed.
     pub(crate) fn confirm_access(
         &self,
         config: &Config,
         accepted: &Accepted,
-        until: Mono,
+        deadline: Mono,
         now: Mono,
     ) -> Option<Accepted> {
         let mut applied = vec![config.site.name.as_str()];
         let mut missing = String::new();
-        for site in config
-            .sites
-            .iter()
-            .filter(|site| **site != config.site.name)
-        {
-            let why = match self
-                .sites
-                .as_ref()
-                .map(|sites| sites.report_of(site).map(|report| report.access_digest))
-            {
-                Some(Some(Some(digest))) if digest == self.revocations.digest() => {
+        for site in &config.sites {
+            if *site == config.site.name {
+                continue;
+            }
+
+            let why = match self.revocations_at(site) {
+                SiteRevocations::Same => {
                     applied.push(site);
                     continue;
                 }
-                Some(Some(Some(_))) if now < until => return None,
-                Some(Some(None)) => {
-                    "its release is too old: upgrade it, or change its configuration"
-                }
-                Some(_) => {
+                SiteRevocations::Different if now < deadline => return None,
+                SiteRevocations::Different | SiteRevocations::Disconnected => {
                     "it gets the order once both sites reach etcd; until then, give the order \
                      there too"
                 }
-                None => "the sites share no store: give the order there too",
+                SiteRevocations::Unsupported => {
+                    "its release is too old: upgrade it, or change its configuration"
+                }
+                SiteRevocations::NotShared => "the sites share no store: give the order there too",
             };
             missing.push_str(&format!("\nnot applied at {site}: {why}"));
         }
 
-        let kind = if applied.len() == 1 && !missing.is_empty() {
+        let is_only_here = applied.len() == 1 && !missing.is_empty();
+        let kind = if is_only_here {
             AcceptedKind::Local
         } else {
             AcceptedKind::Stored
         };
+        let message = format!("{accepted}\nin force at {}{missing}", applied.join(", "));
         Some(Accepted {
             kind,
-            ..Accepted::stored(format!(
-                "{accepted}\nin force at {}{missing}",
-                applied.join(", ")
-            ))
+            ..Accepted::stored(message)
         })
+    }
+
+    fn revocations_at(&self, site: &str) -> SiteRevocations {
+        let Some(sites) = &self.sites else {
+            return SiteRevocations::NotShared;
+        };
+        let Some(report) = sites.report_of(site) else {
+            return SiteRevocations::Disconnected;
+        };
+
+        match report.access_digest {
+            Some(digest) if digest == self.revocations.digest() => SiteRevocations::Same,
+            Some(_) => SiteRevocations::Different,
+            None => SiteRevocations::Unsupported,
+        }
     }
 }

@@ -3,6 +3,10 @@
 //!
 //! Each accepted message is one commit. A transaction takes as many whole commits as fit, in order,
 //! so the store always holds the state after some message.
+//!
+//! Normally each record set has its own key. The sets of a commit that is too large for one
+//! transaction are instead *listed* in one value, the head of their zone, and are moved to their
+//! own keys before the zone's next commit. A listed set takes precedence over its own key.
 
 #[cfg(test)]
 mod tests;
@@ -11,16 +15,16 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
-use pointsman_store_protocol::{Head, SETS, StateKey};
+use pointsman_store_protocol::updates::{SetKey, ZoneHead, read_set, set_entry, set_key};
+use pointsman_store_protocol::{Head, Limit, SETS, StateKey};
 use pointsman_update::{Format, UpdatedSet, Updates, ZoneUpdates};
 use pointsman_wire::{Name, RecordType};
 use serde_json::Value;
 
-use pointsman_store_protocol::Limit;
-use pointsman_store_protocol::updates::{SetKey, ZoneHead, read_set, set_entry, set_key};
+use super::map::StateChange;
 
-/// With a limit on transactions, a commit that exceeds this is listed in its zone's head. It leaves
-/// room in every transaction for what else the leader writes.
+/// The largest commit whose sets are written to their own keys at once, in a store that limits its
+/// transactions. This leaves room in every transaction for the leader's other values.
 const COMMIT_MAX: Limit = Limit {
     values: 64,
     octets: 256 << 10,
@@ -33,40 +37,70 @@ type Values = BTreeMap<String, Option<Value>>;
 #[derive(Debug, Default)]
 pub(crate) struct UpdateLog {
     stored: Updates,
-    /// With the commits that are not stored yet.
+    /// The stored updates, and the commits that are not stored yet.
     newest: Updates,
-    /// By apex: the sets that the stored head lists.
+    /// The sets that the stored head of each zone lists, by apex.
     listed: HashMap<Vec<u8>, Listed>,
     queue: VecDeque<Commit>,
     writing: Option<Writing>,
     /// Number of commits that have left the queue.
     durable: u64,
-    /// How much of what is stored is served.
+    /// How much of the stored updates the served zones have.
     pub served: Progress,
 }
 
 /// The sets that a head lists.
 #[derive(Clone, Debug, Default)]
 struct Listed {
-    /// In order.
+    /// Sorted.
     keys: Arc<[SetKey]>,
     /// How many of them have been written to their own keys since.
     moved: usize,
 }
 
+/// An accepted message.
 #[derive(Debug)]
 struct Commit {
     apex: Vec<u8>,
+    /// The zone's updates after the message.
     after: ZoneUpdates,
+    /// The sets that the message has changed.
     sets: Vec<SetKey>,
     /// The round of the outbox in which it was accepted.
     round: u64,
 }
 
-/// What the write under way does.
+impl Commit {
+    /// The values that store this commit, and the sets that its zone's head lists afterwards.
+    /// `is_limited` says that the store limits the size of transactions.
+    fn encode(&self, is_limited: bool) -> (Vec<StateChange>, BTreeSet<SetKey>) {
+        let (mut values, listed) = match self.after.format {
+            Format::OneValue => (Vec::new(), all_keys(&self.after)),
+            Format::KeyPerSet => {
+                let values: Vec<_> = self
+                    .sets
+                    .iter()
+                    .map(|key| set_entry(&self.apex, &self.after, key))
+                    .collect();
+                if is_limited && exceeds_commit_limit(&values) {
+                    (Vec::new(), self.sets.iter().cloned().collect())
+                } else {
+                    (values, BTreeSet::new())
+                }
+            }
+        };
+
+        values.push(ZoneHead::of(&self.after, &listed).entry(&self.apex));
+        (values, listed)
+    }
+}
+
+/// The write that is in progress.
 #[derive(Debug, Default)]
 struct Writing {
+    /// How many commits from the front of the queue it has.
     commits: usize,
+    /// What the heads of zones list once it is durable, by apex.
     listed: HashMap<Vec<u8>, Listed>,
 }
 
@@ -79,18 +113,18 @@ struct Transaction {
 
 impl Transaction {
     /// Adds all of these values, or none if they do not fit.
-    fn add(&mut self, values: Vec<(String, Option<Value>)>) -> bool {
+    fn add(&mut self, values: Vec<StateChange>) -> bool {
         if let Some(room) = self.room {
-            let more = values
+            let new_keys = values
                 .iter()
                 .filter(|(key, _)| !self.values.contains_key(key))
                 .count();
-            let octets = self.octets + octets(&values);
-            if self.values.len() + more > room.values || octets > room.octets {
+            let total_octets = self.octets + octets(&values);
+            if self.values.len() + new_keys > room.values || total_octets > room.octets {
                 return false;
             }
 
-            self.octets = octets;
+            self.octets = total_octets;
         }
 
         self.values.extend(values);
@@ -98,7 +132,11 @@ impl Transaction {
     }
 }
 
-fn octets(values: &[(String, Option<Value>)]) -> usize {
+fn exceeds_commit_limit(values: &[StateChange]) -> bool {
+    values.len() > COMMIT_MAX.values || octets(values) > COMMIT_MAX.octets
+}
+
+fn octets(values: &[StateChange]) -> usize {
     values
         .iter()
         .map(|(key, value)| key.len() + value.as_ref().map_or(0, |value| value.to_string().len()))
@@ -106,87 +144,127 @@ fn octets(values: &[(String, Option<Value>)]) -> usize {
 }
 
 impl UpdateLog {
-    /// Reads the updates among state keys and their values. Also returns why a value cannot be
-    /// read, if one cannot.
+    /// Reads the updates among state keys and their values. Also describes the first value that
+    /// cannot be read.
     pub fn restore<'s>(
         state: impl Iterator<Item = (&'s str, Cow<'s, str>)>,
     ) -> (Self, Option<String>) {
-        let mut ledger = Self::default();
+        let mut log = Self::default();
         // No head was read before, so no key has to be looked up.
-        let unreadable = ledger.follow(state.map(|(key, text)| (key, Some(text))), &|_| None);
-        (ledger, unreadable)
+        let unreadable = log.follow(state.map(|(key, text)| (key, Some(text))), &|_| None);
+        (log, unreadable)
     }
 
     /// Applies changes of state keys that this process has not written. `lookup` returns the value
-    /// of a key after the changes. Values that cannot be read change nothing; the first of them is
-    /// returned.
+    /// of a key after the changes. Values that cannot be read change nothing, and the result
+    /// describes the first of them.
     pub fn follow<'s>(
         &mut self,
         changes: impl Iterator<Item = (&'s str, Option<Cow<'s, str>>)>,
         lookup: &dyn Fn(&str) -> Option<&'s str>,
     ) -> Option<String> {
         debug_assert!(self.queue.is_empty());
-        let mut zones = HashMap::<Vec<u8>, ZoneUpdates>::new();
+
+        // The heads are applied after all sets, because a listed set takes precedence.
+        let mut zones = HashMap::new();
         let mut heads = Vec::new();
         let mut unreadable = None;
-        let stored = |apex: &[u8]| self.stored.get(apex).cloned().unwrap_or_default();
         for (key, text) in changes {
-            let read = match StateKey::parse(key) {
+            let result = match StateKey::parse(key) {
                 StateKey::Update(zone) => {
                     read_head(zone, text.as_deref()).map(|head| heads.push(head))
                 }
-                StateKey::Records(set) => {
-                    read_set(set, text.as_deref()).map(|(apex, key, updated)| {
-                        let apex = apex.as_wire();
-                        if self
-                            .listed
-                            .get(apex)
-                            .is_none_or(|listed| listed.keys.binary_search(&key).is_err())
-                        {
-                            zones
-                                .entry(apex.to_vec())
-                                .or_insert_with(|| stored(apex))
-                                .set(&key.0, key.1, updated);
-                        }
-                    })
-                }
+                StateKey::Records(set) => self.follow_set(&mut zones, set, text.as_deref()),
                 _ => Ok(()),
             };
-            unreadable = unreadable.or(read
-                .err()
-                .map(|why| format!("the stored value `{key}` cannot be read ({why})")));
+            if unreadable.is_none()
+                && let Err(why) = result
+            {
+                unreadable = Some(format!("the stored value `{key}` cannot be read ({why})"));
+            }
         }
 
-        let mut headless = Vec::new();
+        let mut removed_heads = Vec::new();
         for (apex, head) in heads {
-            let zone = zones.entry(apex.clone()).or_insert_with(|| stored(&apex));
-            headless.extend(head.is_none().then(|| apex.clone()));
-            let head = head.unwrap_or_default();
-            head.describe(zone);
-            let listed: BTreeMap<SetKey, Option<UpdatedSet>> = head.listed().collect();
-            let keys = listed.keys().cloned().collect();
-            let before = self
-                .listed
-                .insert(apex.clone(), Listed { keys, moved: 0 })
-                .unwrap_or_default();
-            for key in before.keys.iter().filter(|key| !listed.contains_key(key)) {
-                let own = set_key(&apex, key);
-                let own = read_set(&own[SETS.len()..], lookup(&own));
-                zone.set(&key.0, key.1, own.ok().and_then(|(_, _, updated)| updated));
+            if head.is_none() {
+                removed_heads.push(apex.clone());
             }
 
-            listed
-                .into_iter()
-                .for_each(|((name, rtype), updated)| zone.set(&name, rtype, updated));
+            let zone = self.zone_to_edit(&mut zones, &apex);
+            self.follow_head(&apex, head.unwrap_or_default(), zone, lookup);
         }
 
         for (apex, zone) in zones {
-            let is_gone = zone.size().sets == 0 && headless.contains(&apex);
+            let is_gone = zone.size().sets == 0 && removed_heads.contains(&apex);
             self.stored.set(&apex, (!is_gone).then_some(zone));
         }
 
         self.newest = self.stored.clone();
         unreadable
+    }
+
+    /// The entry of a zone in `zones`, which begins as a copy of the zone's stored updates.
+    fn zone_to_edit<'z>(
+        &self,
+        zones: &'z mut HashMap<Vec<u8>, ZoneUpdates>,
+        apex: &[u8],
+    ) -> &'z mut ZoneUpdates {
+        zones
+            .entry(apex.to_vec())
+            .or_insert_with(|| self.stored.get(apex).cloned().unwrap_or_default())
+    }
+
+    /// Applies a change of a set's own key, unless the head of its zone lists the set.
+    fn follow_set(
+        &self,
+        zones: &mut HashMap<Vec<u8>, ZoneUpdates>,
+        state_key: &str,
+        text: Option<&str>,
+    ) -> Result<(), String> {
+        let (apex, key, updated) = read_set(state_key, text)?;
+        let apex = apex.as_wire();
+
+        let is_listed = self
+            .listed
+            .get(apex)
+            .is_some_and(|listed| listed.keys.binary_search(&key).is_ok());
+        if !is_listed {
+            let (name, rtype) = key;
+            self.zone_to_edit(zones, apex).set(&name, rtype, updated);
+        }
+        Ok(())
+    }
+
+    /// Applies the new head of a zone to `zone`.
+    fn follow_head<'s>(
+        &mut self,
+        apex: &[u8],
+        head: ZoneHead,
+        zone: &mut ZoneUpdates,
+        lookup: &dyn Fn(&str) -> Option<&'s str>,
+    ) {
+        head.describe(zone);
+        let listed: BTreeMap<SetKey, Option<UpdatedSet>> = head.listed().collect();
+        let keys = listed.keys().cloned().collect();
+        let before = self
+            .listed
+            .insert(apex.to_vec(), Listed { keys, moved: 0 })
+            .unwrap_or_default();
+
+        // For a set that is no longer listed, its own key counts again.
+        for key in before.keys.iter().filter(|key| !listed.contains_key(key)) {
+            let state_key = set_key(apex, key);
+            let updated = match read_set(&state_key[SETS.len()..], lookup(&state_key)) {
+                Ok((_, _, updated)) => updated,
+                Err(_) => None,
+            };
+            let (name, rtype) = key;
+            zone.set(name, *rtype, updated);
+        }
+
+        for ((name, rtype), updated) in listed {
+            zone.set(&name, rtype, updated);
+        }
     }
 
     /// The updates that are stored.
@@ -248,57 +326,46 @@ impl UpdateLog {
         });
     }
 
-    /// The values for the next transaction. `until`: the first round of the outbox that the
-    /// transaction does not complete; later commits wait. `room`: what the transaction can still
-    /// take.
-    pub fn next_write(&mut self, until: u64, room: Option<Limit>) -> Values {
+    /// The values for the next transaction. `until_round` is the first round of the outbox that the
+    /// transaction does not complete; commits of that round or later wait. `room` is what the
+    /// transaction can still take, if the store limits it.
+    pub fn next_write(&mut self, until_round: u64, room: Option<Limit>) -> Values {
         let mut transaction = Transaction {
             values: Values::new(),
             octets: 0,
             room,
         };
         let mut writing = Writing::default();
-        for commit in self.queue.iter().take_while(|commit| commit.round < until) {
-            let Commit {
-                apex, after, sets, ..
-            } = commit;
-            if after.format == Format::KeyPerSet
-                && !self.move_listed(apex, &mut writing, &mut transaction)
+
+        for commit in self
+            .queue
+            .iter()
+            .take_while(|commit| commit.round < until_round)
+        {
+            // The commit replaces its zone's head, so the sets that the head lists need their own
+            // keys first.
+            if commit.after.format == Format::KeyPerSet
+                && !self.move_listed(&commit.apex, &mut writing, &mut transaction)
             {
                 break;
             }
 
-            let own_sets: &[_] = if after.format == Format::KeyPerSet {
-                sets
-            } else {
-                &[]
-            };
-            let own = own_sets.iter().map(|key| set_entry(apex, after, key));
-            let own: Vec<_> = own.collect();
-            let is_large = room.is_some()
-                && (own.len() > COMMIT_MAX.values || octets(&own) > COMMIT_MAX.octets);
-            let (mut values, keys) = match after.format {
-                Format::OneValue => (Vec::new(), all_keys(after)),
-                Format::KeyPerSet if is_large => (Vec::new(), sets.iter().cloned().collect()),
-                Format::KeyPerSet => (own, BTreeSet::new()),
-            };
-            values.push(ZoneHead::of(after, &keys).entry(apex));
+            let (values, listed_keys) = commit.encode(room.is_some());
             if !transaction.add(values) {
                 break;
             }
 
-            let is_listed = !keys.is_empty();
-            writing.listed.insert(
-                apex.clone(),
-                Listed {
-                    keys: keys.into_iter().collect(),
-                    moved: 0,
-                },
-            );
+            let lists_sets = !listed_keys.is_empty();
+            let listed = Listed {
+                keys: listed_keys.into_iter().collect(),
+                moved: 0,
+            };
+            writing.listed.insert(commit.apex.clone(), listed);
             writing.commits += 1;
 
-            // Listed sets are moved from the stored version, which this one must become first.
-            if is_listed {
+            // `move_listed` reads the sets from the stored version of the zone. This commit must
+            // therefore be stored before another one can follow it.
+            if lists_sets {
                 break;
             }
         }
@@ -315,7 +382,7 @@ impl UpdateLog {
         writing: &mut Writing,
         transaction: &mut Transaction,
     ) -> bool {
-        let Some((listed, stored)) = self.listed.get(apex).zip(self.stored.get(apex)) else {
+        let (Some(listed), Some(stored)) = (self.listed.get(apex), self.stored.get(apex)) else {
             return true;
         };
 
@@ -333,7 +400,7 @@ impl UpdateLog {
         true
     }
 
-    /// The last write is durable.
+    /// Records that the last write is durable.
     pub fn written(&mut self) {
         let Writing { commits, listed } = self.writing.take().unwrap_or_default();
         self.listed.extend(listed);
@@ -348,13 +415,15 @@ impl UpdateLog {
     }
 
     /// Drops the commits that are not stored, because this site has lost leadership. If the write
-    /// under way has reached the store, it arrives like one of another leader.
+    /// in progress has reached the store, it later arrives like the write of another leader.
     pub fn abandon(&mut self) {
         self.durable = self.accepted();
         self.writing = None;
         self.newest = self.stored.clone();
         self.queue.clear();
-        self.listed.values_mut().for_each(|listed| listed.moved = 0);
+        for listed in self.listed.values_mut() {
+            listed.moved = 0;
+        }
     }
 }
 
@@ -364,6 +433,7 @@ fn all_keys(zone: &ZoneUpdates) -> BTreeSet<SetKey> {
         .collect()
 }
 
+/// Reads the apex of a zone, and its head; the head is `None` if its key was removed.
 fn read_head(zone: &str, text: Option<&str>) -> Result<(Vec<u8>, Option<ZoneHead>), String> {
     let apex = Name::parse(zone).map_err(|why| why.to_string())?;
     let head = text

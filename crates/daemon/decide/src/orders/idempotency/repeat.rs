@@ -1,4 +1,4 @@
-//! Answers repeated orders, and stores the answers to new ones.
+//! Replies to repeated orders, and stores the replies to new ones.
 
 use pointsman_base::{Now, Timestamp};
 use pointsman_order::{
@@ -6,19 +6,18 @@ use pointsman_order::{
 };
 use pointsman_routing::Setup;
 use pointsman_store_protocol::{StateKey, Values};
-use pointsman_workflow::{Engine, Receipt, Record, Subject};
+use pointsman_workflow::{Engine, ExecutionOrder, Receipt, Record, Subject};
 
-use super::{Answered, FirstAnswer, KeyClaim, displaced};
-use crate::orders::idempotency::Answers;
+use super::{CacheEntry, FirstReply, KeyClaim, ReplyCache, keys_to_evict, prefix_and_limit};
 use crate::orders::reply::Replies;
-use crate::storage::Pending;
-use crate::storage::Storage;
+use crate::storage::{Pending, Storage};
 
 /// The reply of the workflow engine to an order that concerns no execution.
 const DONE: &str = "done";
 
 impl Storage {
-    /// The claim of an order to its key; `None` if it has no key.
+    /// The claim of an order to the idempotency key that its client has chosen; `None` if it has no
+    /// key.
     ///
     /// # Errors
     /// The key could not prevent a second execution of this order.
@@ -42,11 +41,11 @@ impl Storage {
                 .because("this order takes no idempotency key: give it without one"));
         }
 
-        let starts = matches!(
+        let starts_workflow = matches!(
             order.what,
             OrderKind::Run { .. } | OrderKind::Drill { .. } | OrderKind::EndDrill { .. }
         );
-        if starts && !self.is_shared() && setup.config.sites.len() > 1 {
+        if starts_workflow && !self.is_shared() && setup.config.sites.len() > 1 {
             return Err(RefusedKind::Invalid.because(
                 "the sites share no store, so an idempotency key cannot prevent another site from \
                  starting the workflow again: give the order without a key, and at one site only",
@@ -56,7 +55,8 @@ impl Storage {
         Ok(Some(KeyClaim::chosen(key, order, *received, now.wall)))
     }
 
-    /// The claim of an order without a key; `None` if no site would repeat the order.
+    /// Generates a claim for an order without a key. Returns `None` if no site would repeat the
+    /// order.
     pub(crate) fn generate_claim(
         &self,
         setup: &Setup,
@@ -64,23 +64,27 @@ impl Storage {
         order: &Order,
         now: Now,
     ) -> Option<KeyClaim> {
-        (self.is_shared() && order.what.takes_idempotency_key())
-            .then(|| KeyClaim::generated(&setup.config.site.name, rng.u64(..), order, now.wall))
+        if !self.is_shared() || !order.what.takes_idempotency_key() {
+            return None;
+        }
+
+        let site = &setup.config.site.name;
+        Some(KeyClaim::generated(site, rng.u64(..), order, now.wall))
     }
 
-    fn shared_answer(&self, claim: &KeyClaim, now: Timestamp) -> Option<Answered> {
+    fn shared_entry(&self, claim: &KeyClaim, now: Timestamp) -> Option<CacheEntry> {
         self.sites()?
-            .value::<Answered>(StateKey::Other(&claim.key))
-            .filter(|answered| !answered.is_expired(now))
+            .value::<CacheEntry>(StateKey::Other(&claim.key))
+            .filter(|entry| !entry.is_expired(now))
     }
 }
 
-impl Answers {
-    /// Whether a request that was just answered has done nothing, because another request has used
-    /// its key.
+impl ReplyCache {
+    /// Whether a request that is about to get its reply has done nothing, because another request
+    /// has used its key.
     ///
-    /// Only the stored answer can tell: two sites can receive the same order before either knows of
-    /// the other.
+    /// Only the stored reply shows this, because two sites can receive the same order before either
+    /// knows of the other.
     pub(crate) fn was_repetition(
         &self,
         setup: &Setup,
@@ -88,53 +92,54 @@ impl Answers {
         claim: &KeyClaim,
         now: Now,
     ) -> bool {
-        self.first_answer(setup, storage, claim, now.wall)
+        self.find_entry(setup, storage, claim, now.wall)
             .is_some_and(|first| first.received != claim.received)
     }
 
-    /// The result of an order that was given at this site, if it repeats an earlier one.
+    /// The result of the earlier order with the same key, for an order that was given at this site;
+    /// `None` if the key is new.
     ///
     /// # Errors
     /// The key was used for another order.
-    pub(crate) fn repeated(
+    pub(crate) fn first_result(
         &self,
         setup: &Setup,
         engine: &Engine,
         storage: &Storage,
         claim: &KeyClaim,
-        what: &OrderKind,
+        order: &OrderKind,
         now: Now,
     ) -> Result<Option<Pending>, Refused> {
-        match self.local_answer(setup, storage, claim, now.wall) {
-            Some(answered) => {
-                let is_local = setup.config.sites.len() > 1
-                    && storage.shared_answer(claim, now.wall).is_none();
-                let kind = if is_local {
-                    AcceptedKind::Local
-                } else {
-                    AcceptedKind::Stored
-                };
-                answer_again(engine, storage, claim, answered, kind, what).map(Some)
-            }
-            None => self.repeated_at_any_site(engine, storage, claim, what, now),
-        }
+        let Some(entry) = self.local_entry(setup, storage, claim, now.wall) else {
+            return self.first_shared_result(engine, storage, claim, order, now);
+        };
+
+        let is_only_here =
+            setup.config.sites.len() > 1 && storage.shared_entry(claim, now.wall).is_none();
+        let kind = if is_only_here {
+            AcceptedKind::Local
+        } else {
+            AcceptedKind::Stored
+        };
+        repeat_result(engine, storage, claim, entry, kind, order).map(Some)
     }
 
-    /// Like [`Self::repeated`], but ignores what this site has carried out without the shared
+    /// Like [`Self::first_result`], but ignores what this site has carried out without the shared
     /// store.
-    pub(crate) fn repeated_at_any_site(
+    pub(crate) fn first_shared_result(
         &self,
         engine: &Engine,
         storage: &Storage,
         claim: &KeyClaim,
-        what: &OrderKind,
+        order: &OrderKind,
         now: Now,
     ) -> Result<Option<Pending>, Refused> {
-        if let Some(answered) = storage.shared_answer(claim, now.wall) {
-            return answer_again(engine, storage, claim, answered, AcceptedKind::Stored, what)
+        if let Some(entry) = storage.shared_entry(claim, now.wall) {
+            return repeat_result(engine, storage, claim, entry, AcceptedKind::Stored, order)
                 .map(Some);
         }
 
+        // The first order may still wait for the engine. Its repetition then waits with it.
         let waiting = self
             .waiting
             .iter()
@@ -158,83 +163,80 @@ impl Answers {
         claim: &KeyClaim,
         now: Now,
     ) -> Result<bool, Refused> {
-        let first = self.first_answer(setup, storage, claim, now.wall);
-        first.map_or(Ok(false), |first| {
-            claim.check_repeats(&first.fingerprint).map(|()| true)
-        })
+        let Some(first) = self.find_entry(setup, storage, claim, now.wall) else {
+            return Ok(false);
+        };
+
+        claim.check_repeats(&first.fingerprint)?;
+        Ok(true)
     }
 
-    fn first_answer(
+    fn find_entry(
         &self,
         setup: &Setup,
         storage: &Storage,
         claim: &KeyClaim,
         now: Timestamp,
-    ) -> Option<Answered> {
-        self.local_answer(setup, storage, claim, now)
-            .or_else(|| storage.shared_answer(claim, now))
+    ) -> Option<CacheEntry> {
+        self.local_entry(setup, storage, claim, now)
+            .or_else(|| storage.shared_entry(claim, now))
     }
 
-    fn local_answer(
+    /// The entry of an order that this site has carried out without the shared store.
+    fn local_entry(
         &self,
         setup: &Setup,
         storage: &Storage,
         claim: &KeyClaim,
         now: Timestamp,
-    ) -> Option<Answered> {
-        let stored = self
-            .local
-            .get(&claim.key)
-            .filter(|answered| !answered.is_expired(now));
-        stored.cloned().or_else(|| {
-            // This site has lost leadership before it could write the answer.
-            let owed = storage.sites()?.owed_claim(&claim.key)?;
-            let site = &setup.config.site.name;
-            let message = format!("the order applies only at {site}; the next leader gets it");
-            Some(Answered::new(owed, FirstAnswer::Message(message), now))
-        })
+    ) -> Option<CacheEntry> {
+        if let Some(entry) = self.local.get(&claim.key)
+            && !entry.is_expired(now)
+        {
+            return Some(entry.clone());
+        }
+
+        // This site may have carried out the order as the leader, and lost leadership before it
+        // could write the reply. It then still owes the order to the next leader.
+        let owed = storage.sites()?.owed_claim(&claim.key)?;
+        let site = &setup.config.site.name;
+        let message = format!("the order applies only at {site}; the next leader gets it");
+        Some(CacheEntry::new(owed, FirstReply::Message(message), now))
     }
 
-    fn keep_answer(
+    /// Stores a reply. The leader writes it to the shared store, and any other site to its own.
+    fn insert(
         &mut self,
         storage: &mut Storage,
         claim: &KeyClaim,
-        answer: FirstAnswer,
+        reply: FirstReply,
         now: Timestamp,
     ) {
-        let answered = Answered::new(claim, answer, now);
-        let (prefix, limit) = super::pool(claim);
+        let entry = CacheEntry::new(claim, reply, now);
+        let (prefix, limit) = prefix_and_limit(claim);
+
         if let Some(sites) = storage.leader_mut() {
-            for old in displaced(&sites.values_below(prefix), limit, now) {
-                sites.share(StateKey::Other(&old), None::<&()>);
+            for key in keys_to_evict(&sites.values_below(prefix), limit, now) {
+                sites.share(StateKey::Other(&key), None::<&()>);
             }
-            return sites.share(StateKey::Other(&claim.key), Some(&answered));
+            sites.share(StateKey::Other(&claim.key), Some(&entry));
+            return;
         }
 
-        for old in displaced(&self.local, limit, now) {
-            self.local.remove(&old);
-            storage.remove_local(old);
+        for key in keys_to_evict(&self.local, limit, now) {
+            self.local.remove(&key);
+            storage.remove_local(key);
         }
-
-        storage.put_local(&claim.key, &answered);
-        self.local.insert(claim.key.clone(), answered);
+        storage.put_local(&claim.key, &entry);
+        self.local.insert(claim.key.clone(), entry);
     }
 
-    /// The answers that must be written together with the engine's next records.
-    pub(crate) fn answers_in_batch(&self, engine: &Engine, storage: &Storage, now: Now) -> Values {
-        let answers = engine.receipts_in_batch().filter_map(|(receipt, record)| {
-            let claim = self.waiting.get(&receipt)?;
-            let answer = match record {
-                Record::Started(started) => FirstAnswer::Started {
-                    workflow: started.plan.workflow.clone(),
-                    tag: started.tag.clone(),
-                    after: storage.head(),
-                },
-                Record::Order(pointsman_workflow::ExecutionOrder {
-                    of: Subject::Execution(id) | Subject::Stage { execution: id, .. },
-                    ..
-                }) => FirstAnswer::Reply(id.to_string()),
-                _ => FirstAnswer::Reply(DONE.to_owned()),
+    /// The replies that must be written together with the engine's next records.
+    pub(crate) fn replies_in_batch(&self, engine: &Engine, storage: &Storage, now: Now) -> Values {
+        let mut values = Values::new();
+        for (receipt, record) in engine.receipts_in_batch() {
+            let Some(claim) = self.waiting.get(&receipt) else {
+                continue;
             };
 
             let key = if storage.is_shared() {
@@ -242,12 +244,10 @@ impl Answers {
             } else {
                 claim.key.clone()
             };
-            Some((
-                key,
-                Some(serde_json::json!(Answered::new(claim, answer, now.wall))),
-            ))
-        });
-        answers.collect()
+            let entry = CacheEntry::new(claim, reply_to_record(record, storage.head()), now.wall);
+            values.push((key, Some(serde_json::json!(entry))));
+        }
+        values
     }
 
     /// Replies to an order that the engine has journaled, and to its repetitions.
@@ -259,10 +259,10 @@ impl Answers {
         execution: Option<String>,
         now: Now,
     ) {
-        // Scripts and callers of webhooks parse this reply.
+        // Scripts and callers of webhooks parse this reply, so it has no other text.
         let reply = execution.unwrap_or_else(|| DONE.to_owned());
         if let Some(claim) = self.waiting.remove(&receipt) {
-            self.keep_answer(storage, &claim, FirstAnswer::Reply(reply.clone()), now.wall);
+            self.insert(storage, &claim, FirstReply::Reply(reply.clone()), now.wall);
         }
         self.reply(replies, receipt, &Ok(Accepted::stored(reply)));
     }
@@ -273,8 +273,8 @@ impl Answers {
         replies.end_engine_wait(receipt, reply);
     }
 
-    /// Keeps an order's result for its repetitions. Returns whether it must be written together
-    /// with the order's effect.
+    /// Keeps an order's result for its repetitions. Returns whether it has queued a reply, which
+    /// must be written together with the order's effect.
     pub(crate) fn note_result(
         &mut self,
         storage: &mut Storage,
@@ -283,64 +283,76 @@ impl Answers {
         now: Now,
     ) -> bool {
         match result {
-            // Only a leader is asked for a generated key. Without room, the order's time alone
-            // prevents a repetition.
-            Pending::Write(..)
-                if !(claim.is_chosen() || (storage.decides() && storage.has_room_for_answer())) => {
-            }
             Pending::Write(accepted, _) => {
-                self.keep_answer(
-                    storage,
-                    claim,
-                    FirstAnswer::message(&accepted.message),
-                    now.wall,
-                );
-                return true;
+                // A generated key is looked up only at the leader. If the leader's write has no
+                // room for the reply, the time of the order still reveals a repetition.
+                let must_store =
+                    claim.is_chosen() || (storage.decides() && storage.has_room_for_reply());
+                if must_store {
+                    let reply = FirstReply::message(&accepted.message);
+                    self.insert(storage, claim, reply, now.wall);
+                }
+                must_store
             }
-            Pending::Engine(receipt) => drop(self.waiting.insert(*receipt, claim.clone())),
-            Pending::Sites(..) | Pending::Leader(_) | Pending::Nothing(_) => {}
+            Pending::Engine(receipt) => {
+                self.waiting.insert(*receipt, claim.clone());
+                false
+            }
+            Pending::OtherSites { .. } | Pending::Leader(_) | Pending::Ready(_) => false,
         }
-        false
     }
 }
 
-fn answer_again(
+/// The reply to the order that a record journals. `head` is the index of the newest stored record.
+fn reply_to_record(record: &Record, head: u64) -> FirstReply {
+    match record {
+        Record::Started(started) => FirstReply::Started {
+            workflow: started.plan.workflow.clone(),
+            tag: started.tag.clone(),
+            after: head,
+        },
+        Record::Order(ExecutionOrder {
+            of: Subject::Execution(id) | Subject::Stage { execution: id, .. },
+            ..
+        }) => FirstReply::Reply(id.to_string()),
+        _ => FirstReply::Reply(DONE.to_owned()),
+    }
+}
+
+/// Gives a repeated order the result of the first one.
+fn repeat_result(
     engine: &Engine,
     storage: &Storage,
     claim: &KeyClaim,
-    first: Answered,
+    first: CacheEntry,
     kind: AcceptedKind,
-    what: &OrderKind,
+    order: &OrderKind,
 ) -> Result<Pending, Refused> {
     claim.check_repeats(&first.fingerprint)?;
-    let reply = match first.answer {
-        // The first order may not be written yet, so this answer waits for the store too.
-        FirstAnswer::Message(message) => {
+
+    match first.reply {
+        // The first order may not be written yet, so this reply waits for the store too.
+        FirstReply::Message(message) => {
             let accepted = Accepted {
                 kind,
                 ..Accepted::stored(message)
             };
-            return Ok(Pending::Write(
-                accepted,
-                storage.ticket(what).of_repetition(),
-            ));
+            let ticket = storage.ticket(order).of_repetition();
+            Ok(Pending::Write(accepted, ticket))
         }
-        FirstAnswer::Reply(reply) => reply,
-        FirstAnswer::Started {
+        FirstReply::Reply(reply) => Ok(Pending::Ready(Ok(Accepted::stored(reply)))),
+        FirstReply::Started {
             workflow,
             tag,
             after,
         } => {
-            let id = engine.started_after(after, &workflow, &tag);
-            let gone = || {
-                format!(
+            let Some(id) = engine.started_after(after, &workflow, &tag) else {
+                return Err(Refused::conflict(format!(
                     "the order has started `{workflow}` already, and that execution is no longer \
                      stored"
-                )
+                )));
             };
-            id.ok_or_else(gone).map_err(Refused::conflict)?.to_string()
+            Ok(Pending::Ready(Ok(Accepted::stored(id.to_string()))))
         }
-    };
-
-    Ok(Pending::Nothing(Ok(Accepted::stored(reply))))
+    }
 }

@@ -1,0 +1,77 @@
+//! Reviews the databases that workflows move, and raises their alerts.
+
+use pointsman_base::Now;
+use pointsman_config::Mode;
+
+use crate::daemon::Daemon;
+use crate::databases::AlertKind;
+
+impl Daemon {
+    /// Acts on the probes of databases, and on the outcomes of calls, since the last conclusion.
+    pub(super) fn oversee_databases(&mut self, now: Now) {
+        self.oversight
+            .settle_rebuilt(&mut self.positions, &self.storage, now);
+        for cluster in self.writers.take_relocated() {
+            self.oversight.end_protection(&cluster, now);
+        }
+
+        for cluster in self.oversight.take_probed(now) {
+            self.review_database(&cluster, now);
+            self.oversight
+                .update_protection(&self.positions, &cluster, now);
+            self.evaluate_returns(&cluster, now);
+        }
+
+        let outputs = self.oversight.report_and_store(&mut self.storage, now);
+        self.emit(outputs);
+    }
+
+    /// Updates the alerts of a database. Every site logs them, but only the site that decides
+    /// restores fences and notifies the channels.
+    fn review_database(&mut self, cluster: &str, now: Now) {
+        let Some(review) = self
+            .oversight
+            .review(self.situation(), &self.triggers, cluster)
+        else {
+            return;
+        };
+
+        let (events, is_restoring_fence) = if self.storage.decides() {
+            self.oversight
+                .act_on(&mut self.engine, cluster, &review, now)
+        } else {
+            (Vec::new(), false)
+        };
+        self.events.extend(events);
+
+        let Some(changes) = self
+            .oversight
+            .update_alerts(cluster, &review, is_restoring_fence, now)
+        else {
+            return;
+        };
+        for change in changes {
+            let event = self.planner().alert_event(cluster, change, now);
+            self.events.push(event);
+        }
+
+        if self.storage.decides() && self.setup.config.mode != Mode::Observe {
+            self.notify_of_alerts(cluster, now);
+        }
+    }
+
+    fn notify_of_alerts(&mut self, cluster: &str, now: Now) {
+        for kind in AlertKind::ALL {
+            let must_notify = self.oversight.must_notify(
+                &self.engine,
+                |id| self.notices.has_asked(id),
+                cluster,
+                kind,
+            );
+            if must_notify && let Some(alert) = self.planner().database_alert(cluster, kind, now) {
+                let notice = self.oversight.notify_of(&alert);
+                self.emit([notice]);
+            }
+        }
+    }
+}
