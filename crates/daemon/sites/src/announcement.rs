@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Advice {
-    /// Announce it.
+    /// Announce the route.
     Announce,
-    /// Announce it so that routers prefer any other site.
+    /// Announce the route so that routers prefer any other site.
     LastResort,
-    /// Do not announce it.
+    /// Do not announce the route.
     Withdraw,
 }
 
@@ -34,7 +34,7 @@ impl Advice {
 pub enum AdviceCause {
     /// Nothing is wrong.
     Serving,
-    /// Nothing is wrong, but for less than `dns.announce_after`.
+    /// The site has been fit to serve for less than `dns.announce_after`.
     Settling,
     /// The site assumes that its own network has failed.
     Blind,
@@ -52,7 +52,7 @@ pub enum AdviceCause {
     Stopping,
     /// DNS is not served.
     NotServing,
-    /// A cause of a later release.
+    /// A cause that only a later release knows.
     #[serde(other)]
     Other,
 }
@@ -73,8 +73,8 @@ impl AdviceCause {
         }
     }
 
-    /// Whether a drained site can rely on a site in this state. Two drained sites must not rely on
-    /// each other, or both would come and go together.
+    /// Whether a drained site can leave its queries to a site in this state. Two drained sites must
+    /// not rely on each other, or both would withdraw and announce their routes in a loop.
     pub fn takes_queries(self) -> bool {
         self.advice() != Advice::Withdraw
             && !matches!(self, Self::DrainSuspended | Self::NoSharedState)

@@ -7,9 +7,16 @@ use crate::election::{Candidate, Handicap};
 use crate::region_votes::assess;
 use crate::{AdviceCause, LISTED_MAX, LocalFacts, SiteReport, Sites};
 
+/// Another connected site that can lead.
+struct Rival<'a> {
+    site: &'a str,
+    report: &'a SiteReport,
+    handicap: Handicap,
+}
+
 impl Sites {
-    /// Whether this site should hold the key `leader`. `is_running`: a stage or an obligation is
-    /// under way.
+    /// Whether this site should hold the key `leader`. `is_running` returns whether a stage or an
+    /// obligation is under way.
     pub fn wants_to_lead(
         &self,
         config: &Config,
@@ -17,111 +24,145 @@ impl Sites {
         is_running: impl Fn() -> bool,
         now: Mono,
     ) -> bool {
-        let is_eligible = self.is_eligible(config, facts);
-        let is_retiring = self.is_retiring(config, facts);
+        let handicap = self.handicap(config, facts);
+        let is_candidate = handicap.is_some_and(|handicap| self.is_unbeaten(handicap))
+            && !self.is_retiring(config, facts);
+
+        // During a recovery, the key is needed only to write a copy. Any site must be able to write
+        // its copy back, but only a candidate for leader seeds a new store.
         if let Some(recovery) = &self.recovery {
-            // Any site must be able to write its copy back, but only one that may lead seeds a new
-            // store.
-            let may = (is_eligible && !is_retiring)
-                || (recovery.alarm().is_some() && !facts.is_successor);
-            return recovery.fill.is_some() || (may && self.should_fill(config, now));
+            let may_fill = is_candidate || (self.is_recovering() && !facts.is_successor);
+            return recovery.fill.is_some() || (may_fill && self.should_fill(config, now));
         }
 
-        let own = self.handicap(config, facts);
-        let here = Candidate {
-            offers: &self.offers,
-            due: &self.contested_triggers(facts),
+        let Some(handicap) = handicap else {
+            return false;
         };
-        let equals = self
-            .rivals()
-            .filter(|(_, report, handicap)| Some(*handicap) == own && report.config != self.digest);
-        let mut equals = equals.filter_map(|(site, report, _)| {
-            Some(Candidate {
-                offers: self.peers.offers.get(site)?,
-                due: &report.due,
-            })
-        });
+        if is_candidate && !self.yields_to_equal_rival(facts, handicap) {
+            return true;
+        }
 
-        // A change of leader would leave a running stage in doubt.
-        let is_busy = || self.leads() && config.mode == Mode::Act && is_running();
-
-        // A leader's own fence can make its region unhealthy in the middle of a move.
-        let may_finish = self.is_unbeaten(own.map(|own| Handicap {
+        // A leader keeps the key while a stage runs, because a change of leader would leave the
+        // stage's outcome in doubt. A lost home region does not count against it here: its own
+        // fence can make that region unhealthy in the middle of a move.
+        let handicap_while_busy = Handicap {
             is_in_lost_region: false,
-            ..own
-        }));
-        (is_eligible && !is_retiring && !equals.any(|other| here.yields_to(other)))
-            || (may_finish && is_busy())
+            ..handicap
+        };
+        self.leads()
+            && config.mode == Mode::Act
+            && self.is_unbeaten(handicap_while_busy)
+            && is_running()
     }
 
     /// Whether this site can lead, and no connected site has a smaller handicap.
     pub fn is_eligible(&self, config: &Config, facts: &LocalFacts) -> bool {
-        self.is_unbeaten(self.handicap(config, facts))
+        self.handicap(config, facts)
+            .is_some_and(|handicap| self.is_unbeaten(handicap))
     }
 
-    fn is_unbeaten(&self, own: Option<Handicap>) -> bool {
-        own.is_some_and(|own| self.rivals().all(|(.., other)| own <= other))
+    /// Whether no other site has a smaller handicap than this.
+    fn is_unbeaten(&self, handicap: Handicap) -> bool {
+        self.rivals().all(|rival| handicap <= rival.handicap)
     }
 
-    /// `None` if this site cannot lead at all.
+    /// Whether a site with the same handicap should lead, because its configuration lets it run
+    /// workflows that this site cannot.
+    fn yields_to_equal_rival(&self, facts: &LocalFacts, handicap: Handicap) -> bool {
+        let this_site = Candidate {
+            offers: &self.offers,
+            due: &self.contested_triggers(facts),
+        };
+
+        for rival in self.rivals() {
+            if rival.handicap != handicap || rival.report.config == self.config_digest {
+                continue;
+            }
+            let Some(offers) = self.peers.offers.get(rival.site) else {
+                continue;
+            };
+
+            let due = &rival.report.contested_triggers;
+            if this_site.yields_to(Candidate { offers, due }) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// What makes this site a worse leader than others; `None` if it cannot lead at all.
     pub(super) fn handicap(&self, config: &Config, facts: &LocalFacts) -> Option<Handicap> {
-        // Not by the stored health, because only a leader could correct that.
-        let home = config
-            .site_regions
-            .get(&self.name)
-            .map(|it| assess(config, None, *it, &self.peers.reports));
-        (config.mode != Mode::Observe && !facts.is_successor && self.unreadable.is_empty()).then(
-            || {
-                Handicap {
-                    is_blind: facts.blind.is_some(),
-                    runs_no_workflows: config.mode != Mode::Act,
-                    misses_target: facts.misses_target,
-                    // The loss of a whole cluster, as with two writers, makes no site better than
-                    // another.
-                    is_in_lost_region: home
-                        .is_some_and(|it| it.health.is_bad() && !it.why.cluster_loss),
-                }
-            },
-        )
+        if config.mode == Mode::Observe || facts.is_successor || !self.unreadable.is_empty() {
+            return None;
+        }
+
+        Some(Handicap {
+            is_blind: facts.blind.is_some(),
+            runs_no_workflows: config.mode != Mode::Act,
+            misses_target: facts.misses_target,
+            is_in_lost_region: self.is_in_lost_region(config),
+        })
     }
 
-    /// Whether this site leaves the leadership to another one, because it stops when
+    fn is_in_lost_region(&self, config: &Config) -> bool {
+        let Some(&home_region) = config.site_regions.get(&self.name) else {
+            return false;
+        };
+
+        // Count the current reports instead of reading the stored health. Only a leader updates the
+        // stored health, so without a leader a region that has recovered would still count as lost.
+        let assessment = assess(config, None, home_region, &self.peers.reports);
+
+        // The loss of a whole cluster, as with two writers, makes no site better than another.
+        assessment.health.is_bad() && !assessment.why.cluster_loss
+    }
+
+    /// Whether this site leaves the leadership to another one, because it will stop when
     /// `dns.shutdown_delay` is over.
     pub(super) fn is_retiring(&self, config: &Config, facts: &LocalFacts) -> bool {
         facts.is_stopping
             && !config.dns_options.shutdown_delay.is_zero()
             && self
                 .rivals()
-                .any(|(_, report, _)| report.anycast != Some(AdviceCause::Stopping))
+                .any(|rival| rival.report.anycast != Some(AdviceCause::Stopping))
     }
 
-    /// This site's triggers that wait to start and that another site lacks.
+    /// This site's triggers that wait to start, and that another site cannot run.
     pub(super) fn contested_triggers(&self, facts: &LocalFacts) -> Vec<String> {
-        let is_lacked = |name: &str| self.peers.offers.values().any(|offers| !offers.has(name));
-        let contested = facts
+        let some_site_lacks = |trigger: &str| {
+            let mut all_offers = self.peers.offers.values();
+            all_offers.any(|offers| !offers.has(trigger))
+        };
+
+        facts
             .waiting
             .iter()
-            .filter(|name| self.offers.has(name) && is_lacked(name));
-        contested.take(LISTED_MAX).cloned().collect()
+            .filter(|trigger| self.offers.has(trigger) && some_site_lacks(trigger))
+            .take(LISTED_MAX)
+            .cloned()
+            .collect()
     }
 
-    /// The other sites that can lead. A site of an earlier release stands only while it is not
-    /// impaired.
-    fn rivals(&self) -> impl Iterator<Item = (&String, &SiteReport, Handicap)> {
-        self.peers
-            .reports
-            .iter()
-            .filter(|(site, _)| **site != self.name)
-            .filter_map(|(site, report)| {
-                let unimpaired = Handicap {
-                    runs_no_workflows: report.mode != Mode::Act,
-                    ..Handicap::default()
-                };
-                Some((
-                    site,
-                    report,
-                    report.handicap.or(report.eligible.then_some(unimpaired))?,
-                ))
+    fn rivals(&self) -> impl Iterator<Item = Rival<'_>> {
+        self.other_reports().filter_map(|(site, report)| {
+            Some(Rival {
+                site,
+                report,
+                handicap: reported_handicap(report)?,
             })
+        })
     }
+}
+
+/// Another site's handicap; `None` if that site cannot lead.
+fn reported_handicap(report: &SiteReport) -> Option<Handicap> {
+    if report.handicap.is_some() {
+        return report.handicap;
+    }
+
+    // An earlier release reports no handicap, and is a candidate only while it is not impaired.
+    report.eligible.then_some(Handicap {
+        runs_no_workflows: report.mode != Mode::Act,
+        ..Handicap::default()
+    })
 }

@@ -13,14 +13,20 @@ pub(super) fn local_write(key: impl ToString, value: Option<&impl Serialize>) ->
     (key.to_string(), value.map(|value| serde_json::json!(value)))
 }
 
+/// Stores a list, or removes its key if the list is empty.
+pub(super) fn local_list_write(key: &str, list: &[impl Serialize]) -> LocalWrite {
+    let value = if list.is_empty() { None } else { Some(&list) };
+    local_write(key, value)
+}
+
 /// A consequence of an input for another part of the daemon.
 #[derive(Debug)]
 #[must_use]
 pub enum SitesChange {
     /// Write this to the site's own store.
     Store(LocalWrite),
-    /// The shared journal has an order to an execution, given at this time, which belongs into this
-    /// site's history.
+    /// Add this order to an execution, which was given at this time, to this site's history. It
+    /// comes from the shared journal.
     Steered(Timestamp, ExecutionOrder),
     /// Another site has just lost the named region, so it should be probed now.
     RegionSuspected(String),
@@ -28,8 +34,8 @@ pub enum SitesChange {
     ClockSkew(String),
     /// The order that waits under this key has its reply.
     Reply(String, Reply),
-    /// The leader has taken an order that this site had applied alone, or has refused it for this
-    /// reason.
+    /// The leader has replied to an order that this site had applied alone. If the leader refused
+    /// the order, the text is the reason.
     OwedOrderSettled(OrderKind, Option<String>),
     /// Notify the channels.
     Notice {
@@ -37,7 +43,7 @@ pub enum SitesChange {
         incident: String,
         /// The state of the incident, in one word.
         state: &'static str,
-        /// The text.
+        /// The text of the notification.
         message: String,
         /// The incident is over.
         is_settled: bool,
@@ -50,6 +56,6 @@ pub enum SitesChange {
         /// automatically.
         chosen_by: Option<(String, String)>,
     },
-    /// This site's copy had changes that the chosen one lacks, as the text describes.
+    /// This site has discarded a copy with changes that the chosen copy lacks. The text lists them.
     CopyDiscarded(String),
 }

@@ -14,15 +14,17 @@ use crate::region_votes::has_vote;
 pub(super) struct GuardKeys(BTreeSet<String>);
 
 impl GuardKeys {
-    pub(super) fn note(&mut self, key: &str, exists: bool) {
+    pub(super) fn note_change(&mut self, key: &str, exists: bool) {
         if exists {
-            self.0.insert(key.to_owned())
+            self.0.insert(key.to_owned());
         } else {
-            self.0.remove(key)
-        };
+            self.0.remove(key);
+        }
     }
 
-    fn count(&self, prefix: String) -> usize {
+    /// The number of keys of one `kind` for a cluster's servers in a region.
+    fn count(&self, cluster: &str, region: &str, kind: &str) -> usize {
+        let prefix = guards::of_region("", cluster, region) + kind;
         self.0
             .range(prefix.clone()..)
             .take_while(|key| key.starts_with(&prefix))
@@ -31,60 +33,55 @@ impl GuardKeys {
 }
 
 impl Sites {
-    /// Whether each of a region's servers has a guard, and all their leases have expired. This only
-    /// starts a failover: the promotion proves it again, behind a bar.
+    /// Whether each of a region's `servers` has a guard, and all their leases have expired.
+    ///
+    /// The result is used only to start a failover. The promotion checks the leases again, after it
+    /// has barred the region from running the writer.
     pub fn guards_have_stopped(&self, cluster: &str, region: &str, servers: usize) -> bool {
-        let count = |kind: &str| {
-            self.guards
-                .count(guards::of_region("", cluster, region) + kind)
-        };
-        self.cut_off().is_none() && count(guards::RECORDS) >= servers && count(guards::LEASES) == 0
+        self.cut_off().is_none()
+            && self.guards.count(cluster, region, guards::RECORDS) >= servers
+            && self.guards.count(cluster, region, guards::LEASES) == 0
     }
 
-    /// A connected site whose release would count heartbeats as lost commits.
-    pub fn unaware_of_heartbeats(&self) -> Option<&str> {
-        let mut others = self
-            .peers
-            .reports
-            .iter()
-            .filter(|(site, _)| **site != self.name);
-        others
-            .find(|(_, report)| !report.knows_heartbeats)
-            .map(|(site, _)| site.as_str())
-    }
-
-    /// The other sites that see a database in a region with such a role.
+    /// The other sites that see a database in a region in a role that `is_match` accepts.
     pub fn others_seeing(
         &self,
         cluster: &str,
         region: &str,
-        is: fn(NodeRole) -> bool,
+        is_match: fn(NodeRole) -> bool,
     ) -> Vec<String> {
-        let others = self
-            .roles(cluster, region)
-            .filter(|(site, role)| *site != self.name && is(*role));
-        others.map(|(site, _)| site.to_owned()).collect()
+        self.reported_roles(cluster, region)
+            .filter(|(site, role)| *site != self.name && is_match(*role))
+            .map(|(site, _)| site.to_owned())
+            .collect()
     }
 
-    /// Whether as many sites as a loss needs get no answer from a database in a region.
+    /// Whether enough voters get no answer from a database in a region. This needs as many votes as
+    /// the loss of the region does.
     pub fn agree_on_absence(&self, config: &Config, cluster: &str, region: &str) -> bool {
-        let Some(id) = config.regions.id(region) else {
+        let Some(region_id) = config.regions.id(region) else {
             return false;
         };
+
         let votes = self
-            .roles(cluster, region)
-            .filter(|(site, role)| !role.answers() && has_vote(config, site, id));
-        votes.count() >= config.evidence
+            .reported_roles(cluster, region)
+            .filter(|(site, role)| !role.answers() && has_vote(config, site, region_id))
+            .count();
+        votes >= config.evidence
     }
 
-    fn roles(&self, cluster: &str, region: &str) -> impl Iterator<Item = (&str, NodeRole)> {
-        let reports = self
-            .current_reports()
-            .into_iter()
-            .flatten()
-            .filter(|(_, report)| report.blind.is_none());
-        reports.filter_map(move |(site, report)| {
-            Some((site.as_str(), *report.databases.get(cluster)?.get(region)?))
-        })
+    /// The role of a database in a region, as each site that is not blind reports it.
+    fn reported_roles(
+        &self,
+        cluster: &str,
+        region: &str,
+    ) -> impl Iterator<Item = (&str, NodeRole)> {
+        let reports = self.current_reports().into_iter().flatten();
+        reports
+            .filter(|(_, report)| report.blind.is_none())
+            .filter_map(move |(site, report)| {
+                let role = report.databases.get(cluster)?.get(region)?;
+                Some((site.as_str(), *role))
+            })
     }
 }

@@ -1,59 +1,31 @@
-//! The state of the sites and their store, for operators.
+//! Describes the sites for operators: their state, and why they keep a workflow from starting.
 
-use pointsman_base::{Now, RegionId, listed, rounded_span};
+use pointsman_base::{RegionId, listed};
 use pointsman_config::{Config, Mode, Trigger};
 use pointsman_routing::Setup;
-use pointsman_store_protocol::StoreUsage;
 
-use super::Sites;
-use super::election::trigger_name;
-use super::site_report::{Sighting, SiteReport};
-use crate::SiteView;
-use crate::region_votes::{assess, spare_sites};
-use crate::seed_store::summary;
+use crate::election::trigger_name;
+use crate::region_votes::{assess, configured_voters, spare_sites};
+use crate::{SiteReport, SiteView, Sites};
 
 impl Sites {
-    /// How much space etcd uses; `None` if that is not known.
-    pub fn store_usage(&self) -> Option<StoreUsage> {
-        self.usage
-    }
-
-    /// Whether the shared store is behind some site's copy, so that the sites wait for one to be
-    /// written back.
-    pub fn is_recovering(&self) -> bool {
-        self.recovery
-            .as_ref()
-            .is_some_and(|it| it.alarm().is_some())
-    }
-
-    /// What the shared store has while the sites are recovering.
-    pub fn store_summary(&self, now: Now) -> Option<String> {
-        let recovery = self.recovery.as_ref()?;
-        if !self.is_recovering() {
-            return None;
-        }
-        Some(summary(&recovery.store, now))
-    }
-
-    /// The state of a workflow's triggers, as the leader reports it; `None` if this site leads, or
-    /// none does.
+    /// The state and description of a workflow's triggers, as the leader reports them; `None` if
+    /// this site leads, or none does.
     pub fn trigger_elsewhere(&self, workflow: &str) -> Option<(String, String)> {
-        let idle = || ("idle".to_owned(), String::new());
-        Some(
-            self.other_leader()?
-                .1
-                .triggers
-                .get(workflow)
-                .cloned()
-                .unwrap_or_else(idle),
-        )
+        let (_, report) = self.other_leader()?;
+        Some(match report.triggers.get(workflow) {
+            Some(reported) => reported.clone(),
+            None => ("idle".to_owned(), String::new()),
+        })
     }
 
     /// Why the leader holds workflows; `None` if this site leads, or none does.
     pub fn held_by_leader(&self) -> Option<Vec<String>> {
-        Some(self.other_leader()?.1.held.clone())
+        let (_, report) = self.other_leader()?;
+        Some(report.held.clone())
     }
 
+    /// The leader's name and report, if another site leads.
     fn other_leader(&self) -> Option<(&String, &SiteReport)> {
         if self.leads() {
             return None;
@@ -63,59 +35,74 @@ impl Sites {
 
     /// Whether another site leads and cannot run this workflow or trigger.
     pub fn leader_lacks(&self, name: &str) -> bool {
-        self.other_leader().is_some_and(|(leader, report)| {
-            report.mode != Mode::Act
-                || self
-                    .peers
-                    .offers
-                    .get(leader)
-                    .is_some_and(|offers| !offers.has(name))
-        })
+        let Some((leader, report)) = self.other_leader() else {
+            return false;
+        };
+
+        let offers = self.peers.offers.get(leader);
+        report.mode != Mode::Act || offers.is_some_and(|offers| !offers.has(name))
     }
 
     /// Why the sites keep a trigger from starting, although this site sees its region lost.
     pub fn blocker(&self, setup: &Setup, workflow: &str, trigger: &Trigger) -> Option<String> {
-        if !self.leads() && self.other_leader().is_none() {
+        let has_leader = self.leads() || self.other_leader().is_some();
+        if !has_leader {
             return self.passive();
         }
 
-        let name = setup.config.regions.name(trigger.region);
-        let scope = setup.fleet.get(workflow).and_then(|it| it.trigger_scope());
+        let region = setup.config.regions.name(trigger.region);
+        let scope = setup
+            .fleet
+            .get(workflow)
+            .and_then(|member| member.trigger_scope());
         let agreed = assess(&setup.config, scope, trigger.region, &self.peers.reports);
         if !trigger.turns.contains(&agreed.health) {
             return Some(format!(
-                "too few sites agree on the loss; together they see {name} {}: {}",
+                "too few sites agree on the loss; together they see {region} {}: {}",
                 agreed.health, agreed.why
             ));
         }
 
+        // A leader of release 0.1 does not publish what it can run. Assume that it lacks the
+        // trigger if its configuration differs, and it reports no trigger of this workflow.
         let (leader, report) = self.other_leader()?;
-
-        // Leaders of release 0.1 do not say what they can run.
-        let is_idle = report.config != self.digest && !report.triggers.contains_key(workflow);
-        (is_idle || self.leader_lacks(&trigger_name(workflow, name))).then(|| {
-            format!(
+        let seems_to_lack_trigger =
+            report.config != self.config_digest && !report.triggers.contains_key(workflow);
+        if seems_to_lack_trigger || self.leader_lacks(&trigger_name(workflow, region)) {
+            return Some(format!(
                 "{leader} is the leader, and its configuration does not start {workflow} for \
-                 {name}: reload or stop that site"
-            )
-        })
+                 {region}: reload or stop that site"
+            ));
+        }
+
+        None
     }
 
-    /// Whether this site is the one that notifies the channels of a stalled trigger.
+    /// Whether this site notifies the channels of a stalled trigger. Of the connected sites that
+    /// see the stall, only the one whose name sorts first does.
     pub fn is_first_to_report_stall(&self, trigger: &str) -> bool {
-        let mut before = self.peers.reports.range(..self.name.clone());
-        self.alone().is_some()
-            || !before.any(|(_, report)| report.stalled.iter().any(|stalled| stalled == trigger))
+        if self.alone().is_some() {
+            return true;
+        }
+
+        let earlier_sites = self.peers.reports.range(..self.name.clone());
+        !earlier_sites
+            .flat_map(|(_, report)| &report.stalled)
+            .any(|stalled| stalled == trigger)
     }
 
     /// The other sites that serve DNS, and are known not to be connected to the store.
     pub fn disconnected<'a>(&self, config: &'a Config) -> Vec<&'a String> {
-        let others = config
+        // A site that cannot use the store does not know which other sites can.
+        if self.cut_off().is_some() {
+            return Vec::new();
+        }
+
+        config
             .sites
             .iter()
-            .filter(|site| **site != self.name && !config.observers.contains(site));
-        others
-            .filter(|site| self.cut_off().is_none() && !self.peers.reports.contains_key(*site))
+            .filter(|site| **site != self.name && !config.observers.contains(site))
+            .filter(|site| !self.is_connected(site))
             .collect()
     }
 
@@ -127,137 +114,160 @@ impl Sites {
             return None;
         }
 
-        let outside = config
-            .sites
-            .iter()
-            .filter(|site| config.site_regions.get(*site) != Some(&region));
-        let is_absent = |site: &&String| match self.peers.reports.get(*site) {
-            Some(report) => report.blind.is_some() || self.reaches_only(config, report, region),
-            None => **site != self.name,
-        };
-        let absent: Vec<&String> = outside.filter(is_absent).collect();
-        (absent.len() > spare).then(|| {
-            let name = config.regions.name(region);
-            let needed = config.evidence;
-            format!(
-                "the loss of {name} would start nothing: {needed} sites outside it must agree, and \
-                 too few are left (disconnected, blind, or cut off from the other regions: {})",
-                listed(&absent)
-            )
-        })
-    }
+        let absent: Vec<&str> = configured_voters(config, region)
+            .filter(|site| self.would_abstain(config, site, region))
+            .collect();
+        if absent.len() <= spare {
+            return None;
+        }
 
-    /// Whether a site is cut off from all regions but this one. Without anchors, it could not tell
-    /// the loss of this region from that of its own uplink, and would abstain.
-    fn reaches_only(&self, config: &Config, report: &SiteReport, region: RegionId) -> bool {
-        let others = || config.regions.ids().filter(|other| *other != region);
-        config.self_check.is_none()
-            && others().all(|other| report.hears_nothing_from(config.regions.name(other)))
-            // The outage of all possible targets has a finding of its own.
-            && others().any(|other| self.consensus(config, None, other).is_some_and(|it| it.health.serves()))
-    }
-
-    /// How a site's clock differs from this site's; `None` if it does not.
-    pub(super) fn skew_text(&self, site: &str) -> Option<String> {
-        let skew = self.clocks.skew(site)?;
-        let span = std::time::Duration::from_secs(skew.unsigned_abs().as_secs_f64().round() as u64);
-        let direction = if skew.is_negative() {
-            "behind"
-        } else {
-            "ahead of"
-        };
+        let name = config.regions.name(region);
+        let needed = config.evidence;
         Some(format!(
-            "its clock is {} {direction} that of {}",
-            rounded_span(span),
-            self.name
+            "the loss of {name} would start nothing: {needed} sites outside it must agree, and too \
+             few are left (disconnected, blind, or cut off from the other regions: {})",
+            listed(&absent)
         ))
     }
 
-    /// The state of all sites. `own`: the current report of this one.
-    pub fn views(&self, config: &Config, own: &SiteReport) -> Vec<SiteView> {
-        let leader = self.leader();
-        let view = |name: &String| {
-            let here = *name == self.name;
-            let report = if here {
-                Some(own)
-            } else {
-                self.peers.reports.get(name)
-            };
-            let region = config
-                .site_regions
-                .get(name)
-                .map(|region| config.regions.name(*region).to_string());
-            let same_config = report.is_none_or(|report| report.config == own.config);
-            let mut differs = Vec::from_iter(self.skew_text(name));
-            if !same_config {
-                differs.push("it has a different configuration".to_owned());
-            }
-
-            for (service, regions) in report.iter().flat_map(|report| &report.unable) {
-                differs.push(format!(
-                    "it cannot follow the dial of {service} to {}",
-                    listed(regions)
-                ));
-            }
-
-            if report.is_some_and(|it| !it.reads_part_drains)
-                && self.stored_drains().next().is_some()
-            {
-                differs.push(
-                    "its release ignores the drains of addresses and single services".to_owned(),
-                );
-            }
-
-            if !here && let Some(report) = report {
-                for (service, answers) in &report.answers {
-                    if own.answers.get(service).is_some_and(|here| here != answers) {
-                        let answers = if answers.is_empty() {
-                            "no region"
-                        } else {
-                            answers
-                        };
-                        differs.push(format!("it answers {service} with {answers}"));
-                    }
-                }
-                for (region, Sighting { health, .. }) in &report.regions {
-                    if own
-                        .regions
-                        .get(region)
-                        .is_some_and(|here| here.health != *health)
-                    {
-                        differs.push(format!("it sees {region} {health}"));
-                    }
-                }
-            }
-
-            SiteView {
-                name: name.clone(),
-                here,
-                leads: leader.as_ref() == Some(name),
-                region,
-                connected: report.is_some() && (!here || self.alone().is_none()),
-                away_since: if here {
-                    None
-                } else {
-                    self.peers.away.get(name).copied()
-                },
-                serving: report.is_some_and(|report| report.serving),
-                is_witness: config.observers.contains(name),
-                anycast: report.and_then(|report| report.anycast),
-                version: report.map(|report| report.version.clone()),
-                config: report.map(|report| report.config.clone()),
-                same_config,
-                table: report.map(|report| report.table),
-                blind: report.and_then(|report| report.blind.clone()),
-                clock_offset_ms: self
-                    .clocks
-                    .offset(name)
-                    .and_then(|offset| offset.as_millis().try_into().ok()),
-                copy: self.describe_copy(config, name),
-                differs,
-            }
+    /// Whether a site could not vote if the region were lost now.
+    fn would_abstain(&self, config: &Config, site: &str, region: RegionId) -> bool {
+        let Some(report) = self.report_of(site) else {
+            return site != self.name;
         };
+        if report.blind.is_some() {
+            return true;
+        }
 
-        config.sites.iter().map(view).collect()
+        // Without anchors, a site that reaches only this region could not tell the loss of the
+        // region from the loss of its own uplink.
+        config.self_check.is_none() && self.reaches_only(config, report, region)
     }
+
+    /// Whether the site with this report is cut off from all regions except `region`.
+    fn reaches_only(&self, config: &Config, report: &SiteReport, region: RegionId) -> bool {
+        let other_regions = || config.regions.ids().filter(|other| *other != region);
+        if !other_regions().all(|other| report.gets_no_response_from(config.regions.name(other))) {
+            return false;
+        }
+
+        // If no other region serves, the site is not cut off: all possible targets are down, which
+        // is reported separately.
+        other_regions()
+            .filter_map(|other| self.consensus(config, None, other))
+            .any(|consensus| consensus.health.serves())
+    }
+
+    /// The state of all configured sites. `local` is the current report of this site.
+    pub fn views(&self, config: &Config, local: &SiteReport) -> Vec<SiteView> {
+        let leader = self.leader();
+        config
+            .sites
+            .iter()
+            .map(|site| self.site_view(config, site, local, leader.as_ref()))
+            .collect()
+    }
+
+    fn site_view(
+        &self,
+        config: &Config,
+        site: &String,
+        local: &SiteReport,
+        leader: Option<&String>,
+    ) -> SiteView {
+        let here = *site == self.name;
+        let report = if here {
+            Some(local)
+        } else {
+            self.report_of(site)
+        };
+        let connected = if here {
+            self.alone().is_none()
+        } else {
+            report.is_some()
+        };
+        let away_since = if here {
+            None
+        } else {
+            self.peers.disconnected_since.get(site).copied()
+        };
+        let region = config.site_regions.get(site);
+        let clock_offset = self.clocks.offset(site);
+
+        let mut differs = Vec::from_iter(self.describe_skew(site));
+        if let Some(report) = report {
+            differs.extend(self.setup_differences(report, local));
+            if !here {
+                differs.extend(observation_differences(report, local));
+            }
+        }
+
+        SiteView {
+            name: site.clone(),
+            here,
+            leads: leader == Some(site),
+            region: region.map(|region| config.regions.name(*region).to_string()),
+            connected,
+            away_since,
+            serving: report.is_some_and(|report| report.serving),
+            is_witness: config.observers.contains(site),
+            anycast: report.and_then(|report| report.anycast),
+            version: report.map(|report| report.version.clone()),
+            config: report.map(|report| report.config.clone()),
+            same_config: report.is_none_or(|report| report.config == local.config),
+            table: report.map(|report| report.table),
+            blind: report.and_then(|report| report.blind.clone()),
+            clock_offset_ms: clock_offset.and_then(|offset| offset.as_millis().try_into().ok()),
+            copy: self.describe_copy(config, site),
+            differs,
+        }
+    }
+
+    /// The differences that a site's configuration or release causes.
+    fn setup_differences(&self, report: &SiteReport, local: &SiteReport) -> Vec<String> {
+        let mut differences = Vec::new();
+        if report.config != local.config {
+            differences.push("it has a different configuration".to_owned());
+        }
+
+        for (service, regions) in &report.unfollowed_dials {
+            differences.push(format!(
+                "it cannot follow the dial of {service} to {}",
+                listed(regions)
+            ));
+        }
+
+        if !report.reads_part_drains && self.stored_drains().next().is_some() {
+            differences
+                .push("its release ignores the drains of addresses and single services".to_owned());
+        }
+        differences
+    }
+}
+
+/// How another site's DNS answers and its view of the regions differ from this site's.
+fn observation_differences(report: &SiteReport, local: &SiteReport) -> Vec<String> {
+    let mut differences = Vec::new();
+    for (service, answers) in &report.answers {
+        if let Some(local_answers) = local.answers.get(service)
+            && local_answers != answers
+        {
+            let answers = if answers.is_empty() {
+                "no region"
+            } else {
+                answers
+            };
+            differences.push(format!("it answers {service} with {answers}"));
+        }
+    }
+
+    for (region, sighting) in &report.regions {
+        let health = sighting.health;
+        if let Some(local_sighting) = local.regions.get(region)
+            && local_sighting.health != health
+        {
+            differences.push(format!("it sees {region} {health}"));
+        }
+    }
+    differences
 }

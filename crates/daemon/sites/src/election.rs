@@ -13,7 +13,8 @@ use pointsman_config::{Mode, ScopeKind};
 use pointsman_routing::Setup;
 use serde::{Deserialize, Serialize};
 
-/// The value of `offers/SITE`: what a site can run if it leads.
+/// The value of `offers/SITE`: the names of the workflows and triggers that a site can run if it
+/// leads.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Offers(BTreeSet<String>);
 
@@ -24,32 +25,35 @@ impl Offers {
             return Self::default();
         }
 
-        let workflows =
-            setup
-                .workflows
-                .iter()
-                .zip(&config.workflows)
-                .flat_map(|(workflow, use_)| {
-                    let regions = use_.when.iter().map(|when| when.region);
-                    let regions = regions.chain(use_.returns.iter().map(|when| when.region));
-                    let triggers = regions
-                        .map(|region| trigger_name(&workflow.name, config.regions.name(region)));
+        // The empty name stands for open executions, which continue even without their file.
+        let mut names = BTreeSet::from([String::new()]);
 
-                    // A site whose configuration lacks the scope would miss its failures, and so
-                    // must yield.
-                    let scope = (use_.scope == ScopeKind::Own)
-                        .then(|| trigger_name(&workflow.name, "own scope"));
-                    triggers.chain([workflow.name.clone()]).chain(scope)
-                });
+        for (workflow, settings) in setup.workflows.iter().zip(&config.workflows) {
+            names.insert(workflow.name.clone());
 
-        // The empty name stands for executions that are open, which continue even without their
-        // file.
-        Self(workflows.chain([String::new()]).collect())
+            let loss_regions = settings.when.iter().map(|trigger| trigger.region);
+            let return_regions = settings.returns.iter().map(|trigger| trigger.region);
+            for region in loss_regions.chain(return_regions) {
+                names.insert(trigger_name(&workflow.name, config.regions.name(region)));
+            }
+
+            // A site whose configuration lacks the scope would miss its failures, and so must
+            // yield.
+            if settings.scope == ScopeKind::Own {
+                names.insert(trigger_name(&workflow.name, "own scope"));
+            }
+        }
+
+        Self(names)
     }
 
     /// Whether the site can run this workflow or trigger.
     pub(super) fn has(&self, name: &str) -> bool {
         self.0.contains(name)
+    }
+
+    fn is_strict_superset_of(&self, other: &Self) -> bool {
+        self.0.len() > other.0.len() && self.0.is_superset(&other.0)
     }
 }
 
@@ -58,13 +62,14 @@ pub fn trigger_name(workflow: &str, region: &str) -> String {
     format!("{workflow}@{region}")
 }
 
-/// What makes a site a worse leader, with the gravest cause first.
+/// What makes a site a worse leader. Handicaps are compared field by field, so the most serious
+/// cause comes first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Handicap {
     pub is_blind: bool,
     pub runs_no_workflows: bool,
-    /// It cannot reach a region that a failover or a fence needs, and another site can.
+    /// The site cannot reach a region that a failover or a fence needs, and another site can.
     pub misses_target: bool,
     pub is_in_lost_region: bool,
 }
@@ -80,16 +85,19 @@ impl Handicap {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Candidate<'a> {
     pub offers: &'a Offers,
-    /// Its triggers that wait to start and that some other site lacks.
+    /// The site's triggers that wait to start, and that some other site cannot run.
     pub due: &'a [String],
 }
 
 impl Candidate<'_> {
+    /// Whether this site leaves the leadership to another site with the same handicap.
     pub(super) fn yields_to(self, other: Self) -> bool {
-        let runs_more = other.offers.0.len() > self.offers.0.len()
-            && other.offers.0.is_superset(&self.offers.0);
-        runs_more
-            || (self.due.is_empty() && other.due.iter().any(|trigger| !self.offers.has(trigger)))
+        if other.offers.is_strict_superset_of(self.offers) {
+            return true;
+        }
+
+        let would_block_failover = other.due.iter().any(|trigger| !self.offers.has(trigger));
+        would_block_failover && self.due.is_empty()
     }
 }
 

@@ -15,20 +15,20 @@ use pointsman_order::GENERATED_PREFIX;
 use pointsman_region::Known;
 use pointsman_routing::{ServiceMemory, StoredDial};
 use pointsman_store_protocol::updates::ZoneHead;
-use pointsman_store_protocol::{Head, Key, STATE, StateKey};
+use pointsman_store_protocol::{COPY, Head, Key, STATE, StateKey};
 use pointsman_transfer::Serial;
 use pointsman_workflow::{Mark, Replayed};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::journal::replay;
-use super::knowledge::START;
-use super::{CLOCKS, COPY, OWED};
-use crate::hook_outcomes::UNRECORDED;
+use crate::hook_outcomes::OUTCOMES_KEY;
+use crate::journal::replay;
+use crate::knowledge::START_KEY;
+use crate::{CLOCKS_KEY, OWED_KEY};
 
-/// Local state key of the site's [`last_single_write`] at the time when it began to share a store.
-const SHARED_AFTER: &str = "shared-after";
+/// Local state key of the site's [`last_activity`] at the time when it began to share a store.
+const SHARED_AFTER_KEY: &str = "shared-after";
 
 /// Where a daemon keeps workflows and dynamic updates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,7 +63,7 @@ pub enum ConversionKind {
 /// The workflow journal of the shared store.
 #[derive(Clone, PartialEq, Debug)]
 pub struct SharedJournal {
-    /// The records that a restart reads back, in order.
+    /// The records that a restart replays, in order.
     pub records: Vec<Replayed>,
     /// The index of the journal's next record.
     pub next: u64,
@@ -73,9 +73,10 @@ pub struct SharedJournal {
 
 /// Keys and their values, as JSON.
 type Values = BTreeMap<String, String>;
+/// Keys and their new values, as JSON; `None` removes a key.
 type Changes = BTreeMap<String, Option<String>>;
 
-/// The stored form of `Ahead`.
+/// The stored form of [`Ahead`](pointsman_store_protocol::Ahead).
 #[derive(Default, Deserialize)]
 struct Offset {
     by: u64,
@@ -83,63 +84,67 @@ struct Offset {
 }
 
 /// Decides how an embedded store must change before it is used in this mode; `None` if it need not.
-/// `records` and `epoch` are those of the embedded store.
+/// `state`, `records` and `epoch` are those of the embedded store.
 ///
 /// # Errors
-/// A value or a record that cannot be read.
+/// A value or a record cannot be read.
 pub fn convert(
     mode: StoreMode,
     state: &[(String, String)],
     records: &[Replayed],
     epoch: u64,
 ) -> Result<Option<Conversion>, String> {
-    let has_copy = state
-        .iter()
-        .any(|(key, _)| key.strip_prefix(COPY) == Some(Key::HEAD));
-    let is_shared = |key: &str| {
-        key.starts_with(COPY) || [OWED, CLOCKS, SHARED_AFTER, START, UNRECORDED].contains(&key)
-    };
-    let needs_nothing = match mode {
-        StoreMode::Shared => has_copy,
-        StoreMode::Single => !state.iter().any(|(key, _)| is_shared(key)),
-    };
-    if needs_nothing {
-        return Ok(None);
+    match mode {
+        StoreMode::Shared => Ok(prepare_to_share(state, records)),
+        StoreMode::Single => stop_sharing(state, records, epoch),
+    }
+}
+
+/// Records the site's last activity as a single site, unless it already shares a store.
+fn prepare_to_share(state: &[(String, String)], records: &[Replayed]) -> Option<Conversion> {
+    if has_copy(state) {
+        return None;
     }
 
     let local: Values = state.iter().cloned().collect();
-    let last_write = last_single_write(&local, records);
-    if mode == StoreMode::Shared {
-        let value = json!(last_write).to_string();
-        let is_new = local.get(SHARED_AFTER) != Some(&value);
-        let state = vec![(SHARED_AFTER.to_owned(), Some(value))];
-        return Ok(is_new.then_some(Conversion {
-            state,
-            kind: ConversionKind::Bookkeeping,
-        }));
+    let value = json!(last_activity(&local, records)).to_string();
+    if local.get(SHARED_AFTER_KEY) == Some(&value) {
+        return None;
     }
 
-    let mut changes: Changes = local
-        .keys()
-        .filter(|key| is_shared(key))
-        .map(|key| (key.clone(), None))
-        .collect();
+    Some(Conversion {
+        state: vec![(SHARED_AFTER_KEY.to_owned(), Some(value))],
+        kind: ConversionKind::Bookkeeping,
+    })
+}
 
-    // Without a head no leader has written, so the site has kept using its embedded state.
-    let mut kind = ConversionKind::Bookkeeping;
-    if has_copy {
+/// Removes the keys that only a shared store needs, and exports the copy unless it is stale.
+fn stop_sharing(
+    state: &[(String, String)],
+    records: &[Replayed],
+    epoch: u64,
+) -> Result<Option<Conversion>, String> {
+    let mut changes: Changes = state
+        .iter()
+        .filter(|(key, _)| is_only_for_sharing(key))
+        .map(|(key, _)| (key.clone(), None))
+        .collect();
+    if changes.is_empty() {
+        return Ok(None);
+    }
+
+    let kind = if has_copy(state) {
+        let local: Values = state.iter().cloned().collect();
         let copy = SharedCopy::read(&local)?;
-        let is_stale = match get::<Option<Timestamp>>(&local, SHARED_AFTER)? {
-            Some(before_sharing) => last_write != before_sharing,
-            // The first release did not record when sharing began.
-            None => last_write > copy.last_write(),
-        };
-        kind = if is_stale {
+        if copy.is_stale(&local, records)? {
             ConversionKind::DiscardStale
         } else {
             ConversionKind::Export(copy.export(&local, epoch, &mut changes)?)
-        };
-    }
+        }
+    } else {
+        // No leader has written anything, so the site has kept using its embedded state.
+        ConversionKind::Bookkeeping
+    };
 
     Ok(Some(Conversion {
         state: changes.into_iter().collect(),
@@ -147,16 +152,35 @@ pub fn convert(
     }))
 }
 
-/// The time of the newest workflow record or dynamic update.
-fn last_single_write(state: &Values, records: &[Replayed]) -> Option<Timestamp> {
-    let zones = state
+/// Whether the embedded store has a copy with at least one write of a leader.
+fn has_copy(state: &[(String, String)]) -> bool {
+    state
         .iter()
-        .filter(|(key, _)| matches!(StateKey::parse(key), StateKey::Update(_)));
-    let zones = zones.filter_map(|(key, text)| parse::<ZoneHead>(key, text).ok());
-    let updates = zones.filter_map(|zone| zone.last_update());
-    updates
-        .chain(records.iter().map(|record| record.stamp.at))
-        .max()
+        .any(|(key, _)| key.strip_prefix(COPY) == Some(Key::HEAD))
+}
+
+/// Whether a key of the embedded store is needed only while the site shares a store.
+fn is_only_for_sharing(key: &str) -> bool {
+    let bookkeeping = [
+        OWED_KEY,
+        CLOCKS_KEY,
+        SHARED_AFTER_KEY,
+        START_KEY,
+        OUTCOMES_KEY,
+    ];
+    key.starts_with(COPY) || bookkeeping.contains(&key)
+}
+
+/// The time of the newest workflow record or dynamic update.
+fn last_activity(state: &Values, records: &[Replayed]) -> Option<Timestamp> {
+    let last_update = state
+        .iter()
+        .filter(|(key, _)| matches!(StateKey::parse(key), StateKey::Update(_)))
+        .filter_map(|(key, text)| parse::<ZoneHead>(key, text).ok())
+        .filter_map(|zone| zone.last_update())
+        .max();
+    let last_record = records.iter().map(|record| record.stamp.at).max();
+    last_update.max(last_record)
 }
 
 /// A site's copy of the shared store.
@@ -168,6 +192,7 @@ struct SharedCopy {
 }
 
 impl SharedCopy {
+    /// Reads the copy from the values of the embedded store.
     fn read(local: &Values) -> Result<Self, String> {
         let mut content = Values::new();
         for (key, value) in local {
@@ -180,150 +205,180 @@ impl SharedCopy {
         let records = replay(&content, BTreeMap::new())?;
         let state = content
             .into_iter()
-            .filter_map(|(key, text)| Some((key.strip_prefix(STATE)?.to_owned(), text)));
+            .filter_map(|(key, text)| Some((key.strip_prefix(STATE)?.to_owned(), text)))
+            .collect();
         Ok(Self {
             head,
-            state: state.collect(),
+            state,
             records,
         })
     }
 
+    /// Whether the site has run a workflow or accepted an update as a single site since it used
+    /// this copy. `local` and `records` are the content of the embedded store.
+    fn is_stale(&self, local: &Values, records: &[Replayed]) -> Result<bool, String> {
+        let local_activity = last_activity(local, records);
+        Ok(match get::<Option<Timestamp>>(local, SHARED_AFTER_KEY)? {
+            Some(before_sharing) => local_activity != before_sharing,
+            // The first release did not record when sharing began, so the times must be compared.
+            None => local_activity > self.last_use(),
+        })
+    }
+
     /// The newest time at which the copy is known to have been in use.
-    fn last_write(&self) -> Option<Timestamp> {
-        let flips = below::<Known>(&self.state, "health/").map(|known| known.since);
-        let dials = below::<StoredDial>(&self.state, "dial/").filter_map(|dial| dial.at);
+    fn last_use(&self) -> Option<Timestamp> {
+        let flips = values_below::<Known>(&self.state, "health/").map(|known| known.since);
+        let dials = values_below::<StoredDial>(&self.state, "dial/").filter_map(|dial| dial.at);
         flips
             .chain(dials)
-            .chain(last_single_write(&self.state, &self.records))
+            .chain(last_activity(&self.state, &self.records))
             .max()
     }
 
+    /// Adds the changes that move the copy's state into the embedded state, and returns the copy's
+    /// journal. `epoch` is that of the embedded store.
     fn export(
         self,
         local: &Values,
         epoch: u64,
         changes: &mut Changes,
     ) -> Result<SharedJournal, String> {
-        // These date from before the site shared a store. Marks count flips in a numbering that is
-        // replaced below.
-        let outdated = local.keys().filter(|key| {
-            key.starts_with(Mark::PREFIX)
-                || matches!(
-                    StateKey::parse(key),
-                    StateKey::Disarmed | StateKey::Records(_)
-                )
-        });
-        changes.extend(outdated.map(|key| (key.clone(), None)));
+        for key in local.keys() {
+            if is_outdated_by_sharing(key) {
+                changes.insert(key.clone(), None);
+            }
+        }
         for (key, text) in &self.state {
-            changes
-                .extend(embedded_value(key, text, local)?.map(|(key, value)| (key, Some(value))));
+            export_value(key, text, local, changes)?;
         }
 
-        // The embedded store's own epoch is raised, because no record may have a higher one. That
-        // replaces the offset.
-        let own: Offset = get(local, &StateKey::Ahead.to_string())?.unwrap_or_default();
-        let shared: Offset = get(&self.state, &StateKey::Ahead.to_string())?.unwrap_or_default();
-        let ahead = json!({ "by": 0, "adopted": own.adopted.max(shared.adopted) });
-        changes.insert(StateKey::Ahead.to_string(), Some(ahead.to_string()));
+        // The offset of fencing tokens is reset, and the embedded store's epoch is raised instead,
+        // because no record may have a higher epoch than its store.
+        let ahead_key = StateKey::Ahead.to_string();
+        let local_offset: Offset = get(local, &ahead_key)?.unwrap_or_default();
+        let shared_offset: Offset = get(&self.state, &ahead_key)?.unwrap_or_default();
+        let adopted = local_offset.adopted.max(shared_offset.adopted);
+        let ahead = json!({ "by": 0, "adopted": adopted });
+        changes.insert(ahead_key, Some(ahead.to_string()));
 
         // A leader that was stopped before its first write has used an epoch that the head does not
-        // show.
-        let dials = below::<ServiceMemory>(local, "service/").filter_map(|service| service.dial);
-        let used = dials
+        // show. That epoch can still be in the tokens of this site's dials.
+        let highest_used_epoch = values_below::<ServiceMemory>(local, "service/")
+            .filter_map(|service| service.dial)
             .map(|dial| dial.token.epoch)
             .fold(self.head.epoch, u64::max);
+
         Ok(SharedJournal {
             records: self.records,
             next: self.head.next,
-            epoch: (used + 1).max(epoch + own.by),
+            epoch: (highest_used_epoch + 1).max(epoch + local_offset.by),
         })
     }
 }
 
-/// The embedded key and value for one value of the shared state; `None` if the embedded state needs
-/// no change.
-fn embedded_value(
+/// Whether an embedded value dates from before the site shared a store, and must not return. Marks
+/// are among them because they refer to this site's own flip numbers, which [`renumbered`]
+/// replaces.
+fn is_outdated_by_sharing(key: &str) -> bool {
+    key.starts_with(Mark::PREFIX)
+        || matches!(
+            StateKey::parse(key),
+            StateKey::Disarmed | StateKey::Records(_)
+        )
+}
+
+/// Adds the change of the embedded state, if any, for one value of the shared state.
+fn export_value(
     key: &str,
     text: &str,
     local: &Values,
-) -> Result<Option<(String, String)>, String> {
-    let verbatim = || (key.to_owned(), text.to_owned());
-    Ok(match StateKey::parse(key) {
+    changes: &mut Changes,
+) -> Result<(), String> {
+    let mut set = |key: &str, value: String| {
+        changes.insert(key.to_owned(), Some(value));
+    };
+
+    match StateKey::parse(key) {
         StateKey::Health(region) => {
             let local_key = StateKey::Region(region).to_string();
             let known = renumbered(parse(key, text)?, get(local, &local_key)?);
-            Some((local_key, json!(known).to_string()))
+            set(&local_key, json!(known).to_string());
         }
-        // A site applies orders only to regions and services that its configuration has.
+        // The embedded state has the newest orders for the regions and services that this site
+        // knows. Orders for other names were never applied here, so they are taken from the copy.
         StateKey::Override(region) => {
-            let is_known = local.contains_key(key)
+            let is_known_region = local.contains_key(key)
                 || local.contains_key(&StateKey::Region(region).to_string());
-            (!is_known).then(verbatim)
+            if !is_known_region {
+                set(key, text.to_owned());
+            }
         }
         StateKey::Dial(service) => {
             let local_key = StateKey::Service(service).to_string();
-            let own: ServiceMemory = get(local, &local_key)?.unwrap_or_default();
-            let StoredDial {
-                dial, left, names, ..
-            } = parse(key, text)?;
-            own.dial.is_none().then(|| {
-                (
-                    local_key,
-                    json!(ServiceMemory {
-                        dial,
-                        left,
-                        names,
-                        ..own
-                    })
-                    .to_string(),
-                )
-            })
+            let mut memory: ServiceMemory = get(local, &local_key)?.unwrap_or_default();
+            let shared: StoredDial = parse(key, text)?;
+            if memory.dial.is_none() {
+                memory.dial = shared.dial;
+                memory.left = shared.left;
+                memory.names = shared.names;
+                set(&local_key, json!(memory).to_string());
+            }
         }
-        StateKey::Zone(_) => serial_above(key, text, local)?.map(|value| (key.to_owned(), value)),
-        // The automation switch, drains and assignments are in the embedded state, and DNSSEC keys
-        // are in files. The rest coordinates sites.
-        StateKey::Automation
-        | StateKey::Assignment(_)
-        | StateKey::Drain(_)
-        | StateKey::Keys(_)
-        | StateKey::Release(_)
+        StateKey::Zone(_) => {
+            if let Some(version) = raised_zone_version(key, text, local)? {
+                set(key, version);
+            }
+        }
+        // These are already in the embedded state.
+        StateKey::Automation | StateKey::Assignment(_) | StateKey::Drain(_) => {}
+        // DNSSEC keys are in files.
+        StateKey::Keys(_) => {}
+        // These only coordinate the sites.
+        StateKey::Release(_)
         | StateKey::Ordered(_)
         | StateKey::Lineage
         | StateKey::Filling
         | StateKey::Exempt(_)
-        | StateKey::Unverified => None,
-        StateKey::Other(key) if key.starts_with(GENERATED_PREFIX) => None,
-        _ => Some(verbatim()),
-    })
+        | StateKey::Unverified => {}
+        StateKey::Other(key) if key.starts_with(GENERATED_PREFIX) => {}
+        _ => set(key, text.to_owned()),
+    }
+
+    Ok(())
 }
 
-/// This site's view of a region, with flips numbered as the sites have numbered them together: the
-/// marks of handled flips refer to those numbers. If this site disagrees with the others, its view
-/// counts as one more flip.
-fn renumbered(shared: Known, own: Option<Known>) -> Known {
-    let Some(own) = own else { return shared };
-    let armed = shared.armed || own.armed;
-    if own.health == shared.health {
+/// This site's view of a region, with the flip numbers of the shared state, because the marks of
+/// handled flips refer to those numbers. If this site disagrees with the others, its view counts as
+/// one more flip.
+fn renumbered(shared: Known, local: Option<Known>) -> Known {
+    let Some(local) = local else {
+        return shared;
+    };
+    let armed = shared.armed || local.armed;
+    if local.health == shared.health {
         return Known { armed, ..shared };
     }
 
     let generation = shared.generation + 1;
-    let episode = match (shared.health.serves(), own.health.serves()) {
-        (_, true) => None,
-        (true, false) => Some(generation),
-        (false, false) => shared.episode,
+    let episode = if local.health.serves() {
+        None
+    } else if shared.health.serves() {
+        // The additional flip begins an outage.
+        Some(generation)
+    } else {
+        shared.episode
     };
     Known {
         generation,
         episode,
         armed,
-        ..own
+        ..local
     }
 }
 
-/// The stored versions of a zone, raised to a serial that other sites have published; `None` if
-/// this site has reserved that serial already.
-fn serial_above(key: &str, text: &str, local: &Values) -> Result<Option<String>, String> {
+/// The embedded version of a zone, raised to the serial that the sites have published; `None` if
+/// this site has already reserved that serial.
+fn raised_zone_version(key: &str, text: &str, local: &Values) -> Result<Option<String>, String> {
     #[derive(Deserialize)]
     struct Published {
         serial: Serial,
@@ -336,9 +391,14 @@ fn serial_above(key: &str, text: &str, local: &Values) -> Result<Option<String>,
     }
 
     let Published { serial, digest } = parse(key, text)?;
-    let is_newer = get::<Reserved>(local, key)?.is_none_or(|own| serial.is_newer_than(own.ceiling));
+    if let Some(reserved) = get::<Reserved>(local, key)?
+        && !serial.is_newer_than(reserved.ceiling)
+    {
+        return Ok(None);
+    }
+
     let raised = json!({ "serial": serial, "ceiling": serial, "digest": digest, "sealed": false });
-    Ok(is_newer.then(|| raised.to_string()))
+    Ok(Some(raised.to_string()))
 }
 
 fn parse<T: DeserializeOwned>(key: &str, text: &str) -> Result<T, String> {
@@ -349,12 +409,15 @@ fn get<T: DeserializeOwned>(values: &Values, key: &str) -> Result<Option<T>, Str
     values.get(key).map(|text| parse(key, text)).transpose()
 }
 
-/// The readable values below a prefix.
-fn below<T: DeserializeOwned>(values: &Values, prefix: &'static str) -> impl Iterator<Item = T> {
-    let values = values
+/// The readable values whose keys begin with a prefix.
+fn values_below<T: DeserializeOwned>(
+    values: &Values,
+    prefix: &'static str,
+) -> impl Iterator<Item = T> {
+    values
         .iter()
-        .filter(move |(key, _)| key.starts_with(prefix));
-    values.filter_map(|(_, text)| serde_json::from_str(text).ok())
+        .filter(move |(key, _)| key.starts_with(prefix))
+        .filter_map(|(_, text)| serde_json::from_str(text).ok())
 }
 
 #[cfg(test)]
@@ -372,13 +435,18 @@ mod tests {
     }
 
     fn update(second: i64) -> Value {
-        let set = json!({"name": "a.test", "type": "A", "ttl": 1, "records": [], "by": "k", "at": at(second)});
+        let set = json!({
+            "name": "a.test", "type": "A", "ttl": 1, "records": [], "by": "k", "at": at(second),
+        });
         json!({"serial": second, "sets": [set]})
     }
 
     fn health(health: &str, generation: u64, episode: Option<u64>) -> Value {
         let why = json!({"layer": null, "check": null, "words": ""});
-        json!({"health": health, "since": at(0), "why": why, "generation": generation, "episode": episode, "armed": true})
+        json!({
+            "health": health, "since": at(0), "why": why,
+            "generation": generation, "episode": episode, "armed": true,
+        })
     }
 
     fn dial(region: &str, epoch: u64) -> Value {
@@ -466,7 +534,7 @@ mod tests {
             .map(|key| (*key, json!(key)))
             .collect();
         let (mut state, _) = exported(site(
-            &[(OWED, json!([])), (DISARMED, json!("old"))],
+            &[(OWED_KEY, json!([])), (DISARMED, json!("old"))],
             &shared,
         ));
         state.remove(&StateKey::Ahead.to_string());

@@ -1,8 +1,8 @@
 //! Decides whether an order that was given at an isolated site may replace what the store has.
 //!
-//! The order carries the revision of its subject that the site knew. If that is still the stored
-//! one, nothing conflicts and no clock is needed. Otherwise the later of two operators' orders
-//! wins.
+//! The state key that an order changes is its *subject*. The order carries the revision of its
+//! subject that its site knew. If that is still the stored revision, there is no conflict and no
+//! clock is needed. Otherwise a workflow's dial wins, or the later of two operators' orders.
 
 use std::fmt;
 
@@ -14,12 +14,12 @@ use pointsman_routing::StoredDial;
 use pointsman_store_protocol::StateKey;
 use serde::{Deserialize, Serialize};
 
-use super::clocks::{UNCERTAINTY, shifted};
-use super::content::Content;
+use crate::clocks::{UNCERTAINTY, shifted};
+use crate::content::Content;
 
 /// The state key that an order on traffic changes; `None` for other orders.
-pub fn subject(what: &OrderKind) -> Option<StateKey<'_>> {
-    match what {
+pub fn subject(kind: &OrderKind) -> Option<StateKey<'_>> {
+    match kind {
         OrderKind::Override { region, .. } | OrderKind::Release { region } => {
             Some(StateKey::Override(region))
         }
@@ -58,23 +58,31 @@ pub struct OrderStamp {
     pub owner: String,
     /// The site at which the order was given.
     pub site: String,
-    /// By the clock of that site, as is the order's expiry.
+    /// When the order was given. Like the order's expiry, this is by the clock of `site`.
     pub(super) at: Timestamp,
     /// The token that the order gave to a dial.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) token: Option<Token>,
-    /// The reason of an order that ends another one. Nothing else in the store tells it to the
-    /// other sites.
+    /// The reason of an order that ends another one. The other sites can read it only here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) ended_because: Option<String>,
 }
 
-/// Without the reason, because sites of earlier releases drop it from the stamps that they send
-/// back.
+impl OrderStamp {
+    /// The stamp of the newest operator's order on a subject.
+    pub(super) fn of(state: &Content, subject: StateKey<'_>) -> Option<Self> {
+        state.get(StateKey::Ordered(&subject.to_string()))
+    }
+}
+
+/// Ignores `ended_because`, because sites of earlier releases drop it from the stamps that they
+/// send back.
 impl PartialEq for OrderStamp {
     fn eq(&self, other: &Self) -> bool {
-        (&self.owner, &self.site, self.at, self.token)
-            == (&other.owner, &other.site, other.at, other.token)
+        self.owner == other.owner
+            && self.site == other.site
+            && self.at == other.at
+            && self.token == other.token
     }
 }
 
@@ -90,38 +98,45 @@ pub(super) struct Revision {
 
 impl Revision {
     pub(super) fn of(state: &Content, subject: StateKey<'_>) -> Self {
-        let stamp = state.get(StateKey::Ordered(&subject.to_string()));
+        let mut revision = Self {
+            stamp: OrderStamp::of(state, subject),
+            ..Self::default()
+        };
+
         match subject {
             StateKey::Override(region) => {
-                let since = state.get::<Override>(subject).map(|stored| stored.since);
-                Self {
-                    stamp,
-                    changed: since.max(state.get(StateKey::Release(region))),
-                    token: None,
-                }
+                let overridden_at = state.get::<Override>(subject).map(|stored| stored.since);
+                let released_at = state.get(StateKey::Release(region));
+                revision.changed = overridden_at.max(released_at);
             }
             StateKey::Dial(_) => {
-                let StoredDial { dial, at, .. } = state.get(subject).unwrap_or_default();
-                Self {
-                    stamp,
-                    changed: at,
-                    token: dial.map(|dial| dial.token),
-                }
+                let stored: StoredDial = state.get(subject).unwrap_or_default();
+                revision.changed = stored.at;
+                revision.token = stored.dial.map(|dial| dial.token);
             }
-            _ => Self {
-                stamp,
-                ..Self::default()
-            },
+            _ => {}
         }
+        revision
+    }
+
+    /// Whether a workflow has set a newer dial than the one in `base`. A workflow leaves no stamp,
+    /// so the stamp's token then differs from the dial's.
+    fn has_workflow_dial_since(&self, base: &Self) -> bool {
+        let is_set_by_operator = self
+            .stamp
+            .as_ref()
+            .is_some_and(|stamp| stamp.token == self.token);
+        self.token > base.token && !is_set_by_operator
     }
 }
 
 /// How a late order relates to the stored value.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Precedence {
-    /// The stored value is this order's.
+    /// The stored value comes from this same order.
     Repeated,
-    /// The order applies. It names a conflicting order from another site that it replaces.
+    /// The order applies. If it replaces a conflicting order from another site, this is that
+    /// order's stamp.
     Wins(Option<OrderStamp>),
     /// The order does not apply.
     Loses(Defeat),
@@ -132,7 +147,7 @@ pub enum Precedence {
 pub enum Defeat {
     /// A workflow has dialled the service, or is about to.
     Workflow,
-    /// Another order was given later: by whom, if that is known.
+    /// Another order was given later. This is its stamp, if that is known.
     Later(Option<OrderStamp>),
     /// The clocks cannot tell which order was given later.
     Uncertain(Option<OrderStamp>),
@@ -140,80 +155,114 @@ pub enum Defeat {
 
 impl fmt::Display for Defeat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let other = |stamp: &Option<OrderStamp>| match stamp {
+        let describe = |rival: &Option<OrderStamp>| match rival {
             Some(stamp) => format!("the order of {} at {}", stamp.owner, stamp.site),
             None => "another order".to_owned(),
         };
+
         match self {
             Self::Workflow => write!(
                 f,
                 "a workflow has dialled the service meanwhile, or is about to"
             ),
-            Self::Later(stamp) => write!(f, "{} was given later", other(stamp)),
-            Self::Uncertain(stamp) => {
-                write!(
-                    f,
-                    "the clocks cannot tell whether {} was given later",
-                    other(stamp)
-                )
-            }
+            Self::Later(rival) => write!(f, "{} was given later", describe(rival)),
+            Self::Uncertain(rival) => write!(
+                f,
+                "the clocks cannot tell whether {} was given later",
+                describe(rival)
+            ),
         }
     }
 }
 
-/// Compares a late order with the stored value. `base`: what the order's site knew; release 0.1
-/// does not say. `offset`: how far a site's clock is ahead of this site's.
+/// Compares a late order with the stored value.
+///
+/// `base` is the revision that the order's site knew; a site of release 0.1 sends none.
+/// `clock_offset` returns how far a site's clock is ahead of this site's, if that was measured.
 pub(super) fn precedence(
     late: &OrderStamp,
     base: Option<&Revision>,
     stored: &Revision,
-    offset: impl Fn(&str) -> Option<SignedDuration>,
+    clock_offset: impl Fn(&str) -> Option<SignedDuration>,
 ) -> Precedence {
-    if stored
-        .stamp
-        .as_ref()
-        .is_some_and(|stamp| (&stamp.site, stamp.at) == (&late.site, late.at))
+    if let Some(stamp) = &stored.stamp
+        && stamp.site == late.site
+        && stamp.at == late.at
     {
         return Precedence::Repeated;
     }
-
-    let is_operators = stored
-        .stamp
-        .as_ref()
-        .is_some_and(|stamp| stamp.token == stored.token);
-    if base.is_some_and(|base| stored.token > base.token) && !is_operators {
+    if base.is_some_and(|base| stored.has_workflow_dial_since(base)) {
         return Precedence::Loses(Defeat::Workflow);
     }
 
-    let rival = stored
-        .stamp
-        .clone()
-        .filter(|stamp| base.is_none_or(|base| base.stamp.as_ref() != Some(stamp)));
-    let changed = stored
-        .changed
-        .filter(|changed| base.is_none_or(|base| Some(*changed) > base.changed));
-    let here = |stamp: &OrderStamp| {
-        let offset = offset(&stamp.site).or(base.is_none().then_some(SignedDuration::ZERO))?;
-        Some(shifted(stamp.at, -offset))
+    // Find the order and the change that the late order's site did not know of.
+    let rival = match base {
+        Some(base) if base.stamp == stored.stamp => None,
+        _ => stored.stamp.clone(),
     };
-    let (times, margin) = match (&rival, changed) {
-        (None, None) => return Precedence::Wins(None),
-        (Some(rival), _) if rival.site == late.site => {
-            (Some((late.at, rival.at)), SignedDuration::ZERO)
+    let changed_at = match base {
+        Some(base) if base.changed >= stored.changed => None,
+        _ => stored.changed,
+    };
+    if rival.is_none() && changed_at.is_none() {
+        return Precedence::Wins(None);
+    }
+
+    // Converts the time of an order to this site's clock. For an order from release 0.1, a clock
+    // that was never measured counts as correct.
+    let local_time = |stamp: &OrderStamp| match clock_offset(&stamp.site) {
+        Some(offset) => Some(shifted(stamp.at, -offset)),
+        None if base.is_none() => Some(stamp.at),
+        None => None,
+    };
+    let newer = match &rival {
+        // Both times come from the same clock, so they can be compared exactly.
+        Some(rival) if rival.site == late.site => {
+            Newer::of(Some(late.at), Some(rival.at), SignedDuration::ZERO)
         }
-        (Some(rival), _) if base.is_some() => (here(late).zip(here(rival)), UNCERTAINTY),
-        (rival, changed) => (
-            here(late).zip(rival.as_ref().and_then(here).max(changed)),
-            UNCERTAINTY,
-        ),
+        Some(rival) if base.is_some() => {
+            Newer::of(local_time(late), local_time(rival), UNCERTAINTY)
+        }
+        // The value has changed without a new stamp, or the late order has no base. The time of the
+        // change then counts too.
+        _ => {
+            let stored_at = rival.as_ref().and_then(local_time).max(changed_at);
+            Newer::of(local_time(late), stored_at, UNCERTAINTY)
+        }
     };
 
-    match times.map(|(late, stored)| late.duration_since(stored)) {
-        Some(lead) if lead > margin => {
-            Precedence::Wins(rival.filter(|rival| base.is_some() && rival.site != late.site))
+    match newer {
+        Newer::LateOrder => {
+            let replaced = rival.filter(|rival| base.is_some() && rival.site != late.site);
+            Precedence::Wins(replaced)
         }
-        Some(lead) if lead < -margin => Precedence::Loses(Defeat::Later(rival)),
-        _ => Precedence::Loses(Defeat::Uncertain(rival)),
+        Newer::StoredValue => Precedence::Loses(Defeat::Later(rival)),
+        Newer::Unknown => Precedence::Loses(Defeat::Uncertain(rival)),
+    }
+}
+
+/// Which side of a conflict is newer.
+enum Newer {
+    LateOrder,
+    StoredValue,
+    Unknown,
+}
+
+impl Newer {
+    /// A side is newer only if both times are known, and differ by more than `margin`.
+    fn of(late: Option<Timestamp>, stored: Option<Timestamp>, margin: SignedDuration) -> Self {
+        let (Some(late), Some(stored)) = (late, stored) else {
+            return Self::Unknown;
+        };
+
+        let difference = late.duration_since(stored);
+        if difference > margin {
+            Self::LateOrder
+        } else if difference < -margin {
+            Self::StoredValue
+        } else {
+            Self::Unknown
+        }
     }
 }
 

@@ -5,30 +5,27 @@ use pointsman_order::Refused;
 use pointsman_store_protocol::Head;
 use pointsman_wire::Name;
 
-use super::Sites;
-use super::knowledge::{Facts, Knowledge, START};
+use crate::Sites;
 use crate::change::{LocalWrite, local_write};
+use crate::knowledge::{Facts, Knowledge, START_KEY};
 
 impl Sites {
     /// How much of the shared state this site had when that was last assessed.
     pub fn knowledge(&self) -> &Knowledge {
-        self.assessment.knowledge()
-    }
-
-    /// Whether the store has responded, and its content is on the way.
-    pub fn is_reading(&self) -> bool {
-        self.is_reading
+        self.knowledge_tracker.knowledge()
     }
 
     /// Records that the state directory is new or unreadable.
     #[must_use]
     pub fn start_without_state(&mut self) -> LocalWrite {
-        self.assessment.note_empty_start();
-        self.start_write()
+        self.knowledge_tracker.note_empty_start();
+        self.store_start()
     }
 
-    /// `served`: the newest write whose dynamic updates are served. `keyless`: the zones whose keys
-    /// are not loaded.
+    /// Updates [`Self::knowledge`]. Returns a write if the stored record of an empty start changes.
+    ///
+    /// `served` is the newest write whose dynamic updates this site serves. `keyless` yields the
+    /// zones whose DNSSEC keys are not loaded.
     #[must_use]
     pub fn assess_knowledge<'a>(
         &mut self,
@@ -44,11 +41,15 @@ impl Sites {
             is_recovering,
             has_foreign_copy: is_recovering && self.has_foreign_copy(config),
             served,
-            keyless: keyless.find(|zone| self.keys_of(zone).is_some()).cloned(),
+            zone_without_keys: keyless.find(|zone| self.keys_of(zone).is_some()).cloned(),
         };
-        let start = self.assessment.start();
-        self.assessment.update(facts);
-        (start != self.assessment.start()).then(|| self.start_write())
+
+        let previous_start = self.knowledge_tracker.start();
+        self.knowledge_tracker.update(facts);
+        if self.knowledge_tracker.start() == previous_start {
+            return None;
+        }
+        Some(self.store_start())
     }
 
     /// Lets this site answer from its files until it gets the shared state.
@@ -56,11 +57,12 @@ impl Sites {
     /// # Errors
     /// The site has a state, or knows that an empty one is wrong.
     pub fn start_empty(&mut self) -> Result<LocalWrite, Refused> {
-        self.assessment.accept_empty()?;
-        Ok(self.start_write())
+        self.knowledge_tracker.accept_empty()?;
+        Ok(self.store_start())
     }
 
-    fn start_write(&self) -> LocalWrite {
-        local_write(START, self.assessment.start().as_ref())
+    /// The write that records on disk how this site was started.
+    fn store_start(&self) -> LocalWrite {
+        local_write(START_KEY, self.knowledge_tracker.start().as_ref())
     }
 }

@@ -4,9 +4,9 @@
 //!  journal/THREAD/INDEX → record   records of threads that are open
 //!  ended/INDEX          → record   the last record of each thread that was closed
 //! ```
-//! The threads have the same meaning as in the embedded store (`store/tables.rs`); a record that
-//! belongs to two threads is kept below both. So the keys are exactly what the next leader must
-//! read back.
+//! Threads have the same meaning as in the embedded store (`store/tables.rs`). A record that
+//! belongs to two threads is stored under both. The keys are therefore exactly the records that the
+//! next leader must replay.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 /// Maximum number of ended executions that are kept.
 const ENDED_MAX: usize = 1000;
 
-/// A record as the store has it.
+/// The stored form of a record.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 struct Row {
     epoch: u64,
@@ -27,36 +27,38 @@ struct Row {
     body: String,
 }
 
-/// Which records each thread has, and the index of the next record.
+/// The changes of one write, by key: etcd refuses a transaction that changes a key twice.
+type Transaction = BTreeMap<String, Option<String>>;
+
+/// The indexes of the records that the store has.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Journal {
     /// The index of the next record.
     pub next: u64,
+    /// The records of each open thread.
     threads: BTreeMap<u64, BTreeSet<u64>>,
+    /// The last record of each closed thread.
     ended: BTreeSet<u64>,
 }
 
 impl Journal {
-    /// Reads which records there are.
+    /// Finds the records among the keys of the store.
     pub fn of<'a>(keys: impl Iterator<Item = &'a String>, next: u64) -> Self {
         let mut journal = Self {
             next,
             ..Self::default()
         };
-        for key in keys {
-            match place(key) {
-                Some((Some(thread), index)) => {
-                    journal.threads.entry(thread).or_default().insert(index);
-                }
-                Some((None, index)) => drop(journal.ended.insert(index)),
-                None => {}
-            }
+        for RecordKey { thread, index } in keys.filter_map(|key| RecordKey::parse(key)) {
+            match thread {
+                Some(thread) => journal.threads.entry(thread).or_default().insert(index),
+                None => journal.ended.insert(index),
+            };
         }
 
         journal
     }
 
-    /// Adds records; returns what changes in the store.
+    /// Adds records, and returns the changes of the store.
     pub fn append(&mut self, epoch: u64, entries: &[Entry]) -> Changes {
         let rows = entries.iter().map(|entry| {
             let row = Row {
@@ -67,34 +69,30 @@ impl Journal {
             };
             (row, entry.threads.as_slice())
         });
-        self.add(rows)
+        self.add_rows(rows)
     }
 
-    /// The content of an embedded journal, as far as a restart would read it back.
-    pub fn import(replayed: &[Replayed], next: u64) -> Changes {
+    /// Converts the records that a restart replays from an embedded journal to the shared format.
+    pub fn import(records: &[Replayed], next: u64) -> Changes {
         let mut journal = Self::default();
         let mut changes = Changes::new();
-        for Replayed {
-            stamp,
-            record,
-            open,
-        } in replayed
-        {
-            let threads = record
-                .threads()
-                .into_iter()
-                .filter(|thread| *open || *thread != Thread::Opens);
-            let threads: Vec<Thread> = threads.collect();
-            let Token { epoch, index } = stamp.token;
+        for replayed in records {
+            let Token { epoch, index } = replayed.stamp.token;
             let row = Row {
                 epoch,
-                at: stamp.at,
-                kind: record.kind().to_owned(),
-                body: record.body(),
+                at: replayed.stamp.at,
+                kind: replayed.record.kind().to_owned(),
+                body: replayed.record.body(),
             };
+            let threads: Vec<Thread> = replayed
+                .record
+                .threads()
+                .into_iter()
+                .filter(|thread| replayed.open || *thread != Thread::Opens)
+                .collect();
 
-            // The first records of a thread that was closed are not read back, only the one that
-            // closed it.
+            // Of a closed thread, only the closing record is replayed. Open the thread here,
+            // because `add_rows` ignores a record that closes an unknown thread.
             for thread in &threads {
                 if let Thread::Closes(thread) = thread {
                     journal.threads.entry(*thread).or_default().insert(*thread);
@@ -102,45 +100,40 @@ impl Journal {
             }
 
             journal.next = index;
-            changes.extend(journal.add(std::iter::once((row, threads.as_slice()))));
+            changes.extend(journal.add_rows(std::iter::once((row, threads.as_slice()))));
         }
 
         journal.next = next;
         changes
     }
 
-    fn add<'a>(&mut self, rows: impl Iterator<Item = (Row, &'a [Thread])>) -> Changes {
-        let first = self.next;
-        let mut changes: BTreeMap<String, Option<String>> = BTreeMap::new();
+    /// Numbers the rows, and adds each to its threads. Returns the changes of the store.
+    fn add_rows<'a>(&mut self, rows: impl Iterator<Item = (Row, &'a [Thread])>) -> Changes {
+        let first_unwritten = self.next;
+        let mut changes = Transaction::new();
         for (row, threads) in rows {
             let index = self.next;
             self.next += 1;
             let text =
                 serde_json::to_string(&row).expect("a record consists of strings and numbers");
+
             for thread in threads {
                 match *thread {
-                    Thread::Opens => self.keep(index, index, &text, &mut changes),
+                    Thread::Opens => self.add_to_thread(index, index, &text, &mut changes),
                     Thread::Continues(thread) if self.is_open(thread) => {
-                        self.keep(thread, index, &text, &mut changes);
+                        self.add_to_thread(thread, index, &text, &mut changes);
                     }
                     Thread::Replaces(thread) if self.is_open(thread) => {
-                        let later = self
-                            .threads
-                            .entry(thread)
-                            .or_default()
-                            .split_off(&(thread + 1));
-                        later
-                            .into_iter()
-                            .for_each(|index| forget(thread, index, first, &mut changes));
-                        self.keep(thread, index, &text, &mut changes);
+                        self.truncate_thread(thread, first_unwritten, &mut changes);
+                        self.add_to_thread(thread, index, &text, &mut changes);
                     }
                     Thread::Closes(thread) if self.is_open(thread) => {
-                        self.close(thread, &mut changes);
-                        changes.insert(format!("{ENDED}{index:020}"), Some(text.clone()));
+                        self.remove_thread(thread, &mut changes);
+                        changes.insert(ended_key(index), Some(text.clone()));
                         self.ended.insert(index);
                     }
                     Thread::Ends(thread) if self.is_open(thread) => {
-                        self.close(thread, &mut changes)
+                        self.remove_thread(thread, &mut changes);
                     }
                     Thread::Continues(_)
                     | Thread::Replaces(_)
@@ -150,11 +143,10 @@ impl Journal {
             }
         }
 
-        while self.ended.len() > ENDED_MAX {
-            let Some(oldest) = self.ended.pop_first() else {
-                break;
-            };
-            changes.insert(format!("{ENDED}{oldest:020}"), None);
+        while self.ended.len() > ENDED_MAX
+            && let Some(oldest) = self.ended.pop_first()
+        {
+            changes.insert(ended_key(oldest), None);
         }
 
         changes.into_iter().collect()
@@ -164,106 +156,141 @@ impl Journal {
         self.threads.contains_key(&thread)
     }
 
-    fn keep(
-        &mut self,
-        thread: u64,
-        index: u64,
-        text: &str,
-        changes: &mut BTreeMap<String, Option<String>>,
-    ) {
+    fn add_to_thread(&mut self, thread: u64, index: u64, text: &str, changes: &mut Transaction) {
         self.threads.entry(thread).or_default().insert(index);
-        changes.insert(key(thread, index), Some(text.to_owned()));
+        changes.insert(open_key(thread, index), Some(text.to_owned()));
     }
 
-    /// Forgets a whole thread with one change, however long it is.
-    fn close(&mut self, thread: u64, changes: &mut BTreeMap<String, Option<String>>) {
+    /// Removes all records of a thread except its first. Records from the index `first_unwritten`
+    /// on are not in the store yet, so they are only dropped from the transaction.
+    fn truncate_thread(&mut self, thread: u64, first_unwritten: u64, changes: &mut Transaction) {
+        let records = self.threads.entry(thread).or_default();
+        for index in records.split_off(&(thread + 1)) {
+            if index >= first_unwritten {
+                changes.remove(&open_key(thread, index));
+            } else {
+                changes.insert(open_key(thread, index), None);
+            }
+        }
+    }
+
+    /// Removes a whole thread with one change, however long the thread is.
+    fn remove_thread(&mut self, thread: u64, changes: &mut Transaction) {
         self.threads.remove(&thread);
-        let below = format!("{OPEN}{thread:020}/");
-        changes.retain(|key, _| !key.starts_with(&below));
-        changes.insert(below, None);
+
+        let prefix = format!("{OPEN}{thread:020}/");
+        changes.retain(|key, _| !key.starts_with(&prefix));
+        changes.insert(prefix, None);
     }
 }
 
-/// Removes a record of a thread. One that is not in the store yet is simply not written.
-fn forget(thread: u64, index: u64, first: u64, changes: &mut BTreeMap<String, Option<String>>) {
-    if index >= first {
-        changes.remove(&key(thread, index));
-    } else {
-        changes.insert(key(thread, index), None);
-    }
-}
-
-fn key(thread: u64, index: u64) -> String {
+fn open_key(thread: u64, index: u64) -> String {
     format!("{OPEN}{thread:020}/{index:020}")
 }
 
-/// The thread (`None` if it is closed) and the index of the record below a key; `None` for any
-/// other key.
-pub(super) fn place(key: &str) -> Option<(Option<u64>, u64)> {
-    if let Some(index) = key.strip_prefix(ENDED) {
-        return Some((None, index.parse().ok()?));
-    }
-    let (thread, index) = key.strip_prefix(OPEN)?.split_once('/')?;
-    Some((Some(thread.parse().ok()?), index.parse().ok()?))
+fn ended_key(index: u64) -> String {
+    format!("{ENDED}{index:020}")
 }
 
-/// The order to an execution that a key holds, and its time; `None` for any other key.
-pub(super) fn order_in(key: &str, text: &str) -> Option<(Timestamp, ExecutionOrder)> {
-    let row: Row = key
-        .starts_with(OPEN)
-        .then(|| serde_json::from_str(text).ok())??;
-    match (row.kind == "workflow.order").then(|| Record::read(&row.kind, &row.body))?? {
+/// The parts of a record's key.
+pub(super) struct RecordKey {
+    /// `None` if the record has closed its thread.
+    thread: Option<u64>,
+    pub index: u64,
+}
+
+impl RecordKey {
+    /// `None` for a key that is not a record's.
+    pub(super) fn parse(key: &str) -> Option<Self> {
+        if let Some(index) = key.strip_prefix(ENDED) {
+            return Some(Self {
+                thread: None,
+                index: index.parse().ok()?,
+            });
+        }
+
+        let (thread, index) = key.strip_prefix(OPEN)?.split_once('/')?;
+        Some(Self {
+            thread: Some(thread.parse().ok()?),
+            index: index.parse().ok()?,
+        })
+    }
+}
+
+/// If a key holds an operator's order to an execution, returns the order's time and the order.
+pub(super) fn parse_execution_order(key: &str, text: &str) -> Option<(Timestamp, ExecutionOrder)> {
+    if !key.starts_with(OPEN) {
+        return None;
+    }
+    let row: Row = serde_json::from_str(text).ok()?;
+    if row.kind != "workflow.order" {
+        return None;
+    }
+
+    match Record::read(&row.kind, &row.body)? {
         Ok(Record::Order(order)) => Some((row.at, order)),
         _ => None,
     }
 }
 
-/// What the next leader reads back, in the order of the journal.
+/// The records that the next leader replays, in the order of the journal. `parsed` has records that
+/// need not be parsed again, by index.
 ///
 /// # Errors
-/// A record that this program cannot read, and why.
-/// `parsed`: records that need not be parsed again, by index.
+/// This release cannot read one of the records.
 pub(super) fn replay(
     content: &BTreeMap<String, String>,
     mut parsed: BTreeMap<u64, Replayed>,
 ) -> Result<Vec<Replayed>, String> {
-    let mut rows: BTreeMap<u64, (&String, bool)> = BTreeMap::new();
-
-    // The state sorts after the journal, and can have very many keys.
-    for (key, text) in content.range(..STATE.to_owned()) {
-        let Some((thread, index)) = place(key) else {
-            continue;
-        };
-        rows.entry(index).or_insert((text, false)).1 |= thread == Some(index);
+    struct Stored<'a> {
+        text: &'a str,
+        /// The record is the first of a thread that is still open.
+        opens_thread: bool,
     }
 
-    let mut replayed = Vec::with_capacity(rows.len());
-    for (index, (text, open)) in rows {
-        if let Some(known) = parsed.remove(&index) {
-            replayed.push(Replayed { open, ..known });
+    // Stop before the state, which sorts after the journal and can have very many keys.
+    let mut records: BTreeMap<u64, Stored<'_>> = BTreeMap::new();
+    for (key, text) in content.range(..STATE.to_owned()) {
+        let Some(RecordKey { thread, index }) = RecordKey::parse(key) else {
             continue;
-        }
-
-        let broken =
-            |why: String| format!("record {index} of the shared journal cannot be read: {why}");
-        let row: Row = serde_json::from_str(text).map_err(|why| broken(why.to_string()))?;
-        let record = Record::read(&row.kind, &row.body)
-            .ok_or_else(|| broken(format!("its kind `{}` is unknown", row.kind)))?;
-        let stamp = Stamp {
-            token: Token {
-                epoch: row.epoch,
-                index,
-            },
-            at: row.at,
         };
-        replayed.push(Replayed {
-            stamp,
-            record: record.map_err(broken)?,
-            open,
+        let stored = records.entry(index).or_insert(Stored {
+            text,
+            opens_thread: false,
         });
+        stored.opens_thread |= thread == Some(index);
+    }
+
+    let mut replayed = Vec::with_capacity(records.len());
+    for (index, stored) in records {
+        let open = stored.opens_thread;
+        let record = match parsed.remove(&index) {
+            Some(record) => Replayed { open, ..record },
+            None => parse_record(index, stored.text, open).map_err(|why| {
+                format!("record {index} of the shared journal cannot be read: {why}")
+            })?,
+        };
+        replayed.push(record);
     }
 
     Ok(replayed)
+}
+
+fn parse_record(index: u64, text: &str, open: bool) -> Result<Replayed, String> {
+    let row: Row = serde_json::from_str(text).map_err(|why| why.to_string())?;
+    let Some(record) = Record::read(&row.kind, &row.body) else {
+        return Err(format!("its kind `{}` is unknown", row.kind));
+    };
+
+    let token = Token {
+        epoch: row.epoch,
+        index,
+    };
+    Ok(Replayed {
+        stamp: Stamp { token, at: row.at },
+        record: record?,
+        open,
+    })
 }
 
 #[cfg(test)]

@@ -10,21 +10,21 @@ use pointsman_wire::Name;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::content::Content;
+use crate::content::Content;
 
-/// Local state key of [`Start`]. It tells an emptied site from one that has run without etcd, also
-/// after a restart.
-pub(super) const START: &str = "shared-start";
+/// Local state key of [`Start`]. It distinguishes a site that has lost its state from one that has
+/// run without etcd, even after a restart.
+pub(super) const START_KEY: &str = "shared-start";
 
 /// How much of the shared state a site has.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "condition", content = "cause", rename_all = "snake_case")]
 pub enum Knowledge {
-    /// What the store has.
+    /// The site has the same state as the store.
     Current,
-    /// A copy that may be outdated, and why the store cannot be used.
+    /// The site has a copy that may be outdated. The text says why it cannot use the store.
     Older(String),
-    /// Not enough to answer everything.
+    /// The site lacks state that it needs to answer some names.
     None(Gap),
 }
 
@@ -112,9 +112,9 @@ impl fmt::Display for Gap {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Start {
-    /// Without any state.
+    /// The site started without any state.
     Empty,
-    /// The same, and an operator wants it to answer anyway.
+    /// The site started without any state, and an operator has ordered it to answer anyway.
     EmptyOnPurpose,
 }
 
@@ -130,27 +130,28 @@ pub(super) struct Facts<'a> {
     /// The newest write whose dynamic updates are served.
     pub served: Option<Head>,
     /// A zone whose keys are in the copy and not in the table.
-    pub keyless: Option<Name>,
+    pub zone_without_keys: Option<Name>,
 }
 
 /// This site's [`Knowledge`], with the history that it depends on.
 #[derive(Debug)]
-pub(super) struct Assessment {
+pub(super) struct KnowledgeTracker {
     start: Option<Start>,
     knowledge: Knowledge,
-    /// The write that has closed a gap, until it is served.
-    awaited: Option<Head>,
+    /// The write that gave this site the state that it lacked, until its dynamic updates are
+    /// served.
+    loading_head: Option<Head>,
 }
 
-impl Assessment {
+impl KnowledgeTracker {
     pub(super) fn restored(state: &BTreeMap<String, Value>) -> Self {
         let start = state
-            .get(START)
+            .get(START_KEY)
             .and_then(|value| Start::deserialize(value).ok());
         Self {
             start,
             knowledge: Knowledge::Older(String::new()),
-            awaited: None,
+            loading_head: None,
         }
     }
 
@@ -170,7 +171,7 @@ impl Assessment {
     /// Lets the site answer without a copy.
     ///
     /// # Errors
-    /// It has one, or knows that an empty state is wrong.
+    /// The site has a state, or knows that an empty state is wrong.
     pub(super) fn accept_empty(&mut self) -> Result<(), Refused> {
         let why = match self.knowledge.gap() {
             Some(Gap::NoCopy) => {
@@ -187,46 +188,57 @@ impl Assessment {
 
     pub(super) fn update(&mut self, facts: Facts<'_>) {
         let head = facts.copy.head();
-        self.start.take_if(|_| head.is_some());
-        let gap = self.gap_in_copy(&facts);
-        let was_lacking = self.knowledge.lacks_orders() && gap.is_none();
-        self.awaited = self
-            .awaited
-            .or(head)
-            .filter(|head| was_lacking && facts.served < Some(*head));
-        let gap = gap
-            .or(self.awaited.map(|_| Gap::Loading))
-            .or(facts.keyless.map(Gap::Keys));
-        self.knowledge = match (gap, facts.cut_off) {
-            (Some(gap), _) => Knowledge::None(gap),
-            (None, Some(why)) => Knowledge::Older(why.to_owned()),
-            (None, None) => Knowledge::Current,
+        if head.is_some() {
+            self.start = None;
+        }
+
+        // When the missing state arrives, its dynamic updates must still be compiled. Until they
+        // are served, the site continues to count as lacking them.
+        let gap_in_copy = self.gap_in_copy(&facts);
+        let has_state_arrived = self.knowledge.lacks_orders() && gap_in_copy.is_none();
+        let needed_head = self.loading_head.or(head);
+        let is_loading = has_state_arrived && facts.served < needed_head;
+        self.loading_head = if is_loading { needed_head } else { None };
+
+        self.knowledge = if let Some(gap) = gap_in_copy {
+            Knowledge::None(gap)
+        } else if is_loading {
+            Knowledge::None(Gap::Loading)
+        } else if let Some(zone) = facts.zone_without_keys {
+            Knowledge::None(Gap::Keys(zone))
+        } else if let Some(why) = facts.cut_off {
+            Knowledge::Older(why.to_owned())
+        } else {
+            Knowledge::Current
         };
     }
 
+    /// Why the copy is missing or cannot be trusted; `None` if the site can answer from it.
     fn gap_in_copy(&self, facts: &Facts<'_>) -> Option<Gap> {
-        let copy = facts.copy;
-
-        // The other site's copy still exists after that site has disconnected.
-        let is_elsewhere =
-            facts.has_foreign_copy || self.knowledge.gap() == Some(&Gap::CopyElsewhere);
         match self.start {
-            Some(_) if facts.is_recovering => Some(Gap::CopyElsewhere),
-            Some(Start::Empty) => Some(Gap::NoCopy),
-            Some(Start::EmptyOnPurpose) => None,
-            // An emptied site has taken an empty store for a first installation, before the others
-            // returned.
-            None if facts.is_recovering && is_elsewhere && copy.is_unused() => {
-                Some(Gap::CopyElsewhere)
-            }
-            None if copy
-                .get(StateKey::Disarmed)
-                .is_some_and(|it: Disarmed| it.began_empty) =>
-            {
-                Some(Gap::Promoted)
-            }
-            None => (copy.get(StateKey::Unverified) == Some(Unverified::Empty))
-                .then_some(Gap::Unverified),
+            Some(_) if facts.is_recovering => return Some(Gap::CopyElsewhere),
+            Some(Start::Empty) => return Some(Gap::NoCopy),
+            Some(Start::EmptyOnPurpose) => return None,
+            None => {}
         }
+
+        // Suppose that this site and etcd both lost their state while the other sites were down.
+        // This site assumed a first installation, and seeded the store. Now another site has
+        // returned with the real state, which still exists if that site disconnects again.
+        let copy = facts.copy;
+        let is_state_elsewhere =
+            facts.has_foreign_copy || self.knowledge.gap() == Some(&Gap::CopyElsewhere);
+        if facts.is_recovering && is_state_elsewhere && copy.is_unused() {
+            return Some(Gap::CopyElsewhere);
+        }
+
+        let disarmed: Option<Disarmed> = copy.get(StateKey::Disarmed);
+        if disarmed.is_some_and(|disarmed| disarmed.began_empty) {
+            return Some(Gap::Promoted);
+        }
+        if copy.get(StateKey::Unverified) == Some(Unverified::Empty) {
+            return Some(Gap::Unverified);
+        }
+        None
     }
 }

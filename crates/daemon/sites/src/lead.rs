@@ -1,62 +1,50 @@
-//! What only the leader does: runs workflows, and writes what all sites share.
+//! The leader's writes: queues what all sites share, and builds the transactions for the store.
 
 use std::collections::BTreeMap;
 
-use pointsman_base::Now;
-use pointsman_region::{Flip, Known};
+use pointsman_base::{Now, ServiceId};
+use pointsman_config::Config;
 use pointsman_routing::{Setup, StoredDial, Traffic, names_of};
 use pointsman_store_protocol::{
-    Ahead, Head, LeaderWrite, Limit, Outbox, STATE, StateKey, Values, Write, Written,
+    Head, LeaderWrite, Limit, Outbox, STATE, StateKey, Values, Write, Written,
 };
-use pointsman_workflow::{Engine, Entry, LateOutcome};
+use pointsman_workflow::Entry;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::content::{Content, head_change, text};
-use super::journal::Journal;
-use super::{Link, Sites};
-use crate::change::{LocalWrite, local_write};
-use crate::hook_outcomes::UNRECORDED;
-use crate::region_votes::assess;
-use crate::{Handed, SiteReport};
+use crate::Sites;
+use crate::content::{change_size, head_change, to_json};
 
-/// Etcd takes 128 operations and 1.5 MiB in one request. A write has values and records of the
-/// workflow engine. A record is escaped once more when it is stored, and can be stored under two
-/// threads.
-const VALUES_MAX: Limit = Limit {
-    values: 24,
-    octets: 400 << 10,
-};
-const RECORDS_MAX: Limit = Limit {
-    values: 24,
-    octets: 256 << 10,
-};
-/// Dynamic updates fill a write up to this.
+/// Dynamic updates fill a write up to this size. Etcd takes 128 operations and 1.5 MiB in one
+/// request.
 const TRANSACTION_MAX: Limit = Limit {
     values: 120,
     octets: 1300 << 10,
 };
 
-/// What a new leader continues from.
-#[derive(Debug)]
-pub struct Term {
-    /// The epoch of its fencing tokens.
-    pub epoch: u64,
-    /// The index of the newest journal record.
-    pub head: u64,
-    /// The workflow engine, or why the journal cannot be read.
-    pub engine: Result<Engine, String>,
-    /// The shared state.
-    pub state: BTreeMap<String, Value>,
-}
-
 impl Sites {
-    /// Takes the leader's write, if the copy has received it.
-    pub fn take_written(&mut self) -> Option<Written> {
-        let head = if self.leads() { self.head() } else { None };
-        self.writing.take_if(|writing| Some(*writing) == head)?;
-        self.outbox.trouble(None);
-        self.outbox.stored()
+    /// What the leader has to write.
+    pub fn outbox(&self) -> &Outbox {
+        &self.outbox
+    }
+
+    /// Queues a value of the shared state, unless it is already stored or queued.
+    pub fn share(&mut self, key: StateKey<'_>, value: Option<&impl Serialize>) {
+        // Values are stored with their fields sorted. Converting to a `Value` sorts them, so that
+        // the texts can be compared.
+        let value = value.map(|value| serde_json::json!(value));
+        let text = value.as_ref().map(to_json);
+        if self.leader_state.text(key) == text.as_deref() {
+            return;
+        }
+
+        self.outbox.set(key.shared(), value.as_ref());
+        self.leader_state.apply(&[(key.shared(), text)]);
+    }
+
+    /// Queues a value that only the next leader reads.
+    pub fn remember(&mut self, key: &str, value: Option<&impl Serialize>) {
+        self.outbox.set(StateKey::Other(key).shared(), value);
     }
 
     /// Queues records of the workflow engine, with values that must be stored only if the records
@@ -65,185 +53,69 @@ impl Sites {
         self.outbox.engine(entries, values);
     }
 
-    /// Queues a value that only the next leader reads.
-    pub fn remember(&mut self, key: &str, value: Option<&impl Serialize>) {
-        self.outbox.set(StateKey::Other(key).shared(), value);
-    }
-
-    /// Processes what enough sites agree on about each region. Returns the flips.
-    pub fn judge_together(&mut self, setup: &Setup, report: SiteReport, now: Now) -> Vec<Flip> {
-        let mut flips = Vec::new();
-        let config = &setup.config;
-        self.peers.reports.insert(self.name.clone(), report);
-        self.peers.away.remove(&self.name);
-        for region in config.regions.ids() {
-            let assessment = assess(config, None, region, &self.peers.reports);
-            flips.extend(self.regions[region].take(region, assessment, now));
-            let key = StateKey::Health(config.regions.name(region));
-            let differs = |known: &&Known| {
-                self.sent
-                    .get::<Known>(key)
-                    .is_none_or(|sent| sent.essence() != known.essence())
-            };
-            if let Some(known) = self.regions[region].known().filter(differs).cloned() {
-                self.share(key, Some(&known));
-            }
-        }
-
-        flips
-    }
-
-    /// Makes this site the leader. `resumed`: the leader before was an earlier process of this
-    /// site.
-    pub fn begin_term(&mut self, rng: &mut fastrand::Rng, resumed: bool, now: Now) -> Option<Term> {
-        let term = self.term?;
-        let version = self.copy.version()?;
-        let state = self.state();
-
-        // A store that was restored or replaced has lower revisions, and tokens must stay above all
-        // earlier ones.
-        let ahead = Ahead::read(&state).above(term, version.head.epoch);
-        let epoch = term + ahead.by;
-        let head = version.head.next.saturating_sub(1);
-        self.journal = Journal::of(self.copy.iter().map(|(key, _)| key), head + 1);
-        self.sent = Content::of(
-            self.copy
-                .states()
-                .map(|(key, text)| (key.shared(), text.to_owned())),
-        );
-        self.link = Link::Leads;
-        self.outbox = Outbox::limited(VALUES_MAX);
-        self.writing = None;
-        self.share(
-            StateKey::Lineage,
-            Some(&version.continued(epoch, rng.u64(..))),
-        );
-        self.share(StateKey::Ahead, Some(&ahead));
-
-        // Other sites must find these two with the first head of this term.
-        self.outbox.end_round();
-        let engine = self
-            .copy
-            .engine(epoch, BTreeMap::new(), now)
-            .map(|mut engine| {
-                engine.limit_batches(RECORDS_MAX.values, RECORDS_MAX.octets);
-                engine.run_by(&self.name);
-                // The hooks of this process's earlier term may still run.
-                engine.inherits(
-                    now.mono,
-                    (resumed && !self.orders.has_led()).then_some(version.head.epoch),
-                );
-                engine
-            });
-        Some(Term {
-            epoch,
-            head,
-            engine,
-            state,
-        })
-    }
-
-    /// Makes this site a follower, and drops what it has not written. Its unwritten orders go to
-    /// the next leader.
-    #[must_use]
-    pub fn end_term(&mut self, epoch: u64, why: &str, now: Now) -> LocalWrite {
-        let outbox = std::mem::take(&mut self.outbox);
-        self.spread.clear();
-        self.link = Link::Follows;
-        self.sent = Content::default();
-        self.writing = None;
-        self.orders.end_term(epoch, outbox, why);
-        self.ask_for_owed(now);
-        self.keep_owed()
-    }
-
-    /// Reviews which sites rollovers wait for, and publishes the outcomes of late calls that the
-    /// engine still awaits.
-    #[must_use]
-    pub fn settle_outcomes(&mut self, setup: &Setup, engine: &Engine) -> Option<LocalWrite> {
-        let leads = self.leads();
-        if leads {
-            self.review_exemptions(&setup.config.sites);
-        }
-
-        self.own
-            .extend(self.outcomes.settle(&self.name, engine, leads)?);
-        Some(local_write(
-            UNRECORDED,
-            Some(&self.outcomes.own()).filter(|own| !own.is_empty()),
-        ))
-    }
-
-    /// At the leader: the outcomes of calls that earlier leaders could not journal.
-    pub fn late_outcomes(&self) -> impl Iterator<Item = &LateOutcome> {
-        self.leads()
-            .then(|| self.outcomes.all())
-            .into_iter()
-            .flatten()
-    }
-
-    /// Queues the overrides and dials that have changed.
+    /// Queues the overrides, drains and dials that have changed.
     pub fn share_traffic(&mut self, setup: &Setup, traffic: &Traffic, now: Now) {
         let config = &setup.config;
 
         for region in config.regions.ids() {
-            self.share(
-                StateKey::Override(config.regions.name(region)),
-                traffic.override_of(region),
-            );
+            let key = StateKey::Override(config.regions.name(region));
+            self.share(key, traffic.override_of(region));
         }
 
-        for target in self
-            .stored_drains()
-            .chain(traffic.drains().keys().cloned())
-            .collect::<Vec<_>>()
-        {
-            self.share(
-                StateKey::Drain(target.as_str()),
-                traffic.drains().get(&target),
-            );
+        // The stored drains are included so that those which have ended are removed.
+        let drains = traffic.drains();
+        let targets: Vec<_> = self.stored_drains().chain(drains.keys().cloned()).collect();
+        for target in &targets {
+            self.share(StateKey::Drain(target.as_str()), drains.get(target));
         }
 
         for service in config.services.ids() {
-            let name = config.services.name(service);
-            let (dial, left) = traffic.ordered(service);
-            let stored = self.dials.applying_to(config, service);
-            let token = stored
-                .and_then(|stored| stored.dial.as_ref())
-                .map(|dial| dial.token);
-
-            // A site that cannot follow a dial has kept an older one.
-            let Some(dial) = dial.filter(|dial| Some(dial.token) >= token) else {
-                continue;
-            };
-
-            let at = if Some(dial.token) == token {
-                stored.and_then(|stored| stored.at)
-            } else {
-                None
-            };
-            let at = at.or_else(|| {
-                stored
-                    .is_none_or(|stored| stored.dial.as_ref() != Some(dial))
-                    .then_some(now.wall)
-            });
-            let names = names_of(config, service);
-            let stored = StoredDial {
-                dial: Some(dial.clone()),
-                left: left.clone(),
-                at,
-                names,
-            };
-            if self.dials.get(name) != Some(&stored) {
-                self.share(StateKey::Dial(name), Some(&stored));
-                self.dials.set(name, Some(stored));
-                self.unable.remove(&**name);
-            }
+            self.share_dial(config, traffic, service, now);
         }
     }
 
-    /// The leader's next write. `updates` gets the first round that the write does not complete and
-    /// the room that is left, and returns dynamic updates to fill it with.
+    /// Queues the dial that is in force for a service, if it has changed.
+    fn share_dial(&mut self, config: &Config, traffic: &Traffic, service: ServiceId, now: Now) {
+        let (Some(dial), departures) = traffic.ordered(service) else {
+            return;
+        };
+        let stored = self.dials.applying_to(config, service);
+        let stored_dial = stored.and_then(|stored| stored.dial.as_ref());
+        let stored_token = stored_dial.map(|dial| dial.token);
+
+        // A site keeps its older dial if its configuration cannot follow the stored one. When that
+        // site becomes the leader, it must not write the older dial over the newer one.
+        if Some(dial.token) < stored_token {
+            return;
+        }
+
+        // A dial keeps its time for as long as it keeps its token.
+        let mut changed_at = match stored {
+            Some(stored) if stored_token == Some(dial.token) => stored.at,
+            _ => None,
+        };
+        if changed_at.is_none() && stored_dial != Some(dial) {
+            changed_at = Some(now.wall);
+        }
+
+        let name = config.services.name(service);
+        let current = StoredDial {
+            dial: Some(dial.clone()),
+            left: departures.clone(),
+            at: changed_at,
+            names: names_of(config, service),
+        };
+        if self.dials.get(name) != Some(&current) {
+            self.share(StateKey::Dial(name), Some(&current));
+            self.dials.set(name, Some(current));
+            self.unfollowed_dials.remove(&**name);
+        }
+    }
+
+    /// The leader's next write; `None` if none is due.
+    ///
+    /// `updates` returns the dynamic updates that fill up the write. Its arguments are the first
+    /// round that the write does not complete, and the room that is left.
     pub fn next_write(
         &mut self,
         epoch: u64,
@@ -252,97 +124,72 @@ impl Sites {
         now: Now,
     ) -> Option<LeaderWrite> {
         let write = self.outbox.next(now.mono, has_updates)?;
-        self.compose(epoch, write, updates, now)
-    }
+        let mut changes = self.encode_write(epoch, write);
 
-    /// Queues a value of the shared state, unless the store has it already.
-    pub fn share(&mut self, key: StateKey<'_>, value: Option<&impl Serialize>) {
-        // Values are stored with their fields sorted.
-        let value = value.map(|value| serde_json::json!(value));
-        let text = value.as_ref().map(text);
-        if self.sent.text(key) != text.as_deref() {
-            self.outbox.set(key.shared(), value.as_ref());
-            self.sent.apply(&[(key.shared(), text)]);
-        }
-    }
-
-    /// Puts a write into the form of the store.
-    fn compose(
-        &mut self,
-        epoch: u64,
-        write: Write,
-        updates: impl FnOnce(u64, Limit) -> Values,
-        now: Now,
-    ) -> Option<LeaderWrite> {
-        let mut changes: BTreeMap<String, Option<String>> = self
-            .journal
-            .append(epoch, &write.entries)
-            .into_iter()
-            .collect();
-        for mark in write.entries.iter().filter_map(|entry| entry.mark.as_ref()) {
-            changes.insert(
-                StateKey::Other(&mark.key()).shared(),
-                Some(mark.generation.to_string()),
-            );
+        for (key, value) in updates(self.outbox.writes_until(), room_left(&changes)) {
+            let text = value.as_ref().map(Value::to_string);
+            changes.insert(format!("{STATE}{key}"), text);
         }
 
-        changes.extend(
-            write
-                .state
-                .into_iter()
-                .map(|(key, value)| (key, value.as_ref().map(Value::to_string))),
-        );
-        let octets: usize = changes
-            .iter()
-            .map(|(key, text)| key.len() + text.as_ref().map_or(0, String::len))
-            .sum();
-        let room = Limit {
-            values: TRANSACTION_MAX.values.saturating_sub(changes.len()),
-            octets: TRANSACTION_MAX.octets.saturating_sub(octets),
-        };
-        let updates = updates(self.outbox.writes_until(), room).into_iter();
-        changes.extend(updates.map(|(key, value)| {
-            (
-                format!("{STATE}{key}"),
-                value.as_ref().map(Value::to_string),
-            )
-        }));
-        let written = self
-            .head()
-            .filter(|head| head.epoch == epoch)
-            .map_or(0, |head| head.write);
-        let head = Head {
-            epoch,
-            write: written + 1,
-            next: self.journal.next,
-        };
-        self.writing = Some(head);
+        let head = self.next_head(epoch);
+        self.pending_head = Some(head);
         changes.extend([head_change(head, now.wall)]);
+
         Some(LeaderWrite {
             term: self.term?,
             changes: changes.into_iter().collect(),
         })
     }
 
-    /// Takes the orders that this site has applied alone; `None` if it cannot lead now.
-    pub fn prepare_to_lead(&mut self) -> Option<Vec<Handed>> {
-        let is_ready =
-            self.link == Link::Follows && self.recovery.is_none() && self.cut_off().is_none();
-        // Orders that were applied only at this site count only if they are admitted again.
-        (is_ready && self.term.is_some() && self.copy.version().is_some())
-            .then(|| self.orders.take_owed(&mut self.own))
+    /// Appends a write's records to the journal, and converts the write to changes of the store.
+    fn encode_write(&mut self, epoch: u64, write: Write) -> BTreeMap<String, Option<String>> {
+        let mut changes = BTreeMap::from_iter(self.journal.append(epoch, &write.entries));
+
+        for mark in write.entries.iter().filter_map(|entry| entry.mark.as_ref()) {
+            let key = StateKey::Other(&mark.key()).shared();
+            changes.insert(key, Some(mark.generation.to_string()));
+        }
+        for (key, value) in write.state {
+            changes.insert(key, value.as_ref().map(Value::to_string));
+        }
+
+        changes
     }
 
-    /// Notes that this process no longer holds the key `leader`.
-    pub fn lose_term(&mut self) {
-        self.term = None;
-        self.recovery
-            .iter_mut()
-            .for_each(|recovery| recovery.fill = None);
+    /// The head of the next write. Each term numbers its writes from 1.
+    fn next_head(&self, epoch: u64) -> Head {
+        let writes_in_term = match self.head() {
+            Some(head) if head.epoch == epoch => head.write,
+            _ => 0,
+        };
+        Head {
+            epoch,
+            write: writes_in_term + 1,
+            next: self.journal.next,
+        }
     }
 
-    /// Whether this process holds the key `leader`.
-    pub fn has_term(&self) -> bool {
-        self.term.is_some()
+    /// Completes the leader's pending write, once that write has arrived in this site's copy.
+    pub fn take_written(&mut self) -> Option<Written> {
+        let pending = self.pending_head?;
+        if !self.leads() || self.head() != Some(pending) {
+            return None;
+        }
+
+        self.pending_head = None;
+        self.outbox.trouble(None);
+        self.outbox.stored()
+    }
+}
+
+/// How much can be added to a transaction that has these changes.
+fn room_left(changes: &BTreeMap<String, Option<String>>) -> Limit {
+    let octets: usize = changes
+        .iter()
+        .map(|(key, text)| change_size(key, text.as_deref()))
+        .sum();
+    Limit {
+        values: TRANSACTION_MAX.values.saturating_sub(changes.len()),
+        octets: TRANSACTION_MAX.octets.saturating_sub(octets),
     }
 }

@@ -1,8 +1,8 @@
 //! Determines whether one version of the shared state includes another.
 //!
 //! A [`Head`] orders the writes of one history. After a restore there can be two histories, in
-//! which the same heads stand for different content. So each leader records which head it has
-//! continued from.
+//! which the same heads stand for different content. Each leader therefore records which head it
+//! has continued from.
 
 use pointsman_store_protocol::Head;
 use serde::{Deserialize, Serialize};
@@ -24,83 +24,110 @@ pub struct Lineage {
     terms: Vec<Term>,
 }
 
+impl Lineage {
+    fn new(origin: u64) -> Self {
+        Self {
+            origin,
+            restores: 0,
+            replaced: Vec::new(),
+            terms: Vec::new(),
+        }
+    }
+
+    /// Whether this lineage can be a continuation of `earlier`.
+    fn may_descend_from(&self, earlier: &Self) -> bool {
+        earlier.origin == self.origin
+            && earlier.restores <= self.restores
+            && !earlier.terms.iter().any(|term| self.conflicts_with(term))
+    }
+
+    /// Whether this lineage has a different term with the same epoch.
+    fn conflicts_with(&self, other: &Term) -> bool {
+        self.terms
+            .iter()
+            .any(|term| term.epoch == other.epoch && term.id != other.id)
+    }
+}
+
 /// The term of one leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Term {
-    /// The head that the leader found.
+    /// The head that the leader continued from.
     from: Head,
     epoch: u64,
     /// A random number, because a restored store can issue an epoch again.
     id: u64,
 }
 
+impl Term {
+    /// Whether this term began without a write that an earlier leader had made.
+    fn skips(&self, write: Head) -> bool {
+        self.from < write && write.epoch < self.epoch
+    }
+}
+
 /// Identifies the content of the shared store, or of a copy of it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Version {
     pub head: Head,
-    /// `None` if only leaders of release 0.1 have written it.
+    /// `None` if only leaders of release 0.1 have written the content.
     pub lineage: Option<Lineage>,
 }
 
 impl Version {
-    /// Whether every write of `other` has led to this version.
+    /// Whether this version has every write of `other`.
     pub(super) fn includes(&self, other: &Self) -> bool {
-        let Some(own) = &self.lineage else {
-            return other.lineage.is_none() && other.head <= self.head;
+        if other.head > self.head {
+            return false;
+        }
+        let Some(lineage) = &self.lineage else {
+            return other.lineage.is_none();
         };
 
-        let skips = |term: &Term| term.from < other.head && other.head.epoch < term.epoch;
-        let is_related = other.lineage.as_ref().is_none_or(|other| {
-            let clashes = |term: &Term| {
-                own.terms
-                    .iter()
-                    .any(|own| own.epoch == term.epoch && own.id != term.id)
-            };
-            other.origin == own.origin
-                && other.restores <= own.restores
-                && !other.terms.iter().any(clashes)
-        });
-        other.head <= self.head && is_related && !own.terms.iter().any(skips)
+        if let Some(other_lineage) = &other.lineage
+            && !lineage.may_descend_from(other_lineage)
+        {
+            return false;
+        }
+        !lineage.terms.iter().any(|term| term.skips(other.head))
     }
 
-    /// Whether the two versions began with different seeds of a store.
+    /// Whether `other` comes from a separately seeded store, and this version has neither included
+    /// nor replaced it.
     pub(super) fn is_foreign_to(&self, other: &Self) -> bool {
-        let origin = |version: &Self| version.lineage.as_ref().map(|lineage| lineage.origin);
-        origin(self) != origin(other) && !self.includes(other) && !self.supersedes(other)
+        self.origin() != other.origin() && !self.includes(other) && !self.supersedes(other)
     }
 
-    /// Whether a copy was written back after `other` was current. That decision is final: either
-    /// all sites were present, or an operator made it.
+    fn origin(&self) -> Option<u64> {
+        self.lineage.as_ref().map(|lineage| lineage.origin)
+    }
+
+    /// Whether this version comes from a copy that was written back after `other` was current. That
+    /// decision is final: either all sites were present, or an operator made it.
     pub(super) fn supersedes(&self, other: &Self) -> bool {
-        let Some(own) = &self.lineage else {
+        let Some(lineage) = &self.lineage else {
             return false;
         };
-        match &other.lineage {
-            Some(other) => {
-                own.restores > other.restores
-                    && (own.origin == other.origin || own.replaced.contains(&other.origin))
-            }
-            None => own.restores > 0,
-        }
+        let Some(other_lineage) = &other.lineage else {
+            return lineage.restores > 0;
+        };
+
+        let knew_other_history = lineage.origin == other_lineage.origin
+            || lineage.replaced.contains(&other_lineage.origin);
+        knew_other_history && lineage.restores > other_lineage.restores
     }
 
-    /// The lineage of a leader that continues from this version. `id`: a random number.
+    /// The lineage of a leader that continues from this version. `id` is a random number.
     pub(super) fn continued(&self, epoch: u64, id: u64) -> Lineage {
-        let new = || Lineage {
-            origin: id,
-            restores: 0,
-            replaced: Vec::new(),
-            terms: Vec::new(),
-        };
-        let mut lineage = self.lineage.clone().unwrap_or_else(new);
+        let mut lineage = self.lineage.clone().unwrap_or_else(|| Lineage::new(id));
         lineage.terms.push(Term {
             from: self.head,
             epoch,
             id,
         });
-        lineage
-            .terms
-            .drain(..lineage.terms.len().saturating_sub(TERMS_MAX));
+
+        let excess = lineage.terms.len().saturating_sub(TERMS_MAX);
+        lineage.terms.drain(..excess);
         lineage
     }
 

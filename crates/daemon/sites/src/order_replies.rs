@@ -1,36 +1,44 @@
-//! The answers to orders, in the shared store.
+//! Stores the result of an order together with its effect, for repetitions of the order.
 
 use pointsman_order::{KeyClaim, OrderKind};
 use pointsman_store_protocol::StateKey;
 
-use super::Sites;
+use crate::Sites;
 use crate::isolated_orders::subject;
 
-/// The most values that must be written together. Etcd takes 128 operations in one request.
+/// Maximum number of values that are tied into one write. Etcd takes 128 operations in one request.
 const TIED_MAX: usize = 80;
 
 impl Sites {
-    /// The claim to this key of an order that the leader does not have yet.
+    /// The claim to this idempotency key, if an order that the leader does not have yet holds it.
     pub fn owed_claim(&self, key: &str) -> Option<&KeyClaim> {
         self.orders.owed_claims().find(|claim| claim.key == key)
     }
 
-    /// The leader, if its release ignores idempotency keys, questions and credentials.
-    pub fn outdated_leader(&self) -> Option<String> {
-        let is_outdated = |site: &String| {
-            self.peers
-                .reports
-                .get(site)
-                .is_some_and(|it| !it.reads_strict_orders)
+    /// Whether one write can hold another result together with its order's effect.
+    pub fn has_room_for_answer(&self) -> bool {
+        self.outbox.longest_tie() < TIED_MAX
+    }
+
+    /// Makes the leader store the result under `key` in the same write as what the order changed.
+    pub fn tie_to_effect(&mut self, key: &str, subject: StateKey<'_>) {
+        let subject_key = subject.to_string();
+        let stamp = StateKey::Ordered(&subject_key);
+        let release_time = match subject {
+            StateKey::Override(region) => Some(StateKey::Release(region)),
+            _ => None,
         };
-        self.leader()
-            .filter(|site| *site != self.name && is_outdated(site))
+
+        let keys = [StateKey::Other(key), subject, stamp]
+            .into_iter()
+            .chain(release_time);
+        self.outbox.tie(keys.map(StateKey::shared));
     }
 }
 
 /// The state key that holds the effect of an order.
-pub fn tied_subject(what: &OrderKind) -> Option<StateKey<'_>> {
-    match what {
+pub fn tied_subject(kind: &OrderKind) -> Option<StateKey<'_>> {
+    match kind {
         OrderKind::DrainSite { site, .. } | OrderKind::ReleaseSite { site } => {
             Some(StateKey::SiteDrain(site))
         }
@@ -57,27 +65,6 @@ pub fn tied_subject(what: &OrderKind) -> Option<StateKey<'_>> {
         | OrderKind::Update { .. }
         | OrderKind::ResetUpdates { .. }
         | OrderKind::ShareKeys { .. }
-        | OrderKind::Steer { .. } => subject(what),
-    }
-}
-
-impl Sites {
-    /// Whether one write can hold another answer together with its order's effect.
-    pub fn has_room_for_answer(&self) -> bool {
-        self.outbox.longest_tie() < TIED_MAX
-    }
-
-    /// Makes the leader write an answer together with what its order has changed.
-    pub fn tie_to_effect(&mut self, key: &str, subject: StateKey<'_>) {
-        let name = subject.to_string();
-        let release = if let StateKey::Override(region) = subject {
-            Some(StateKey::Release(region))
-        } else {
-            None
-        };
-        let keys = [StateKey::Other(key), subject, StateKey::Ordered(&name)]
-            .into_iter()
-            .chain(release);
-        self.outbox.tie(keys.map(StateKey::shared));
+        | OrderKind::Steer { .. } => subject(kind),
     }
 }

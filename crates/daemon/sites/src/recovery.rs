@@ -1,70 +1,76 @@
 //! What sites do when the store is behind a copy, because it was restored, wiped or replaced.
 //!
-//! ```text
-//!  the store lacks writes of this site's copy ─┐                  ┌─ all sites present, one copy includes all ─┐
-//!                                              ├─► recovering ────┤                                            ├─► fill
-//!  another site reports that of its copy ──────┘                  └─ `store adopt --from SITE` ────────────────┘
-//! ```
-//! A recovering site answers from its copy, runs no workflow, and describes the copy in its report.
-//! It continues to do so if the site with the newer copy leaves. Recovery ends when some site has
-//! written its copy back (`seed_store`).
+//! A site begins to recover when the store lacks writes that its copy has, or when another site
+//! reports that about its own copy. A recovering site answers from its copy, runs no workflow, and
+//! describes the copy in its report. It continues to do so if the site with the newer copy leaves.
+//!
+//! Recovery ends when one site has written its copy back (`seed_store`). That happens:
+//!
+//! - automatically, if all sites are present and one copy includes all others, or
+//! - when an operator runs `store adopt --from SITE`.
 //!
 //! A site that has never shared a store passes through the same state, without an alarm, to seed an
-//! empty one.
+//! empty store.
 
-mod steps;
+mod alarm;
+mod compare;
 
 use std::collections::BTreeMap;
 
 use pointsman_base::Mono;
 
-use super::content::Content;
-use super::copy_report::CopyReport;
-use super::lineage::Version;
+use crate::content::Content;
+use crate::copy_report::CopyReport;
+use crate::lineage::Version;
 use crate::seed_store::Fill;
-pub use steps::StoreReview;
 
+pub use self::compare::StoreReview;
+
+/// The state of a site that keeps the store's content apart from its copy.
 #[derive(Debug)]
 pub(super) struct Recovery {
-    /// What the store has.
+    /// The store's content.
     pub store: Content,
+    /// Set while this site writes its copy to the store.
     pub fill: Option<Fill>,
     since: Mono,
-    /// `None` while nothing is wrong: the store is new, and waits to be seeded.
+    /// Set once the store is known to have lost state. A new store that waits to be seeded raises
+    /// no alarm.
     alarm: Option<Alarm>,
 }
 
+/// The store has lost state.
 #[derive(Debug)]
 struct Alarm {
+    /// What this site reports about its copy.
     report: CopyReport,
     /// The state of the recovery, for operators.
-    text: String,
-    chosen_at: Mono,
-    notified: bool,
+    description: String,
+    /// When the timeout of an operator's choice was last started.
+    choice_timer: Mono,
+    /// This site has notified the channels.
+    has_notified: bool,
 }
 
 impl Recovery {
-    pub(super) fn alarm(&self) -> Option<&str> {
-        self.alarm.as_ref().map(|alarm| alarm.text.as_str())
-    }
-
-    pub(super) fn report(&self) -> Option<&CopyReport> {
-        self.alarm.as_ref().map(|alarm| &alarm.report)
+    /// The state of the recovery, for operators; `None` if there is no alarm.
+    pub(super) fn alarm_description(&self) -> Option<&str> {
+        self.alarm.as_ref().map(|alarm| alarm.description.as_str())
     }
 }
 
 /// Whose copy is written back.
 #[derive(PartialEq, Eq, Debug)]
 enum Verdict<'a> {
+    /// The copy of the named site.
     From(&'a str),
-    /// These sites have not reported a copy.
+    /// None yet, because these sites have not reported a copy.
     Missing(Vec<&'a str>),
-    /// No copy includes all the others and the store.
+    /// None, because no copy includes all the others and the store.
     Diverged,
 }
 
-/// Decides whose copy is written back. `copies`: those of the configured `sites` that have reported
-/// one.
+/// Decides whose copy is written back. `copies` has the reported copies of the configured `sites`.
 fn verdict<'a>(
     sites: &'a [String],
     copies: &BTreeMap<&'a str, &'a CopyReport>,
@@ -74,6 +80,7 @@ fn verdict<'a>(
         return Verdict::From(&choice.site);
     }
 
+    // Any site that has not reported may have the newest copy.
     let missing: Vec<&str> = sites
         .iter()
         .map(String::as_str)
@@ -83,21 +90,19 @@ fn verdict<'a>(
         return Verdict::Missing(missing);
     }
 
-    let versions = || {
-        copies
-            .values()
-            .filter_map(|copy| copy.version.as_ref())
+    for (site, candidate) in copies {
+        let Some(version) = &candidate.version else {
+            continue;
+        };
+        let copy_versions = copies.values().filter_map(|copy| copy.version.as_ref());
+        let includes_all = copy_versions
             .chain(store)
-    };
-    let is_newest = |copy: &CopyReport| {
-        copy.version
-            .as_ref()
-            .is_some_and(|own| versions().all(|it| own.includes(it)))
-    };
-    copies
-        .iter()
-        .find(|(_, copy)| is_newest(copy))
-        .map_or(Verdict::Diverged, |(site, _)| Verdict::From(site))
+            .all(|other| version.includes(other));
+        if includes_all {
+            return Verdict::From(site);
+        }
+    }
+    Verdict::Diverged
 }
 
 #[cfg(test)]

@@ -1,32 +1,26 @@
-//! What this site publishes about itself.
+//! Builds this site's report, and decides when this site's own keys are written.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Generation, Now};
+use pointsman_base::{Generation, Mono, Now};
 use pointsman_config::Config;
 use pointsman_health_tracker::CheckFingerprint;
 use pointsman_store_protocol::{Changes, Head};
 
-use super::content::{read, text};
-use crate::DatabaseRoles;
-
-use super::site_report::{Sighting, SiteReport};
-use super::{CLOCKS, Sites};
-use crate::change::{LocalWrite, SitesChange, local_write};
-use crate::{AdviceCause, PoolReport, ScopeSightings};
+use crate::content::to_json;
+use crate::site_report::{DatabaseRoles, ScopeSightings, Sighting, SiteReport};
+use crate::{AdviceCause, PoolReport, Sites};
 
 /// Maximum number of services, and of triggers, that a report lists.
 pub const LISTED_MAX: usize = 100;
-/// How often a report is sent that differs only in the number of the table or in the text of a
-/// reason.
-const DETAILS_EVERY: Duration = Duration::from_secs(10);
+/// How often a report is sent that differs only in the table generation or in the text of a reason.
+const DETAILS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What the rest of the daemon knows about this site.
 #[derive(Debug)]
 pub struct LocalFacts {
-    /// The number of its table.
+    /// The generation of its table.
     pub table: Generation,
     /// Whether it serves DNS.
     pub serving: bool,
@@ -42,7 +36,7 @@ pub struct LocalFacts {
     pub first_passes: Vec<CheckFingerprint>,
     /// It cannot reach a region that a failover or a fence needs, and another site can.
     pub misses_target: bool,
-    /// The regions that it answers for its services, as text.
+    /// For each service, the regions in its DNS answers, as text.
     pub answers: BTreeMap<String, String>,
     /// At the leader: the state and description of each workflow's triggers.
     pub triggers: BTreeMap<String, (String, String)>,
@@ -58,27 +52,41 @@ pub struct LocalFacts {
     pub stalled: Vec<String>,
     /// Its spill.
     pub spill: Vec<PoolReport>,
-    /// This process may still have to hand everything back to its predecessor.
+    /// This process was started by an upgrade, and the old process may still have to resume.
     pub is_successor: bool,
     /// This process was asked to stop.
     pub is_stopping: bool,
 }
 
+/// The report that this site has sent last.
+#[derive(Debug)]
+pub(super) struct SentReport {
+    report: SiteReport,
+    sent_at: Mono,
+}
+
 impl Sites {
-    /// What this site says about itself.
+    /// Builds this site's report.
     pub fn report(&self, config: &Config, facts: LocalFacts) -> SiteReport {
-        let unable = self.unable.iter().take(LISTED_MAX);
+        // Without a handicap, the other sites do not count this site as a candidate for leader.
         let handicap = if self.is_retiring(config, &facts) {
             None
         } else {
             self.handicap(config, &facts)
         };
+        let unfollowed_dials = self
+            .unfollowed_dials
+            .iter()
+            .take(LISTED_MAX)
+            .map(|(service, regions)| (service.clone(), regions.clone()))
+            .collect();
+
         SiteReport {
             handicap,
-            eligible: handicap.is_some_and(|it| !it.is_impaired()),
-            due: self.contested_triggers(&facts),
+            eligible: handicap.is_some_and(|handicap| !handicap.is_impaired()),
+            contested_triggers: self.contested_triggers(&facts),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            config: self.digest.clone(),
+            config: self.config_digest.clone(),
             mode: config.mode,
             table: facts.table,
             serving: facts.serving,
@@ -102,139 +110,106 @@ impl Sites {
             unshared_access: self.unshared_access.clone().unwrap_or_default(),
             anycast: Some(facts.anycast),
             stalled: facts.stalled,
-            unable: unable
-                .map(|(service, regions)| (service.clone(), regions.clone()))
-                .collect(),
+            unfollowed_dials,
             spill: facts.spill,
-            copy: self
-                .recovery
-                .as_ref()
-                .and_then(|recovery| recovery.report().cloned()),
+            copy: self.local_copy_report().cloned(),
         }
-    }
-
-    /// Notices a step of this site's clock, and stores new measurements.
-    #[must_use]
-    pub fn watch_clock(&mut self, now: Now) -> Vec<LocalWrite> {
-        let step = self.clocks.step(now);
-        let mut writes = Vec::from_iter(
-            self.clocks
-                .take_changed()
-                .map(|offsets| local_write(CLOCKS, Some(offsets))),
-        );
-        if step.is_some_and(|step| self.orders.shift(step)) {
-            writes.push(self.keep_owed());
-        }
-
-        writes
-    }
-
-    pub(super) fn hear_clock(
-        &mut self,
-        site: &str,
-        reading: Option<&str>,
-        now: Now,
-    ) -> Option<SitesChange> {
-        let is_new_skew = self.clocks.hear(site, read(reading?)?, now);
-        let skew = self.skew_text(site)?;
-        if !is_new_skew {
-            return None;
-        }
-        Some(SitesChange::ClockSkew(format!(
-            "{site}: {skew}; check the time synchronisation of both sites"
-        )))
     }
 
     /// The spill of the other connected sites; `None` if this site cannot use the store.
     pub fn peer_pools(&self) -> Option<Vec<(&str, &PoolReport)>> {
-        let others = self
-            .peers
-            .reports
-            .iter()
-            .filter(|(site, _)| **site != self.name);
-        let pools = others
-            .flat_map(|(site, report)| report.spill.iter().map(move |pool| (site.as_str(), pool)));
-        self.cut_off().is_none().then(|| pools.collect())
+        if self.cut_off().is_some() {
+            return None;
+        }
+
+        let mut pools = Vec::new();
+        for (site, report) in self.other_reports() {
+            pools.extend(report.spill.iter().map(|pool| (site, pool)));
+        }
+        Some(pools)
     }
 
-    /// A restored store has old reports, whose keeps must not be copied. `tables`: of the reports
-    /// seen before.
+    /// Removes the spill from reports that are older than ones which this site has already seen. A
+    /// restored store brings back such reports, and their keeps must not be copied.
+    ///
+    /// `tables` is the result of [`Self::peer_tables`] from before the store was read again.
     pub fn drop_outdated_spill(&mut self, tables: BTreeMap<String, Generation>) {
-        for (site, table) in tables {
-            if let Some(report) = self
-                .peers
-                .reports
-                .get_mut(&site)
-                .filter(|report| report.table < table)
+        for (site, last_seen) in tables {
+            if let Some(report) = self.peers.reports.get_mut(&site)
+                && report.table < last_seen
             {
                 report.spill.clear();
-                self.peers.tables.insert(site, table);
+                self.peers.tables.insert(site, last_seen);
             }
         }
     }
 
-    /// The keys of this site's own that must be written now. `served`: the newest write whose
-    /// updates are served.
+    /// Takes the changes of this site's own keys that must be written now. `served` is the newest
+    /// write whose dynamic updates this site serves.
     pub fn take_own(&mut self, report: SiteReport, served: Option<Head>, now: Now) -> Changes {
         if self.alone().is_some() {
             return Changes::new();
         }
 
-        let mut own = std::mem::take(&mut self.own);
-        let mut put =
-            |kind: &str, value: String| own.push((format!("{kind}/{}", self.name), Some(value)));
+        // `last_report` is reset by a new connection and by a reload.
         if self.last_report.is_none() {
-            put("offers", text(&self.offers));
-            put("signing", text(&self.served_keys));
+            self.publish_site_key("offers", to_json(&self.offers));
+            self.publish_site_key("signing", to_json(&self.served_keys));
         }
 
-        if let Some(tests) = self.tests.as_ref().filter(|own| {
-            self.peers
-                .tests
-                .get(&self.name)
-                .is_none_or(|sent| !Arc::ptr_eq(sent, own))
-        }) {
-            put("tests", tests.to_string());
-            self.peers
-                .tests
-                .insert(self.name.clone(), Arc::clone(tests));
+        self.publish_changed_tests();
+
+        if let Some(reading) = self.clocks.take_due_reading(now) {
+            self.publish_site_key("clocks", to_json(&reading));
         }
 
-        if let Some(reading) = self.clocks.publish(now) {
-            put("clocks", text(&reading));
+        if self.is_report_due(&report, now.mono) {
+            self.publish_site_key("sites", to_json(&report));
+            self.last_report = Some(SentReport {
+                report,
+                sent_at: now.mono,
+            });
         }
 
-        let is_news = self.last_report.as_ref().is_none_or(|(last_report, at)| {
-            last_report.facts() != report.facts()
-                || (*last_report != report && now.mono.since(*at) >= DETAILS_EVERY)
-        });
-        if is_news {
-            put("sites", text(&report));
-            self.last_report = Some((report, now.mono));
+        if !self.leads() && self.recovery.is_none() {
+            let head = served.unwrap_or_default();
+            let previous = self.peers.applied.insert(self.name.clone(), head);
+            if previous != Some(head) {
+                self.publish_site_key("applied", to_json(&head));
+            }
         }
 
-        let head = served.unwrap_or_default();
-        if !self.leads()
-            && self.recovery.is_none()
-            && self.peers.applied.insert(self.name.clone(), head) != Some(head)
-        {
-            put("applied", text(&head));
-        }
+        std::mem::take(&mut self.site_writes)
+    }
 
-        own
+    /// Queues a value for this site's key `KIND/SITE`.
+    pub(super) fn publish_site_key(&mut self, kind: &str, text: String) {
+        let key = format!("{kind}/{}", self.name);
+        self.site_writes.push((key, Some(text)));
+    }
+
+    /// A changed report is sent at once, unless only its details have changed.
+    fn is_report_due(&self, report: &SiteReport, now: Mono) -> bool {
+        let Some(last) = &self.last_report else {
+            return true;
+        };
+        if last.report.without_details() != report.without_details() {
+            return true;
+        }
+        last.report != *report && now.since(last.sent_at) >= DETAILS_INTERVAL
     }
 }
 
 impl SiteReport {
-    /// The report without details that change with each probe.
-    fn facts(&self) -> Self {
-        let mut facts = Self {
+    /// The report without the details that change with each probe.
+    fn without_details(&self) -> Self {
+        let mut report = Self {
             table: Generation(0),
             ..self.clone()
         };
-        for sighting in facts.regions.values_mut() {
+        for sighting in report.regions.values_mut() {
             sighting.why.description.clear();
         }
-        facts
+        report
     }
 }

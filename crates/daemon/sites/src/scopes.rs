@@ -1,191 +1,242 @@
 //! The sites' agreement on the health of scopes.
 //!
 //! A site lists only the scopes that it sees differently from their region, grouped by that
-//! difference. Its report therefore stays small with thousands of scopes, both while all is well
-//! and when a whole region is lost.
+//! difference. Its report therefore stays small with thousands of scopes, both while everything is
+//! healthy and when a whole region is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pointsman_base::{Health, Now, RegionId, ScopeId};
 use pointsman_config::Config;
-use pointsman_health_tracker::HealthTracker;
-use pointsman_region::Why;
+use pointsman_health_tracker::{HealthTracker, ScopeStates};
+use pointsman_region::{Assessment, Known, Why};
 use pointsman_store_protocol::StateKey;
 
 use crate::region_votes::assess;
 use crate::site_report::{Deviation, ScopeSightings};
 use crate::{Sighting, SiteReport, Sites};
 
-/// What counts of a sighting in a vote.
-type Vote = Option<(Health, [bool; 4])>;
-
-/// All that the agreement on scopes depends on, by site.
-pub(super) type Ballots = BTreeMap<String, (Vec<Vote>, ScopeSightings)>;
-
-fn vote(health: Health, why: &Why) -> Vote {
-    Some((
-        health,
-        [why.cluster_loss, why.presumed, why.unproven, why.replies],
-    ))
+/// The parts of a sighting that count in a vote. The flags are those of [`Why`].
+///
+/// The order of the fields determines the order of the groups in a site's report.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Vote {
+    health: Health,
+    cluster_loss: bool,
+    presumed: bool,
+    unproven: bool,
+    replies: bool,
 }
 
-fn vote_of(sighting: Option<&Sighting>) -> Vote {
-    sighting
-        .filter(|it| it.counts())
-        .and_then(|it| vote(it.health, &it.why))
+impl Vote {
+    fn new(health: Health, why: &Why) -> Self {
+        Self {
+            health,
+            cluster_loss: why.cluster_loss,
+            presumed: why.presumed,
+            unproven: why.unproven,
+            replies: why.replies,
+        }
+    }
+
+    /// The vote of a site with this sighting; `None` if the site abstains.
+    fn of(sighting: &Sighting) -> Option<Self> {
+        sighting
+            .counts_as_vote()
+            .then(|| Self::new(sighting.health, &sighting.why))
+    }
 }
+
+/// Everything in one site's report that the agreement on scopes depends on.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) struct Ballot {
+    /// The vote on each configured region; `None` where the site abstains.
+    regions: Vec<Option<Vote>>,
+    scopes: ScopeSightings,
+}
+
+/// The ballots of the sites that are not blind, by site.
+pub(super) type Ballots = BTreeMap<String, Ballot>;
 
 impl ScopeSightings {
-    /// `regions`: this site's sightings of the regions.
+    /// Finds the scopes that this site sees differently from their region. `regions` has this
+    /// site's sightings of the regions.
     pub fn of(
         config: &Config,
         health_tracker: &HealthTracker,
         regions: &BTreeMap<String, Sighting>,
     ) -> Self {
-        let mut all = BTreeMap::new();
-        if !config.scopes.all.is_empty() {
-            for region in config.regions.ids() {
-                let name = &**config.regions.name(region);
-                let usual = vote_of(regions.get(name));
-                let is_cut_off = health_tracker.may_be_cut_off(region);
-                let mut groups = BTreeMap::new();
-                for scope in config.scopes.all.ids() {
-                    let state = health_tracker.scopes.get(scope, region);
-                    let is_sure = state.measured()
-                        && state.unknown_since().is_none()
-                        && !is_cut_off
-                        && (state.health() == Health::Healthy
-                            || !health_tracker.may_be_recovering(config, Some(scope), region));
-                    let known = if is_sure { state.known() } else { None };
-                    let own = known.and_then(|it| vote(it.health, &it.why));
-                    if own != usual {
-                        let group = groups.entry(own).or_insert_with(|| Deviation {
-                            sighting: known
-                                .map(|it| Sighting::new(it, true, Vec::new()).of_group()),
-                            scopes: BTreeSet::new(),
-                        });
-                        group
-                            .scopes
-                            .insert(config.scopes.all.name(scope).to_string());
-                    }
-                }
-
-                if !groups.is_empty() {
-                    all.insert(name.to_owned(), groups.into_values().collect());
-                }
-            }
+        if config.scopes.all.is_empty() {
+            return Self::default();
         }
 
-        Self(Arc::new(all))
+        let mut by_region = BTreeMap::new();
+        for region in config.regions.ids() {
+            let name: &str = config.regions.name(region);
+            let region_vote = regions.get(name).and_then(Vote::of);
+            let deviations = find_deviations(config, health_tracker, region, region_vote);
+            if !deviations.is_empty() {
+                by_region.insert(name.to_owned(), deviations);
+            }
+        }
+        Self(Arc::new(by_region))
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
+
+    /// The group that lists a scope; `None` if the site sees the scope as it sees the region.
+    fn deviation(&self, region: &str, scope: &str) -> Option<&Deviation> {
+        let deviations = self.0.get(region)?;
+        deviations
+            .iter()
+            .find(|deviation| deviation.scopes.contains(scope))
+    }
 }
 
-impl Sighting {
-    /// Without the details, which differ between the scopes of a group.
-    fn of_group(mut self) -> Self {
-        self.why.check = None;
-        self.why.description = "by the workflow's own checks".to_owned();
-        self
+/// The scopes on which this site votes differently from their region, grouped by vote.
+fn find_deviations(
+    config: &Config,
+    health_tracker: &HealthTracker,
+    region: RegionId,
+    region_vote: Option<Vote>,
+) -> Vec<Deviation> {
+    let may_be_cut_off = health_tracker.may_be_cut_off(region);
+
+    let mut groups: BTreeMap<Option<Vote>, Deviation> = BTreeMap::new();
+    for scope in config.scopes.all.ids() {
+        // A site that may have lost its own network abstains.
+        let known = if may_be_cut_off {
+            None
+        } else {
+            sure_health(config, health_tracker, scope, region)
+        };
+        let vote = known.map(|known| Vote::new(known.health, &known.why));
+        if vote == region_vote {
+            continue;
+        }
+
+        let group = groups.entry(vote).or_insert_with(|| Deviation {
+            sighting: known.map(group_sighting),
+            scopes: BTreeSet::new(),
+        });
+        let name = config.scopes.all.name(scope);
+        group.scopes.insert(name.to_string());
+    }
+
+    groups.into_values().collect()
+}
+
+/// A scope's health at this site; `None` if it is not being measured, or if the newest results
+/// contradict its failure.
+fn sure_health<'a>(
+    config: &Config,
+    health_tracker: &'a HealthTracker,
+    scope: ScopeId,
+    region: RegionId,
+) -> Option<&'a Known> {
+    let state = health_tracker.scopes.get(scope, region);
+    if !state.measured() || state.unknown_since().is_some() {
+        return None;
+    }
+    if state.health() != Health::Healthy
+        && health_tracker.may_be_recovering(config, Some(scope), region)
+    {
+        return None;
+    }
+    state.known()
+}
+
+/// The sighting for a whole group of scopes. It omits the details, which differ between them.
+fn group_sighting(known: &Known) -> Sighting {
+    let mut sighting = Sighting::new(known, true, Vec::new());
+    sighting.why.check = None;
+    sighting.why.description = "by the workflow's own checks".to_owned();
+    sighting
+}
+
+/// Adds the name and the result of the deciding check, which the sites' reports omit for scopes.
+/// They are taken from this site's `local` view of the scope, if that has the agreed health.
+fn add_local_details(agreed: &mut Assessment, local: &Known) {
+    if local.health == agreed.health && agreed.why.check.is_none() && local.why.check.is_some() {
+        agreed.why.description = format!("{}, {}", local.why.description, agreed.why.description);
+        agreed.why.check.clone_from(&local.why.check);
     }
 }
 
 impl SiteReport {
+    /// How the site sees a region, or a scope in that region; `None` if it has no view.
     pub(super) fn sighting(
         &self,
         config: &Config,
         scope: Option<ScopeId>,
         region: RegionId,
     ) -> Option<&Sighting> {
-        let region = &**config.regions.name(region);
-        let deviation = || {
-            let scope = &**config.scopes.all.name(scope?);
-            self.scopes
-                .0
-                .get(region)?
-                .iter()
-                .find(|it| it.scopes.contains(scope))
-        };
-
-        deviation().map_or_else(|| self.regions.get(region), |it| it.sighting.as_ref())
+        let region: &str = config.regions.name(region);
+        if let Some(scope) = scope
+            && let Some(deviation) = self.scopes.deviation(region, config.scopes.all.name(scope))
+        {
+            return deviation.sighting.as_ref();
+        }
+        self.regions.get(region)
     }
 }
 
 impl Sites {
-    /// At the leader: processes what enough sites agree on about each scope, if any vote has
+    /// At the leader: counts the votes on each scope and shares the result, if any vote has
     /// changed.
     pub fn judge_scopes(&mut self, config: &Config, health_tracker: &HealthTracker, now: Now) {
-        let voters = self
-            .peers
-            .reports
-            .iter()
-            .filter(|(_, it)| it.blind.is_none() && !config.scopes.all.is_empty());
-        let ballots = Ballots::from_iter(voters.map(|(site, report)| {
-            let votes = config
-                .regions
-                .names()
-                .map(|name| vote_of(report.regions.get(name)));
-            (site.clone(), (votes.collect(), report.scopes.clone()))
-        }));
+        let ballots = self.collect_ballots(config);
         if self.ballots.as_ref() == Some(&ballots) {
             return;
         }
-
         self.ballots = Some(ballots);
+
         for scope in config.scopes.all.ids() {
             for region in config.regions.ids() {
                 let mut agreed = assess(config, Some(scope), region, &self.peers.reports);
-                let own = health_tracker
-                    .scopes
-                    .get(scope, region)
-                    .known()
-                    .filter(|it| it.health == agreed.health);
-                if let Some(own) =
-                    own.filter(|it| agreed.why.check.is_none() && it.why.check.is_some())
-                {
-                    agreed.why.description =
-                        format!("{}, {}", own.why.description, agreed.why.description);
-                    agreed.why.check.clone_from(&own.why.check);
+                if let Some(local) = health_tracker.scopes.get(scope, region).known() {
+                    add_local_details(&mut agreed, local);
                 }
 
-                if let Some(known) = self.scopes.take(scope, region, agreed, now) {
-                    self.share(
-                        StateKey::Health(&config.health_key(Some(scope), region)),
-                        Some(&known),
-                    );
+                if let Some(changed) = self.agreed_scopes.take(scope, region, agreed, now) {
+                    let name = config.health_key(Some(scope), region);
+                    self.share(StateKey::Health(&name), Some(&changed));
                 }
             }
         }
     }
 
-    /// Continues from the stored health of all scopes.
+    fn collect_ballots(&self, config: &Config) -> Ballots {
+        let mut ballots = Ballots::new();
+        if config.scopes.all.is_empty() {
+            return ballots;
+        }
+
+        for (site, report) in &self.peers.reports {
+            if report.blind.is_some() {
+                continue;
+            }
+
+            let votes = config
+                .regions
+                .names()
+                .map(|region| report.regions.get(region).and_then(Vote::of));
+            let ballot = Ballot {
+                regions: votes.collect(),
+                scopes: report.scopes.clone(),
+            };
+            ballots.insert(site.clone(), ballot);
+        }
+        ballots
+    }
+
+    /// Loads the agreed health of all scopes from the shared state.
     pub fn reread_scopes(&mut self, config: &Config) {
-        self.scopes = pointsman_health_tracker::ScopeStates::new(config, |key| {
-            crate::region_in(self.current(), key)
-        });
+        self.agreed_scopes =
+            ScopeStates::new(config, |name| self.current_state().agreed_health(name));
         self.ballots = None;
-    }
-
-    /// A connected site whose release would not continue an evacuation if it became the leader.
-    pub fn site_without_evacuations(&self) -> Option<&str> {
-        self.site_without(|it| it.runs_evacuations)
-    }
-
-    /// A connected site whose release would, as the leader, ignore a request to a cloud provider.
-    pub fn site_without_cloud_services(&self) -> Option<&str> {
-        self.site_without(|it| it.knows_cloud_services)
-    }
-
-    fn site_without(&self, has: fn(&crate::site_report::SiteReport) -> bool) -> Option<&str> {
-        let older = self
-            .peers
-            .reports
-            .iter()
-            .find(|(site, it)| **site != self.name && !has(it));
-        older.map(|(site, _)| site.as_str())
     }
 }

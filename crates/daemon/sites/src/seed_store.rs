@@ -1,102 +1,104 @@
 //! Writes a site's copy to the store: to seed a new store, or to restore one that has lost content.
 //!
-//! A copy does not fit into one transaction. The first write therefore sets [`StateKey::Filling`]
-//! and the last one removes it. No site applies the store's content in between, so a fill that is
-//! interrupted can begin again.
+//! This is called a *fill*. A copy does not fit into one transaction, so the first write sets
+//! [`StateKey::Filling`] and the last one removes it. No site applies the store's content in
+//! between, so a fill that is interrupted can begin again.
 
 mod sites;
 
 use std::collections::VecDeque;
 
 use pointsman_base::Now;
-use pointsman_order::{describe_shares, moment};
-use pointsman_policy::Override;
-use pointsman_routing::StoredDial;
-use pointsman_store_protocol::updates::ZoneHead;
 use pointsman_store_protocol::{Ahead, Changes, Head, Key, Limit, StateKey, Unverified};
 
-use super::content::{Content, head_change, read, text};
-use super::copy_report::{Choice, CopyReport, Counters};
-use super::lineage::Version;
+use crate::content::{Content, change_size, head_change, to_json};
+use crate::copy_report::{Choice, CopyReport, Counters};
+use crate::lineage::Version;
 
-/// Etcd takes 128 operations and 1.5 MiB in one request.
+/// The size of one write. Etcd takes 128 operations and 1.5 MiB in one request.
 const BATCH_MAX: Limit = Limit {
     values: 100,
     octets: 512 << 10,
 };
-/// Maximum number of facts in the summary of a copy.
-const FACTS_MAX: usize = 12;
 
 /// A fill that is under way.
 #[derive(Debug)]
 pub(super) struct Fill {
-    /// The order behind it; `None` if it is automatic.
+    /// The operator's order that chose this copy; `None` if it was chosen automatically.
     pub choice: Option<Choice>,
     /// What the store must have afterwards, apart from its head.
     target: Content,
+    /// The store has lost content, as opposed to being new.
     is_restore: bool,
     /// The head of the write that was sent last.
     head: Head,
-    /// The writes that are left; `None` until the store is known to be marked.
+    /// The remaining writes; `None` until the store has reported the first write.
     batches: Option<VecDeque<Changes>>,
 }
 
 impl Fill {
-    /// Plans to write `copy`. `head`: where its journal continues. `others`: the copies that it
-    /// replaces, and the store's own content; empty for a seed. `term`: the revision of this site's
-    /// key `leader`.
+    /// Plans to write `copy` over the content of `store`.
+    ///
+    /// - `head`: where the copy's journal continues.
+    /// - `reported`: the copies that the sites have reported; empty when a new store is seeded.
+    /// - `term`: the revision of this site's key `leader`.
+    /// - `id`: a random number, for the lineage.
     fn new(
         copy: &Content,
         head: Head,
-        others: &[&CopyReport],
+        reported: &[&CopyReport],
         store: &Content,
         term: u64,
         id: u64,
     ) -> Self {
-        let own = copy.version().unwrap_or_default();
-        let stored = store.version();
-        let versions: Vec<&Version> = others
+        let is_restore = !reported.is_empty();
+        let copy_version = copy.version().unwrap_or_default();
+        let store_version = store.version();
+        let replaced: Vec<&Version> = reported
             .iter()
-            .filter_map(|other| other.version.as_ref())
-            .chain(&stored)
+            .filter_map(|report| report.version.as_ref())
+            .chain(&store_version)
             .collect();
-        let heads = versions
+
+        // New fencing tokens must be above those of every known history.
+        let highest_epoch = replaced
             .iter()
-            .map(|version| version.head)
-            .chain(store.head())
-            .chain([head]);
-        let ahead = copy.get::<Ahead>(StateKey::Ahead).unwrap_or_default();
-        let ahead = ahead.above(term, heads.map(|head| head.epoch).max().unwrap_or_default());
+            .map(|version| version.head.epoch)
+            .chain(store.head().map(|head| head.epoch))
+            .fold(head.epoch, u64::max);
+        let ahead = copy
+            .get::<Ahead>(StateKey::Ahead)
+            .unwrap_or_default()
+            .above(term, highest_epoch);
         let epoch = term + ahead.by;
+
+        // Serials and flip numbers must not decrease, even if this fill discards newer writes.
         let mut target = copy.clone();
-        let is_lost = |version: &Option<Version>| {
-            version
-                .as_ref()
-                .is_some_and(|version| !own.includes(version))
-        };
-        others
-            .iter()
-            .filter(|other| is_lost(&other.version))
-            .for_each(|other| other.counters.raise(&mut target));
-        if is_lost(&stored) {
+        for report in reported {
+            if let Some(version) = &report.version
+                && !copy_version.includes(version)
+            {
+                report.counters.raise(&mut target);
+            }
+        }
+        if let Some(version) = &store_version
+            && !copy_version.includes(version)
+        {
             Counters::of(store).raise(&mut target);
         }
 
-        let is_restore = !others.is_empty();
         let lineage = if is_restore {
-            own.restored(&versions, epoch, id)
+            copy_version.restored(&replaced, epoch, id)
         } else {
-            own.continued(epoch, id)
+            copy_version.continued(epoch, id)
         };
+        let unverified = copy.get(StateKey::Unverified).unwrap_or(Unverified::Copy);
         target.set(StateKey::Lineage, &lineage);
         target.set(StateKey::Ahead, &ahead);
-        target.set(
-            StateKey::Unverified,
-            &copy.get(StateKey::Unverified).unwrap_or(Unverified::Copy),
-        );
-        let choice = others.iter().find_map(|other| other.choice.clone());
+        target.set(StateKey::Unverified, &unverified);
+
         Self {
-            choice,
+            choice: reported.iter().find_map(|report| report.choice.clone()),
             target,
             is_restore,
             head: Head {
@@ -108,16 +110,21 @@ impl Fill {
         }
     }
 
-    /// The next write; `None` while the store has not reported the last one.
+    /// The next write; `None` until the store has reported the previous one, and after the last.
     fn next(&mut self, site: &str, store: &Content, now: Now) -> Option<Changes> {
-        let mut changes = match self.head.write {
-            0 => vec![(StateKey::Filling.shared(), Some(text(&site)))],
-            _ if store.head() != Some(self.head) => return None,
-            // Only now is it certain that no earlier write is still on its way.
-            _ => self
-                .batches
-                .get_or_insert_with(|| batches(store, &self.target, self.is_restore))
-                .pop_front()?,
+        let is_first_write = self.head.write == 0;
+        if !is_first_write && store.head() != Some(self.head) {
+            return None;
+        }
+
+        let mut changes = if is_first_write {
+            vec![(StateKey::Filling.shared(), Some(to_json(&site)))]
+        } else {
+            // The batches are the difference from the store's content. They are computed only after
+            // the first write has arrived, because until then an earlier write may be on its way.
+            self.batches
+                .get_or_insert_with(|| plan_batches(store, &self.target, self.is_restore))
+                .pop_front()?
         };
 
         self.head.write += 1;
@@ -126,101 +133,38 @@ impl Fill {
     }
 }
 
-/// The writes that turn a marked store into `target`.
-fn batches(store: &Content, target: &Content, is_restore: bool) -> VecDeque<Changes> {
-    let is_marker =
-        |key: &str| matches!(Key::parse(key), Key::Head | Key::State(StateKey::Filling));
-    let mut batches = vec![Changes::new()];
-    let mut octets = 0;
-    for change in store
-        .changes_to(target)
-        .into_iter()
-        .filter(|(key, _)| !is_marker(key))
-    {
-        let size = change.0.len() + change.1.as_ref().map_or(0, String::len);
-        match batches.last_mut() {
-            Some(batch)
-                if batch.is_empty()
-                    || (batch.len() < BATCH_MAX.values && octets + size <= BATCH_MAX.octets) =>
-            {
-                batch.push(change);
-                octets += size;
-            }
-            _ => {
-                batches.push(vec![change]);
-                octets = size;
-            }
+/// The writes that turn the store's content into `target`. The last one removes
+/// [`StateKey::Filling`].
+fn plan_batches(store: &Content, target: &Content, is_restore: bool) -> VecDeque<Changes> {
+    let mut batches = VecDeque::new();
+    let mut batch = Changes::new();
+    let mut batch_octets = 0;
+    for (key, text) in store.changes_to(target) {
+        // The fill sets these two keys itself.
+        if matches!(Key::parse(&key), Key::Head | Key::State(StateKey::Filling)) {
+            continue;
         }
-    }
 
-    // A snapshot can bring back orders that were carried out after it was taken.
-    let mail: &[&str] = if is_restore {
-        &["orders/", "answers/"]
-    } else {
-        &[]
-    };
-    if let Some(last) = batches.last_mut() {
-        last.extend(
-            mail.iter()
-                .copied()
-                .map(str::to_owned)
-                .chain([StateKey::Filling.shared()])
-                .map(|key| (key, None)),
-        );
-    }
-
-    batches.into()
-}
-
-/// What an operator needs to know of a copy in order to compare it with others.
-pub(super) fn summary(content: &Content, now: Now) -> String {
-    let Some(head) = content.head() else {
-        return "no shared state".to_owned();
-    };
-
-    let at = content
-        .written_at()
-        .map_or_else(String::new, |at| format!(" at {}", moment(at)));
-    let mut facts: Vec<String> = Vec::new();
-    if let Ok(engine) = content.engine(u64::MAX, [].into(), now) {
-        facts.extend(engine.open().iter().map(|id| format!("{id} open")));
-        facts.extend(
-            engine
-                .settled()
-                .next_back()
-                .map(|view| format!("{} {}", view.id, view.state.describe())),
-        );
-    }
-
-    facts.extend(content.states().filter_map(|(key, text)| match key {
-        StateKey::Dial(service) => {
-            let dial = read::<StoredDial>(text)?
-                .dial
-                .filter(|dial| !dial.shares.is_empty())?;
-            Some(format!(
-                "{service} dialled to {}",
-                describe_shares(&dial.shares)
-            ))
+        let octets = change_size(&key, text.as_deref());
+        let fits = batch.len() < BATCH_MAX.values && batch_octets + octets <= BATCH_MAX.octets;
+        if !fits && !batch.is_empty() {
+            batches.push_back(std::mem::take(&mut batch));
+            batch_octets = 0;
         }
-        StateKey::Override(region) | StateKey::Drain(region) => Some(format!(
-            "{} of {region}",
-            read::<Override>(text)?.kind.as_str()
-        )),
-        StateKey::Automation => Some("automation off".to_owned()),
-        StateKey::Update(zone) => Some(format!(
-            "{zone} updated to serial {}",
-            read::<ZoneHead>(text)?.serial
-        )),
-        _ => None,
-    }));
-    let more = facts.len().saturating_sub(FACTS_MAX);
-    facts.truncate(FACTS_MAX);
-    facts.extend((more > 0).then(|| format!("{more} more")));
-    facts.insert(
-        0,
-        format!("write {} of epoch {}{at}", head.write, head.epoch),
-    );
-    facts.join("; ")
+        batch.push((key, text));
+        batch_octets += octets;
+    }
+
+    // A snapshot of etcd can contain waiting orders that were carried out after it was taken.
+    // Remove all orders and replies, so that the next leader does not carry them out again.
+    if is_restore {
+        batch.push(("orders/".to_owned(), None));
+        batch.push(("answers/".to_owned(), None));
+    }
+
+    batch.push((StateKey::Filling.shared(), None));
+    batches.push_back(batch);
+    batches
 }
 
 #[cfg(test)]
@@ -240,7 +184,7 @@ mod tests {
         let mut content = Content::of(
             values
                 .into_iter()
-                .map(|(key, value)| (format!("state/{key}"), text(&value))),
+                .map(|(key, value)| (format!("state/{key}"), to_json(&value))),
         );
         content.apply(&[head_change(
             Head {

@@ -11,20 +11,20 @@ use pointsman_region::{Known, Why};
 use pointsman_workflow::NodeRole;
 use serde::{Deserialize, Serialize};
 
-use super::copy_report::CopyReport;
-use super::election::Handicap;
+use crate::copy_report::CopyReport;
+use crate::election::Handicap;
 use crate::{AdviceCause, PoolReport};
 
-/// What a site says about itself to all others.
+/// What a site reports about itself to all others: the value of `sites/SITE`.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct SiteReport {
-    /// The program's version.
+    /// The version of Pointsman that it runs.
     pub version: String,
     /// Digest of its configuration, workflows included.
     pub config: String,
-    /// How much it may do.
+    /// Its mode, which determines whether it may lead and run workflows.
     pub mode: Mode,
-    /// The number of its table.
+    /// The generation of its table.
     pub table: Generation,
     /// Whether it serves DNS.
     pub serving: bool,
@@ -42,7 +42,7 @@ pub struct SiteReport {
     /// New or changed checks that have passed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) first_passes: Vec<CheckFingerprint>,
-    /// The regions that it answers for its services, as text.
+    /// For each service, the regions in its DNS answers, as text.
     #[serde(default)]
     pub answers: BTreeMap<String, String>,
     /// The state and description of its workflows' triggers. Only the leader reports them.
@@ -51,7 +51,7 @@ pub struct SiteReport {
     /// Why workflows are held. Only the leader reports this.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub held: Vec<String>,
-    /// Whether its release reads updated record sets from keys of their own.
+    /// Whether its release reads updated record sets from separate keys.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) reads_set_keys: bool,
     /// Whether its release reads a journal in which one workflow runs for the returns of several
@@ -88,23 +88,23 @@ pub struct SiteReport {
     /// The first revocations and reinstatements that it knows and the store lacks, by ID.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) unshared_access: BTreeMap<String, AccessRecord>,
-    /// What makes it a worse leader than others; `None` if it cannot lead, or its release does not
-    /// say.
+    /// What makes it a worse leader than others; `None` if it cannot lead, or if its release
+    /// reports no handicap.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) handicap: Option<Handicap>,
-    /// Whether it is fit to lead. Earlier releases yield to such a site, so it must not yield to
-    /// them in turn.
+    /// Whether it can lead and is not impaired. Earlier releases read this instead of `handicap`.
+    /// They yield to an eligible site, so that site must not yield to them in turn.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) eligible: bool,
-    /// Its triggers that wait to start and that another site lacks.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) due: Vec<String>,
+    /// Its triggers that wait to start and that another site cannot run.
+    #[serde(rename = "due", default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) contested_triggers: Vec<String>,
     /// Its triggers whose failover has stalled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) stalled: Vec<String>,
     /// Services whose dial it cannot follow, each with the regions that its configuration lacks.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) unable: BTreeMap<String, Vec<String>>,
+    #[serde(rename = "unable", default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) unfollowed_dials: BTreeMap<String, Vec<String>>,
     /// Its spill, for the other sites to copy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) spill: Vec<PoolReport>,
@@ -116,30 +116,33 @@ pub struct SiteReport {
 impl SiteReport {
     /// Whether the region is unreachable for this site, and neither its application nor a database
     /// replies.
-    pub(super) fn hears_nothing_from(&self, region: &str) -> bool {
-        let mut roles = self
-            .databases
+    pub(super) fn gets_no_response_from(&self, region: &str) -> bool {
+        let Some(sighting) = self.regions.get(region) else {
+            return false;
+        };
+        if sighting.health != Health::Unreachable || sighting.why.replies {
+            return false;
+        }
+
+        self.databases
             .values()
-            .filter_map(|roles| roles.get(region));
-        self.regions
-            .get(region)
-            .is_some_and(|it| it.health == Health::Unreachable && !it.why.replies)
-            && roles.all(|role| *role == NodeRole::Silent)
+            .filter_map(|roles| roles.get(region))
+            .all(|role| *role == NodeRole::Silent)
     }
 
     /// The regions that have failed in this report, and had not in an earlier one.
-    pub(super) fn lost_since(&self, earlier: &Self) -> Vec<String> {
-        let has_failed = |report: &Self, name| {
-            report
-                .regions
-                .get(name)
-                .is_some_and(|seen| seen.health.is_bad())
-        };
+    pub(super) fn regions_failed_since(&self, earlier: &Self) -> Vec<String> {
         self.regions
             .keys()
-            .filter(|name| has_failed(self, *name) && !has_failed(earlier, *name))
+            .filter(|region| self.sees_failing(region) && !earlier.sees_failing(region))
             .cloned()
             .collect()
+    }
+
+    fn sees_failing(&self, region: &str) -> bool {
+        self.regions
+            .get(region)
+            .is_some_and(|sighting| sighting.health.is_bad())
     }
 }
 
@@ -148,14 +151,14 @@ impl SiteReport {
 pub struct Sighting {
     /// The region's last known health.
     pub(super) health: Health,
-    /// Since when it is so.
+    /// Since when the region has had this health.
     pub(super) since: Timestamp,
-    /// Reason for it.
+    /// The reason for the health.
     pub(super) why: Why,
-    /// The site measures it now, and its newest results do not contradict it.
+    /// The site measures the region now, and its newest results do not contradict the health.
     sure: bool,
-    /// Replaces `sure` for a presumed loss. A leader of an earlier release would fail over without
-    /// asking.
+    /// Set instead of `sure` if the loss is only presumed. A leader of an earlier release knows no
+    /// presumed losses. It would count `sure` as a vote, and fail over without asking an operator.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     presumes: bool,
     /// The databases whose lost writer explains the failure.
@@ -177,7 +180,8 @@ impl Sighting {
         }
     }
 
-    pub(super) fn counts(&self) -> bool {
+    /// Whether the sighting is reliable enough to count. If it is not, the site abstains.
+    pub(super) fn counts_as_vote(&self) -> bool {
         self.sure || self.presumes
     }
 }
@@ -185,17 +189,18 @@ impl Sighting {
 /// The role of a database in each of its regions, as one site sees it.
 pub type RegionRoles = BTreeMap<String, NodeRole>;
 
-/// The same for each database. It is shared, so that an unchanged report costs nothing to make and
-/// to compare.
+/// The [`RegionRoles`] of each database. The `Arc` makes an unchanged report cheap to build and to
+/// compare.
 pub type DatabaseRoles = Arc<BTreeMap<String, RegionRoles>>;
 
 /// The scopes that one site sees differently from their region, by region.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ScopeSightings(pub(crate) Arc<BTreeMap<String, Vec<Deviation>>>);
 
+/// Scopes in one region that a site sees alike, and differently from the region.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Deviation {
-    /// `None`: the site abstains.
+    /// How the site sees these scopes; `None` if it abstains.
     pub sighting: Option<Sighting>,
     pub scopes: BTreeSet<String>,
 }

@@ -1,5 +1,4 @@
-//! Dynamic updates between sites: which format all of them read, and when an update is served
-//! everywhere.
+//! Determines when every connected site serves a dynamic update, so that it can be answered.
 
 use std::time::Duration;
 
@@ -7,105 +6,96 @@ use pointsman_base::{Mono, listed};
 use pointsman_routing::Setup;
 use pointsman_store_protocol::Head;
 
-use super::{Sites, Spreading};
+use crate::Sites;
 
-/// How much longer than a lease an update waits for a site. A site that has died counts as
-/// connected for one lease.
+/// An update waits for a site for one lease plus this margin. A site that has died counts as
+/// connected until its lease expires.
 const LEASE_MARGIN: Duration = Duration::from_secs(2);
 /// Maximum number of writes that are remembered for a site that lags.
-const SPREADING_MAX: usize = 4096;
+const UPDATE_WRITES_MAX: usize = 4096;
+
+/// A write of the leader that has stored dynamic updates.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct UpdateWrite {
+    /// The total number of commits that are stored after this write.
+    commits: u64,
+    head: Head,
+    written_at: Mono,
+}
 
 impl Sites {
-    /// Whether every connected site serves this many commits; `None` while that is awaited.
+    /// Records that the leader's last write has made this many commits durable.
+    pub fn note_written(&mut self, commits: u64, now: Mono) {
+        let previous_commits = self.update_writes.back().map_or(0, |write| write.commits);
+        if commits <= previous_commits {
+            return;
+        }
+        let Some(head) = self.head() else {
+            return;
+        };
+
+        self.update_writes.push_back(UpdateWrite {
+            commits,
+            head,
+            written_at: now,
+        });
+        let excess = self.update_writes.len().saturating_sub(UPDATE_WRITES_MAX);
+        self.update_writes.drain(..excess);
+    }
+
+    /// Confirms that every connected site serves this many commits. Returns `None` while the leader
+    /// still waits for a site, and an error if it has waited in vain.
     pub(super) fn confirm_updates(
         &mut self,
         setup: &Setup,
-
         commits: u64,
         now: Mono,
     ) -> Option<Result<(), String>> {
-        let lease = setup
-            .config
-            .store
-            .etcd
-            .as_ref()
-            .map_or(Duration::ZERO, |etcd| etcd.lease);
-
-        // The newest entry stays, so that a site that connects now is waited for too.
-        while self.spread.len() > 1
-            && self
-                .spread
-                .front()
-                .is_some_and(|write| self.behind(write.head).is_empty())
-        {
-            self.spread_done = self.spread.pop_front().map_or(0, |write| write.commits);
+        self.forget_served_writes();
+        if commits <= self.served_commits {
+            return Some(Ok(()));
         }
 
-        let write = if commits > self.spread_done {
-            self.spread.iter().find(|write| write.commits >= commits)
-        } else {
-            None
+        let mut writes = self.update_writes.iter();
+        let Some(write) = writes.find(|write| write.commits >= commits) else {
+            return Some(Ok(()));
         };
-        match write.map(|write| (self.behind(write.head), now.since(write.at))) {
-            Some((late, waited)) if !late.is_empty() => {
-                (waited >= lease + LEASE_MARGIN).then(|| {
-                    Err(format!(
-                        "the update is stored, but not served yet at {}",
-                        listed(&late)
-                    ))
-                })
+        let lagging = self.sites_behind(write.head);
+        if lagging.is_empty() {
+            return Some(Ok(()));
+        }
+
+        let etcd = setup.config.store.etcd.as_ref();
+        let lease = etcd.map_or(Duration::ZERO, |etcd| etcd.lease);
+        if now.since(write.written_at) < lease + LEASE_MARGIN {
+            return None;
+        }
+
+        Some(Err(format!(
+            "the update is stored, but not served yet at {}",
+            listed(&lagging)
+        )))
+    }
+
+    /// Drops the oldest writes that all connected sites serve. The newest write always stays, so
+    /// that the leader also waits for a site that connects now.
+    fn forget_served_writes(&mut self) {
+        while self.update_writes.len() > 1 {
+            let oldest = self.update_writes[0];
+            if !self.sites_behind(oldest.head).is_empty() {
+                break;
             }
-            _ => Some(Ok(())),
+
+            self.served_commits = oldest.commits;
+            self.update_writes.pop_front();
         }
     }
 
-    /// Records that the leader's last write has made this many commits durable.
-    pub fn note_written(&mut self, commits: u64, now: Mono) {
-        let is_news = commits > self.spread.back().map_or(0, |write| write.commits);
-        if is_news && let Some(head) = self.head() {
-            self.spread.push_back(Spreading {
-                commits,
-                head,
-                at: now,
-            });
-            self.spread
-                .drain(..self.spread.len().saturating_sub(SPREADING_MAX));
-        }
-    }
-
-    /// The connected sites that do not serve a write yet.
-    fn behind(&self, head: Head) -> Vec<&str> {
-        let others = self.peers.reports.keys().filter(|site| **site != self.name);
-        others
+    /// The other connected sites that do not serve a write yet.
+    fn sites_behind(&self, head: Head) -> Vec<&str> {
+        self.other_reports()
+            .map(|(site, _)| site)
             .filter(|site| self.peers.applied.get(*site) < Some(&head))
-            .map(String::as_str)
             .collect()
-    }
-
-    /// The connected sites whose release does not read updated sets from keys of their own.
-    pub fn outdated_sites(&self) -> Vec<&str> {
-        let outdated = self
-            .peers
-            .reports
-            .iter()
-            .filter(|(site, report)| !report.reads_set_keys && **site != self.name);
-        outdated.map(|(site, _)| site.as_str()).collect()
-    }
-
-    /// Whether all of these sites are connected, and read updated sets from keys of their own.
-    pub fn all_read_set_keys(&self, sites: &[String]) -> bool {
-        let is_known = |site: &String| *site == self.name || self.peers.reports.contains_key(site);
-        sites.iter().all(is_known) && self.outdated_sites().is_empty()
-    }
-
-    /// Whether all of these sites are connected, and read a journal with parallel returns.
-    pub fn all_read_parallel_returns(&self, sites: &[String]) -> bool {
-        let reads = |site: &String| {
-            self.peers
-                .reports
-                .get(site)
-                .is_some_and(|it| it.reads_parallel_returns)
-        };
-        sites.iter().all(|site| *site == self.name || reads(site))
     }
 }

@@ -10,19 +10,19 @@ use crate::AdviceCause;
 pub struct SiteView {
     /// Name of the site.
     pub name: String,
-    /// It is the one that answers this request.
+    /// This is the site that answers the request.
     pub here: bool,
-    /// It is the leader: it runs the workflows, and carries out the orders of all sites.
+    /// The site is the leader: it runs the workflows, and carries out the orders of all sites.
     pub leads: bool,
     /// The region that it is in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub region: Option<String>,
-    /// It reaches the store.
+    /// The site is connected to the store.
     pub connected: bool,
     /// Since when it has been disconnected, as this site sees it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub away_since: Option<Timestamp>,
-    /// It serves DNS, as it last said.
+    /// The site serves DNS, according to its last report.
     pub serving: bool,
     /// `sites` gives it the mode `observe`, so it is not meant to serve DNS or to run workflows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -30,7 +30,7 @@ pub struct SiteView {
     /// The cause of its advice to a BGP speaker; `None` if it is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anycast: Option<AdviceCause>,
-    /// The program's version there.
+    /// The version of Pointsman that it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
     /// Digest of its configuration, workflows included.
@@ -38,7 +38,7 @@ pub struct SiteView {
     pub config: Option<String>,
     /// Its configuration is that of the site that answers, as far as that is known.
     pub same_config: bool,
-    /// The number of its table.
+    /// The generation of its table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub table: Option<Generation>,
     /// Why it is blind; `None` if it is not.
@@ -48,7 +48,7 @@ pub struct SiteView {
     /// measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_offset_ms: Option<i64>,
-    /// What its copy of the shared state has, while the store is behind a site's copy.
+    /// A summary of its copy of the shared state, while the store is behind a site's copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<String>,
     /// How it differs from this site.

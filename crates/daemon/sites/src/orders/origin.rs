@@ -1,21 +1,21 @@
-//! What the site does at which an order is given: it forwards the order, or applies it alone.
+//! The site at which an order is given: it forwards the order to the leader, or applies it alone.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp};
-use pointsman_order::{Accepted, KeyClaim, Order, OrderKind, Refused, RefusedKind, Reply};
-use pointsman_routing::Setup;
-use pointsman_store_protocol::{Outbox, StateKey};
-use pointsman_workflow::{By, Engine, OrderVerb};
+use pointsman_order::{KeyClaim, Order, OrderKind, Refused, RefusedKind, Reply};
+use pointsman_store_protocol::StateKey;
+use pointsman_workflow::{By, Engine, ExecutionOrder, OrderVerb};
 
-use super::{Answer, Handed, Ticket, may_be_owed, restriction, take_where};
-use crate::change::{LocalWrite, SitesChange, local_write};
-use crate::content::read;
+use super::messages::{Answer, Restriction};
+use super::{Handed, PendingOrder, Ticket, may_be_owed, remove_where};
+use crate::change::{LocalWrite, SitesChange, local_list_write};
+use crate::content::from_json;
 use crate::isolated_orders::{OrderStamp, Revision, subject};
-use crate::{OWED, Sites};
+use crate::{OWED_KEY, Sites};
 
-/// Follows the result of an order that was read from the store.
+/// Appended to the result of an order that was read from the store, because no reply arrived.
 pub const UNCONFIRMED: &str = "\nthe leader site stored the order, but did not confirm it; \
                                `pointsman status` shows what is in force now";
 
@@ -24,15 +24,10 @@ pub const UNCONFIRMED: &str = "\nthe leader site stored the order, but did not c
 pub const LEADER_WAIT: Duration = Duration::from_secs(10);
 
 impl Sites {
-    /// Hands an order to the leader. Returns the key under which its reply arrives.
-    pub fn hand_over(&mut self, order: &Order, claim: Option<&KeyClaim>, now: Now) -> String {
-        self.ask(Handed::new(order, claim, now.wall, &self.copy), now.mono)
-    }
-
-    /// Whether another site must carry out an order.
+    /// Whether an order must be forwarded to the leader. If not, this site carries it out.
     ///
     /// # Errors
-    /// No site can.
+    /// No site can carry out the order.
     pub fn needs_leader(
         &self,
         engine: &Engine,
@@ -42,47 +37,180 @@ impl Sites {
         if self.leads() {
             return Ok(false);
         }
+        self.check_drain_is_supported(&order.what)?;
 
-        if matches!(
-            order.what,
-            OrderKind::DrainSite { .. } | OrderKind::ReleaseSite { .. }
-        ) && let Some(leader) = self.leader_without_site_drains()
-        {
-            return Err(RefusedKind::Unavailable.because(format!(
-                "the leader site {leader} runs a release that is too old to drain or release \
-                 sites, so nothing was done: upgrade {leader}"
-            )));
+        let is_always_local = order.what == OrderKind::StartEmpty || order.what.is_about_access();
+        if is_always_local {
+            return Ok(false);
         }
 
-        if let OrderKind::DrainPart { .. } = order.what {
-            self.check_all_read_part_drains()?;
+        if let Some(why) = self.cut_off() {
+            if may_be_owed(&order.what) {
+                return Ok(false);
+            }
+            let message = if self.alone().is_some() {
+                format!("this order needs the shared store, which cannot be reached: {why}")
+            } else {
+                format!("this order needs the shared store: {why}")
+            };
+            return Err(RefusedKind::Unavailable.because(message));
         }
 
-        match (self.cut_off(), self.alone()) {
-            _ if order.what == OrderKind::StartEmpty || order.what.is_about_access() => Ok(false),
-            (Some(_), _) if may_be_owed(&order.what) => Ok(false),
-            (_, Some(why)) => {
-                Err(RefusedKind::Unavailable.because(format!("this order needs the shared store, which cannot be reached: {why}")))
+        self.check_can_forward(engine, order, claim)?;
+        Ok(true)
+    }
+
+    /// Refuses a drain that the release of another site cannot handle.
+    fn check_drain_is_supported(&self, kind: &OrderKind) -> Result<(), Refused> {
+        match kind {
+            OrderKind::DrainSite { .. } | OrderKind::ReleaseSite { .. } => {
+                let Some(leader) = self.leader_without_site_drains() else {
+                    return Ok(());
+                };
+                Err(RefusedKind::Unavailable.because(format!(
+                    "the leader site {leader} runs a release that is too old to drain or release \
+                     sites, so nothing was done: upgrade {leader}"
+                )))
             }
-            (Some(why), None) => Err(RefusedKind::Unavailable.because(format!("this order needs the shared store: {why}"))),
-            (None, None) if order.what == OrderKind::Adopt => {
-                let leader = self.leader().unwrap_or_else(|| "the leader site".to_owned());
-                Err(RefusedKind::Conflict.because(format!("only {leader} reads the fencing tokens \
-                                                           of the databases: give this order there")))
-            }
-            (None, None) => match (self.outdated_leader(), restriction(order, claim)) {
-                (Some(leader), Some((ignored, instead))) => Err(RefusedKind::Unavailable.because(format!(
-                    "the leader site {leader} runs a release that is too old to check {ignored}, \
-                     so nothing was done: upgrade {leader}, or {instead}"
-                ))),
-                _ if self.has_lenient_leader() => check_approver(engine, order).map(|()| true),
-                _ => Ok(true),
-            },
+            OrderKind::DrainPart { .. } => self.check_all_read_part_drains(),
+            _ => Ok(()),
         }
     }
 
-    /// Keeps an order that was carried out here until the store has it. Returns why it applies only
-    /// at this site.
+    /// Refuses an order that must be given at the leader, or that the leader's release would carry
+    /// out without a check that it needs.
+    fn check_can_forward(
+        &self,
+        engine: &Engine,
+        order: &Order,
+        claim: Option<&KeyClaim>,
+    ) -> Result<(), Refused> {
+        if order.what == OrderKind::Adopt {
+            let leader = self
+                .leader()
+                .unwrap_or_else(|| "the leader site".to_owned());
+            return Err(RefusedKind::Conflict.because(format!(
+                "only {leader} reads the fencing tokens of the databases: give this order there"
+            )));
+        }
+
+        if let Some(leader) = self.outdated_leader()
+            && let Some(restriction) = Restriction::of(order, claim)
+        {
+            return Err(RefusedKind::Unavailable.because(format!(
+                "the leader site {leader} runs a release that is too old to check {}, so nothing \
+                 was done: upgrade {leader}, or {}",
+                restriction.ignored, restriction.workaround
+            )));
+        }
+
+        if self.has_lenient_leader() {
+            check_approver(engine, order)?;
+        }
+        Ok(())
+    }
+
+    /// Forwards an order to the leader. Returns the key under which its reply arrives.
+    pub fn hand_over(&mut self, order: &Order, claim: Option<&KeyClaim>, now: Now) -> String {
+        let forwarded = Handed::new(order, claim, now.wall, &self.copy);
+        self.send_to_leader(forwarded, now.mono)
+    }
+
+    /// Queues an order for the store, where the leader finds it. Returns its key.
+    fn send_to_leader(&mut self, forwarded: Handed, now: Mono) -> String {
+        // The leader carries out waiting orders sorted by key, so the number is padded with zeros.
+        self.orders.last_sequence += 1;
+        let key = format!(
+            "orders/{}/{}-{:012}",
+            self.name, self.embedded_head.epoch, self.orders.last_sequence
+        );
+
+        let text = forwarded.encode();
+        self.site_writes.push((key.clone(), Some(text)));
+
+        let pending = PendingOrder {
+            forwarded,
+            sent_at: now,
+        };
+        self.orders.pending.insert(key.clone(), pending);
+        key
+    }
+
+    /// Applies a change of a key `answers/SITE/N` of this site, and removes the reply from the
+    /// store.
+    pub(crate) fn take_leader_reply(&mut self, key: &str, text: Option<&str>) -> Vec<SitesChange> {
+        let Some(text) = text else {
+            return Vec::new();
+        };
+        self.site_writes.push((key.to_owned(), None));
+
+        let order_key = key.replacen("answers/", "orders/", 1);
+        let Some(PendingOrder { forwarded, .. }) = self.orders.pending.remove(&order_key) else {
+            return Vec::new();
+        };
+        let reply = match from_json::<Answer>(text) {
+            Some(answer) => Reply::from(answer),
+            None => Err(Refused::outcome_unknown(
+                "the leader's answer cannot be read",
+            )),
+        };
+        if !forwarded.is_late() {
+            return vec![SitesChange::Reply(order_key, reply)];
+        }
+
+        // Nobody waits for the reply to a late order: this site replied when it applied the order.
+        self.orders.owed.retain(|owed| *owed != forwarded);
+        let refusal = reply.err().map(|refused| refused.message);
+        vec![
+            SitesChange::Store(self.store_owed_orders()),
+            SitesChange::OwedOrderSettled(forwarded.order.what, refusal),
+        ]
+    }
+
+    /// Stops waiting for the replies to some orders, and removes those orders from the store.
+    /// `is_withdrawn` selects them by their key and by the time at which they were forwarded.
+    pub fn withdraw(
+        &mut self,
+        is_withdrawn: impl Fn(&str, Mono) -> bool,
+    ) -> BTreeMap<String, (Handed, Mono)> {
+        let removed = remove_where(&mut self.orders.pending, |key, pending| {
+            is_withdrawn(key, pending.sent_at)
+        });
+
+        let mut withdrawn = BTreeMap::new();
+        for (key, pending) in removed {
+            self.site_writes.push((key.clone(), None));
+            withdrawn.insert(key, (pending.forwarded, pending.sent_at));
+        }
+        withdrawn
+    }
+
+    /// Takes the keys of the orders that an earlier leader has removed from the store and not
+    /// answered, each with that leader's epoch.
+    pub fn take_orphans(&mut self) -> BTreeMap<String, u64> {
+        let current_epoch = self.newest_epoch();
+
+        let orders = &mut self.orders;
+        orders
+            .taken_by_epoch
+            .retain(|key, _| orders.pending.contains_key(key));
+        remove_where(&mut orders.taken_by_epoch, |_, epoch| {
+            *epoch < current_epoch
+        })
+    }
+
+    /// Whether an unanswered order may be applied at this site alone. It may not if its subject has
+    /// changed since it was given, because it could then replace a later order.
+    pub fn may_apply_alone(&self, forwarded: &Handed) -> bool {
+        let kind = &forwarded.order.what;
+        let stored = subject(kind).map(|key| Revision::of(self.current_state(), key));
+        may_be_owed(kind) && stored == forwarded.base
+    }
+
+    /// Keeps an order on traffic that was carried out here until the store has it.
+    ///
+    /// Unless this site leads, returns why the order is in force only here, and the write that
+    /// keeps the order on disk.
     pub fn owe(
         &mut self,
         order: &Order,
@@ -92,15 +220,13 @@ impl Sites {
         now: Now,
     ) -> Option<(String, LocalWrite)> {
         subject(&order.what)?;
-        let handed = Handed {
-            alone_since: Some(given),
-            ..Handed::new(order, claim, given, &self.copy)
-        };
+        let mut forwarded = Handed::new(order, claim, given, &self.copy);
+        forwarded.alone_since = Some(given);
+
         if self.leads() {
-            let orders = &mut self.orders;
-            orders
-                .unwritten
-                .extend(ticket.is_owed.then_some((ticket.round, handed)));
+            if ticket.may_be_owed {
+                self.note_unwritten(ticket, forwarded);
+            }
             return None;
         }
 
@@ -111,139 +237,48 @@ impl Sites {
             }
             None => "no leader has answered".to_owned(),
         };
+        let explanation = format!("{why}; the other sites get it as soon as possible");
 
-        self.orders.owe(handed);
+        self.orders.add_owed(forwarded);
         self.ask_for_owed(now);
-        Some((
-            format!("{why}; the other sites get it as soon as possible"),
-            self.keep_owed(),
-        ))
+        Some((explanation, self.store_owed_orders()))
     }
 
-    /// The write that stores the owed orders.
-    pub(crate) fn keep_owed(&mut self) -> LocalWrite {
-        self.orders.is_list_stale = !self.orders.unwritten.is_empty();
-        let unwritten = self.orders.unwritten.iter().map(|(_, handed)| handed);
-        let owed: Vec<&Handed> = self.orders.owed.iter().chain(unwritten).collect();
-        local_write(OWED, Some(&owed).filter(|owed| !owed.is_empty()))
+    /// The write that keeps the owed orders on disk. It includes the leader's unwritten orders,
+    /// which become owed if its term ends.
+    pub(crate) fn store_owed_orders(&mut self) -> LocalWrite {
+        let orders = &mut self.orders;
+        orders.is_stored_list_stale = !orders.unwritten.is_empty();
+
+        let unwritten = orders.unwritten.iter().map(|order| &order.forwarded);
+        let list: Vec<&Handed> = orders.owed.iter().chain(unwritten).collect();
+        local_list_write(OWED_KEY, &list)
     }
 
-    /// Hands the owed orders to the leader, if the store can be used.
+    /// Forwards the owed orders that are not yet on their way, if the store can be used.
     pub fn ask_for_owed(&mut self, now: Now) {
         if self.cut_off().is_some() {
             return;
         }
-        for handed in self.orders.owed.clone() {
-            if !self
+
+        for owed in self.orders.owed.clone() {
+            let is_pending = self
                 .orders
-                .asking
+                .pending
                 .values()
-                .any(|(asked, _)| *asked == handed)
-            {
-                self.ask(handed, now.mono);
+                .any(|pending| pending.forwarded == owed);
+            if !is_pending {
+                self.send_to_leader(owed, now.mono);
             }
         }
     }
-
-    pub(crate) fn take_leader_reply(&mut self, key: &str, text: Option<&str>) -> Vec<SitesChange> {
-        let Some(text) = text else { return Vec::new() };
-        self.own.push((key.to_owned(), None));
-        let key = key.replacen("answers/", "orders/", 1);
-        let Some((handed, _)) = self.orders.asking.remove(&key) else {
-            return Vec::new();
-        };
-
-        let unreadable = || {
-            Err(Refused::outcome_unknown(
-                "the leader's answer cannot be read",
-            ))
-        };
-        let reply = read::<Answer>(text).map_or_else(unreadable, Reply::from);
-        if handed.alone_since.is_none() {
-            return vec![SitesChange::Reply(key, reply)];
-        }
-
-        self.orders.owed.retain(|owed| *owed != handed);
-        let refusal = reply.err().map(|refused| refused.message);
-        vec![
-            SitesChange::Store(self.keep_owed()),
-            SitesChange::OwedOrderSettled(handed.order.what, refusal),
-        ]
-    }
-
-    /// The reply to an order of the current term; `None` until it is written and in force at the
-    /// connected sites.
-    pub fn reply_in_term(
-        &mut self,
-        setup: &Setup,
-        accepted: &Accepted,
-        ticket: Ticket,
-        now: Mono,
-    ) -> Option<Reply> {
-        Some(match ticket.commits {
-            Some(commits) => match self.confirm_updates(setup, commits, now)? {
-                Ok(()) => Ok(accepted.clone()),
-                Err(why) => Err(RefusedKind::OutcomeUnknown.because(why)),
-            },
-            None => Ok(Accepted::stored(self.confirm(
-                &accepted.message,
-                ticket.epoch?,
-                ticket,
-                now,
-            )?)),
-        })
-    }
-
-    /// The reply to an order of a term that has ended; `None` until this site's own disk has the
-    /// order. `local`: the writes to that disk. `failure`: why they fail.
-    pub fn reply_after_term(
-        &self,
-        accepted: &Accepted,
-        ticket: Ticket,
-        local: &Outbox,
-        failure: Option<&str>,
-    ) -> Option<Reply> {
-        let ended = self
-            .orders
-            .ended
-            .as_ref()
-            .filter(|(ended, ..)| Some(*ended) == ticket.epoch);
-        if ticket.commits.is_none()
-            && ended.is_some_and(|(_, outbox, _)| outbox.has_written(ticket.round))
-        {
-            return Some(Ok(accepted.clone()));
-        }
-
-        let lost = format!(
-            "this site has lost leadership ({})",
-            ended.map_or("", |(.., why)| why)
-        );
-        if !ticket.is_owed {
-            return Some(Err(Refused::outcome_unknown(&lost)));
-        }
-
-        let only_here = |why: &str| accepted.clone().only_at(&self.name, why);
-        match failure {
-            Some(why) => Some(Ok(only_here(&lost).not_stored(why))),
-            None => local
-                .is_settled()
-                .then(|| Ok(only_here(&format!("{lost}; the next leader gets it")))),
-        }
-    }
-
-    /// Whether an unanswered order may be applied at this site alone.
-    pub fn may_apply_alone(&self, handed: &Handed) -> bool {
-        let what = &handed.order.what;
-        let stored = subject(what).map(|key| Revision::of(self.current(), key));
-        may_be_owed(what) && stored == handed.base
-    }
 }
 
-/// A leader of an earlier release would count a person again who has already approved with a
-/// credential.
+/// Checks an approval against this site's view of the execution. A leader of an earlier release
+/// would count a person again who has already approved with a credential.
 fn check_approver(engine: &Engine, order: &Order) -> Result<(), Refused> {
     let OrderKind::Steer {
-        of,
+        of: execution,
         verb: OrderVerb::Approve,
         ..
     } = &order.what
@@ -251,103 +286,44 @@ fn check_approver(engine: &Engine, order: &Order) -> Result<(), Refused> {
         return Ok(());
     };
 
-    let by = By {
-        who: order.owner.clone(),
-        why: order.reason.clone(),
-    };
-    let approval = pointsman_workflow::ExecutionOrder {
-        of: of.clone(),
+    let approval = ExecutionOrder {
+        of: execution.clone(),
         what: OrderVerb::Approve,
-        by,
+        by: By {
+            who: order.owner.clone(),
+            why: order.reason.clone(),
+        },
     };
-    engine
-        .check_order(None, approval)
-        .map(drop)
-        .map_err(Refused::from)
+    engine.check_order(None, approval)?;
+    Ok(())
 }
 
-/// The current time by the clock that an order's expiry was set by.
+/// The current time by the clock of the site at which the order on `subject` was given. The order's
+/// expiry must be compared with that clock.
 pub fn clock_of(sites: Option<&Sites>, subject: StateKey<'_>, now: Now) -> Now {
-    let Some(sites) = sites.filter(|sites| !sites.orders.owes(subject)) else {
+    let Some(sites) = sites else {
         return now;
     };
 
-    let stamp: Option<OrderStamp> = sites.current().get(StateKey::Ordered(&subject.to_string()));
-    let dial = if let StateKey::Dial(service) = subject {
-        sites.dials.get(service)
-    } else {
-        None
+    // An owed order was given at this site, and has replaced the stored one here.
+    if sites.orders.owes(subject) {
+        return now;
+    }
+    let Some(stamp) = OrderStamp::of(sites.current_state(), subject) else {
+        return now;
     };
 
-    // A workflow may have set the dial since.
-    let token = dial
-        .and_then(|stored| stored.dial.as_ref())
-        .map(|dial| dial.token);
-    stamp
-        .filter(|stamp| stamp.token == token)
-        .map_or(now, |stamp| sites.now_at(&stamp.site, now))
-}
-
-impl Sites {
-    /// Refuses the drain of an address or a service while a connected site would ignore it.
-    pub fn check_all_read_part_drains(&self) -> Result<(), Refused> {
-        let Some((site, _)) = self
-            .peers
-            .reports
-            .iter()
-            .find(|(site, it)| !it.reads_part_drains && **site != self.name)
-        else {
-            return Ok(());
-        };
-        Err(RefusedKind::Unavailable.because(format!(
-            "{site} runs a release that would ignore this drain, so nothing was done: upgrade \
-             {site}"
-        )))
+    // If a workflow has set the dial since, the stamp no longer describes the dial in force.
+    let dial = match subject {
+        StateKey::Dial(service) => sites
+            .dials
+            .get(service)
+            .and_then(|stored| stored.dial.as_ref()),
+        _ => None,
+    };
+    if stamp.token != dial.map(|dial| dial.token) {
+        return now;
     }
 
-    /// Hands an order to the leader. Returns its key.
-    fn ask(&mut self, handed: Handed, now: Mono) -> String {
-        self.orders.asked += 1;
-
-        // The leader takes waiting orders in the order of their keys.
-        let key = format!(
-            "orders/{}/{}-{:012}",
-            self.name, self.embedded.epoch, self.orders.asked
-        );
-        self.own.push((key.clone(), Some(handed.text())));
-        self.orders.asking.insert(key.clone(), (handed, now));
-        key
-    }
-
-    /// The current time by a site's clock.
-    pub fn now_at(&self, site: &str, now: Now) -> Now {
-        if site == self.name {
-            now
-        } else {
-            self.clocks.now_at(site, now)
-        }
-    }
-
-    /// Takes orders back from the leader.
-    pub fn withdraw(
-        &mut self,
-        is_withdrawn: impl Fn(&str, Mono) -> bool,
-    ) -> BTreeMap<String, (Handed, Mono)> {
-        let withdrawn = take_where(&mut self.orders.asking, |key, (_, at)| {
-            is_withdrawn(key, *at)
-        });
-        self.own
-            .extend(withdrawn.keys().map(|key| (key.clone(), None)));
-        withdrawn
-    }
-
-    /// The orders that an earlier leader has taken and not answered.
-    pub fn take_orphans(&mut self) -> BTreeMap<String, u64> {
-        let epoch = self.head().map_or(0, |head| head.epoch);
-        let orders = &mut self.orders;
-        orders
-            .taken
-            .retain(|key, _| orders.asking.contains_key(key));
-        take_where(&mut orders.taken, |_, taken| *taken < epoch)
-    }
+    sites.now_at(&stamp.site, now)
 }
