@@ -257,7 +257,7 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
         );
         health_tracker.settle(now.mono);
         outcome.blind |= health_tracker.self_check.blind().is_some();
-        for flip in health_tracker.turns(config, now).regions {
+        for flip in health_tracker.reassess(config, now).regions {
             if !flip.to.is_bad() {
                 withdrawn.remove(&flip.region);
                 continue;

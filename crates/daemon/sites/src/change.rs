@@ -19,6 +19,15 @@ pub(super) fn local_list_write(key: &str, list: &[impl Serialize]) -> LocalWrite
     local_write(key, value)
 }
 
+/// The operator's order that chose the copy which was written back.
+#[derive(Debug)]
+pub struct ChosenBy {
+    /// The operator.
+    pub owner: String,
+    /// The reason that the operator gave.
+    pub reason: String,
+}
+
 /// A consequence of an input for another part of the daemon.
 #[derive(Debug)]
 #[must_use]
@@ -52,9 +61,8 @@ pub enum SitesChange {
     Restored {
         /// The text for the log.
         description: String,
-        /// The owner and the reason of the order that chose the copy; `None` if it was chosen
-        /// automatically.
-        chosen_by: Option<(String, String)>,
+        /// `None` if the copy was chosen automatically.
+        chosen_by: Option<ChosenBy>,
     },
     /// This site has discarded a copy with changes that the chosen copy lacks. The text lists them.
     CopyDiscarded(String),

@@ -23,6 +23,15 @@ pub(super) enum Link {
     Leads,
 }
 
+/// Changes of the store, by where they are applied.
+#[derive(Debug)]
+pub struct SplitChanges {
+    /// The changes for this site's copy.
+    pub durable: Changes,
+    /// The changes for [`Sites::apply_site_key`].
+    pub site_keys: Changes,
+}
+
 impl Sites {
     /// Whether this site leads.
     pub fn leads(&self) -> bool {
@@ -179,7 +188,7 @@ impl Sites {
 
     /// Splits changes of the store into those for this site's copy, and those for
     /// [`Self::apply_site_key`]. During a recovery, the copy gets no changes.
-    pub fn sort_changes(&mut self, changes: Changes, now: Now) -> (Changes, Changes) {
+    pub fn sort_changes(&mut self, changes: Changes, now: Now) -> SplitChanges {
         let (mut durable, site_keys): (Changes, Changes) = changes
             .into_iter()
             .partition(|(key, _)| Key::parse(key).is_durable());
@@ -196,6 +205,6 @@ impl Sites {
             durable.clear();
         }
 
-        (durable, site_keys)
+        SplitChanges { durable, site_keys }
     }
 }

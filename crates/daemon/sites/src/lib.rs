@@ -106,7 +106,8 @@ use self::scopes::Ballots;
 use self::updates::UpdateWrite;
 
 pub use self::announcement::{Advice, AdviceCause};
-pub use self::change::{LocalWrite, SitesChange};
+pub use self::change::{ChosenBy, LocalWrite, SitesChange};
+pub use self::connection::SplitChanges;
 pub use self::election::trigger_name;
 pub use self::export::{Conversion, ConversionKind, SharedJournal, StoreMode, convert};
 pub use self::isolated_orders::{Defeat, OrderStamp, Precedence, subject};

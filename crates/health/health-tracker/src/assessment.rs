@@ -25,7 +25,7 @@ pub struct AssessmentChanges {
 
 impl HealthTracker {
     /// Assesses every pool, scope, region and place with new results, and returns the changes.
-    pub fn turns(&mut self, config: &Config, now: Now) -> AssessmentChanges {
+    pub fn reassess(&mut self, config: &Config, now: Now) -> AssessmentChanges {
         let stale_regions = std::mem::take(&mut self.stale_regions);
         let stale_checks = std::mem::take(&mut self.stale_checks);
         self.has_news = false;

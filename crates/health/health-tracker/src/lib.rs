@@ -2,7 +2,7 @@
 //!
 //! The daemon passes each result to [`HealthTracker::sample`] or [`HealthTracker::round`]. After a
 //! batch of results, it calls [`HealthTracker::settle`] to decide the failures that are pending,
-//! and then [`HealthTracker::turns`] to assess the regions with new results.
+//! and then [`HealthTracker::reassess`] to assess the regions with new results.
 //!
 //! The crate does no I/O and reads no clock; callers pass the time in.
 
@@ -44,6 +44,7 @@ pub use self::probation::{
     CheckFingerprint, Probation, changed_checks, fingerprint as check_fingerprint,
 };
 use self::probe_queue::EarlyProbes;
+pub use self::samples::SelfCheckChanges;
 pub use self::scopes::ScopeStates;
 
 /// What this site has measured, and what follows from it for checks, groups and regions.

@@ -86,7 +86,7 @@ impl Site {
                 .round(&self.config, &round, WriterClues::default(), self.now);
             flips.extend(
                 self.tracker
-                    .turns(&self.config, self.now)
+                    .reassess(&self.config, self.now)
                     .regions
                     .iter()
                     .map(|flip| flip.to),

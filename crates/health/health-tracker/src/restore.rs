@@ -230,7 +230,7 @@ impl Reload<'_> {
             (CheckKind::Cluster(old), CheckKind::Cluster(new)) => {
                 self.old.clusters.name(*old) == self.new.clusters.name(*new)
             }
-            (old, new) => format!("{old:?}") == format!("{new:?}"),
+            (old, new) => old == new,
         };
 
         is_same.then_some(old_id)

@@ -8,6 +8,15 @@ use pointsman_region::CheckState;
 
 use crate::{HealthChange, HealthTracker};
 
+/// What [`HealthTracker::settle`] has changed.
+#[derive(PartialEq, Eq, Debug, Default)]
+pub struct SelfCheckChanges {
+    /// This site has become blind, or is no longer blind.
+    pub blindness_changed: bool,
+    /// The verdicts that the decided failures have changed.
+    pub verdicts: Vec<HealthChange>,
+}
+
 impl HealthTracker {
     /// Records the result of one probe. A failure that may be caused by this site's own network is
     /// pending until [`Self::settle`] decides whether it counts.
@@ -80,9 +89,8 @@ impl HealthTracker {
         self.mark_stale(id);
     }
 
-    /// Decides whether this site is blind, and which of the pending failures count by now. Returns
-    /// whether its blindness has changed, and the verdicts that have changed.
-    pub fn settle(&mut self, now: Mono) -> (bool, Vec<HealthChange>) {
+    /// Decides whether this site is blind, and which of the pending failures count by now.
+    pub fn settle(&mut self, now: Mono) -> SelfCheckChanges {
         // A blind site knows nothing of any region, so everything must be assessed again.
         let blindness_changed = self.self_check.update_blindness(now);
         if blindness_changed {
@@ -107,7 +115,10 @@ impl HealthTracker {
         self.self_check
             .await_answers(|check| is_settled(&self.checks[check], is_blind));
 
-        (blindness_changed, changes)
+        SelfCheckChanges {
+            blindness_changed,
+            verdicts: changes,
+        }
     }
 
     /// How many failures are pending.

@@ -76,10 +76,10 @@ fn skipped_assessments_change_nothing() {
                 let mut eager = health_tracker.clone();
                 eager.stale_regions = config.regions.ids().collect();
                 assert!(
-                    eager.settle(now.mono) == (false, Vec::new()),
+                    eager.settle(now.mono) == SelfCheckChanges::default(),
                     "nothing is decided by it"
                 );
-                let turns = eager.turns(&config, now);
+                let turns = eager.reassess(&config, now);
                 assert!(turns.regions.is_empty(), "{:?}", turns.regions);
                 assert_eq!(
                     eager.times_to_change.values().collect::<Vec<_>>(),
@@ -90,7 +90,7 @@ fn skipped_assessments_change_nothing() {
 
             loud += 1;
             health_tracker.settle(now.mono);
-            health_tracker.turns(&config, now);
+            health_tracker.reassess(&config, now);
             for (region, spec) in config.regions.iter() {
                 if health_tracker.assessment_while_blind().is_none() {
                     let health = assess(&spec.layers, &health_tracker.checks).health;
@@ -397,7 +397,7 @@ fn a_reporter_without_data_does_not_end_blindness() {
 
             health_tracker.settle(now.mono);
             lost += health_tracker
-                .turns(&config, now)
+                .reassess(&config, now)
                 .regions
                 .iter()
                 .filter(|flip| flip.to.is_bad())
@@ -517,7 +517,7 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
             let ticks = step % TICK == 0;
             if ticks || health_tracker.has_news() {
                 health_tracker.settle(now.mono);
-                let turns = health_tracker.turns(&config, now).regions;
+                let turns = health_tracker.reassess(&config, now).regions;
                 seen.left.extend(
                     turns
                         .iter()

@@ -171,7 +171,7 @@ pub struct Check {
 
 /// What a check does. The large kinds are boxed, because a site can have tens of thousands of small
 /// ones.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub enum CheckKind {
     /// Opens a TCP connection; may send something and expect an answer.
     Tcp(TcpCheck),
@@ -274,7 +274,7 @@ impl CheckKind {
 }
 
 /// Opens a TCP connection, waits for an answer if one is expected, and closes the connection.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct TcpCheck {
     /// Where to connect to.
     pub address: HostPort,
@@ -287,7 +287,7 @@ pub struct TcpCheck {
 }
 
 /// TLS for a TCP check.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct TcpTls {
     /// The name to ask for (SNI), for which the certificate must be valid.
     pub server_name: String,
@@ -298,7 +298,7 @@ pub struct TcpTls {
 }
 
 /// Opens a TLS session and judges the certificate.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct TlsCheck {
     /// Where to connect to.
     pub address: HostPort,
@@ -336,7 +336,7 @@ impl TlsVersion {
 }
 
 /// Sends an HTTP request and judges the answer.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct HttpCheck {
     /// What to request: an `http` or `https` URL.
     pub url: Url,
@@ -403,7 +403,7 @@ impl HttpCheck {
 }
 
 /// The marks of an answer that comes from the application. It must have all of them.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct HttpApplication {
     /// Its status codes; empty for any.
     pub status: Vec<StatusRange>,
@@ -414,7 +414,7 @@ pub struct HttpApplication {
 }
 
 /// What the body of an answer must be like.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct HttpExpect {
     /// A test of the whole body.
     pub body: Option<Match>,
@@ -463,7 +463,7 @@ pub enum HttpMethod {
 }
 
 /// Asks a gRPC server for its health (grpc.health.v1).
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct GrpcCheck {
     /// `http` (HTTP/2 with prior knowledge) or `https`, without a path.
     pub url: Url,
@@ -478,7 +478,7 @@ pub struct GrpcCheck {
 }
 
 /// Sends a query to a name server.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct DnsCheck {
     /// The name server.
     pub server: HostPort,
@@ -493,7 +493,7 @@ pub struct DnsCheck {
 }
 
 /// What the answer of a name server must be like.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct DnsExpect {
     /// The response code.
     pub rcode: Rcode,
@@ -504,7 +504,7 @@ pub struct DnsExpect {
 }
 
 /// Which records must be in an answer.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub enum DnsRecords {
     /// Any records, or none.
     Whatever,
@@ -517,7 +517,7 @@ pub enum DnsRecords {
 }
 
 /// A record that must be in an answer.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct ExpectedRecord {
     /// The record as the configuration writes it.
     pub text: String,
@@ -526,7 +526,7 @@ pub struct ExpectedRecord {
 }
 
 /// Sends ICMP echo requests.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct IcmpCheck {
     /// The target: an address, or a name whose first address is taken.
     pub host: String,
@@ -537,7 +537,7 @@ pub struct IcmpCheck {
 }
 
 /// Runs a program.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct ExecCheck {
     /// The program and its arguments. No shell is involved.
     pub argv: Vec<String>,
@@ -598,7 +598,7 @@ impl std::fmt::Display for HostPort {
 }
 
 /// Asks a Kubernetes cluster which of its nodes are ready.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct KubernetesCheck {
     /// The cluster of the check's region.
     pub cluster: super::Kubernetes,
@@ -611,7 +611,7 @@ pub struct KubernetesCheck {
 }
 
 /// Asks a Prometheus server for the value of an expression.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct PrometheusCheck {
     /// The server's URL, with its path prefix if it has one.
     pub url: Url,

@@ -20,6 +20,18 @@ pub enum Match {
     Regex(Box<Regex>),
 }
 
+/// Regular expressions are equal if their patterns are.
+impl PartialEq for Match {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Contains(left), Self::Contains(right)) => left == right,
+            (Self::Equals(left), Self::Equals(right)) => left == right,
+            (Self::Regex(left), Self::Regex(right)) => left.as_str() == right.as_str(),
+            (Self::Contains(_) | Self::Equals(_) | Self::Regex(_), _) => false,
+        }
+    }
+}
+
 impl Match {
     /// Whether an answer passes the test.
     pub fn holds(&self, answer: &[u8]) -> bool {
@@ -43,7 +55,7 @@ impl Match {
 }
 
 /// A test of one value in a JSON document.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct JsonTest {
     /// A JSON pointer to the value (RFC 6901); the empty text is the whole document.
     pub pointer: String,
@@ -52,7 +64,7 @@ pub struct JsonTest {
 }
 
 /// What a value must be.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub enum JsonWanted {
     /// This scalar. Numbers are compared by value, so that 1 equals 1.0.
     Scalar(Value),

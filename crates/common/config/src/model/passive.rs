@@ -7,7 +7,7 @@ use pointsman_base::SecretRef;
 use regex::Regex;
 
 /// A check of a target that reports its own health.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct PushCheck {
     /// The name that the target reports under. No two checks have the same.
     pub name: String,
@@ -50,7 +50,7 @@ pub struct Alertmanager {
 }
 
 /// A check that fails while certain alerts fire.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct AlertmanagerCheck {
     /// The name of the Alertmanager that sends them.
     pub from: String,
@@ -60,7 +60,7 @@ pub struct AlertmanagerCheck {
 
 /// A test of one label of an alert. A missing label counts as empty (Prometheus, "Querying
 /// basics").
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct LabelMatcher {
     /// The name of the label.
     pub label: String,
@@ -77,6 +77,17 @@ pub enum LabelTest {
     Is(String),
     /// This regular expression matches the whole value.
     Matches(Box<Regex>),
+}
+
+/// Regular expressions are equal if their patterns are.
+impl PartialEq for LabelTest {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Is(left), Self::Is(right)) => left == right,
+            (Self::Matches(left), Self::Matches(right)) => left.as_str() == right.as_str(),
+            (Self::Is(_) | Self::Matches(_), _) => false,
+        }
+    }
 }
 
 impl LabelMatcher {

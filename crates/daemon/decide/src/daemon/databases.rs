@@ -4,7 +4,7 @@ use pointsman_base::Now;
 use pointsman_config::Mode;
 
 use crate::daemon::Daemon;
-use crate::databases::AlertKind;
+use crate::databases::{AlertKind, Enforcement};
 
 impl Daemon {
     /// Acts on the probes of databases, and on the outcomes of calls, since the last conclusion.
@@ -36,17 +36,17 @@ impl Daemon {
             return;
         };
 
-        let (events, is_restoring_fence) = if self.storage.decides() {
+        let enforcement = if self.storage.decides() {
             self.oversight
                 .act_on(&mut self.engine, cluster, &review, now)
         } else {
-            (Vec::new(), false)
+            Enforcement::default()
         };
-        self.events.extend(events);
+        self.events.extend(enforcement.events);
 
-        let Some(changes) = self
-            .oversight
-            .update_alerts(cluster, &review, is_restoring_fence, now)
+        let Some(changes) =
+            self.oversight
+                .update_alerts(cluster, &review, enforcement.is_restoring_fence, now)
         else {
             return;
         };

@@ -132,13 +132,13 @@ impl Daemon {
 
     /// What the connection to the shared store has to do now; `None` if the sites share no store.
     fn next_shared_work(&mut self, now: Now) -> Option<SharedWork> {
-        let (report, wants_to_lead) = self.site_reporter().candidacy(now)?;
+        let candidacy = self.site_reporter().candidacy(now)?;
         self.storage.next_shared_work(
             &self.setup,
             &mut self.updates,
             &mut self.rng,
-            report,
-            wants_to_lead,
+            candidacy.report,
+            candidacy.wants_to_lead,
             now,
         )
     }

@@ -20,10 +20,13 @@ use crate::workflows::drill::stop_drills;
 impl Daemon {
     /// Derives health from the probe results since the last conclusion.
     pub(super) fn update_health(&mut self, now: Now) {
-        let (has_blindness_changed, changes) = self.health_tracker.settle(now.mono);
-        self.events
-            .extend(report_changes(&self.setup, &self.health_tracker, changes));
-        if has_blindness_changed {
+        let settled = self.health_tracker.settle(now.mono);
+        self.events.extend(report_changes(
+            &self.setup,
+            &self.health_tracker,
+            settled.verdicts,
+        ));
+        if settled.blindness_changed {
             self.report_blindness();
         }
 
@@ -63,7 +66,7 @@ impl Daemon {
     /// Assesses the regions that have new results, and reports what has changed.
     fn process_flips(&mut self, now: Now) {
         let config = Arc::clone(&self.setup.config);
-        let changes = self.health_tracker.turns(&config, now);
+        let changes = self.health_tracker.reassess(&config, now);
 
         for flip in changes.regions {
             self.pass_flip_to_engine(&flip);

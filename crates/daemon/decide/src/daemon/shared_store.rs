@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use pointsman_base::Now;
 use pointsman_order::OrderKind;
-use pointsman_sites::{SitesChange, subject};
+use pointsman_sites::{ChosenBy, SitesChange, subject};
 use pointsman_store_protocol::{Changes, Key, SharedEvent, StateKey};
 
 use crate::daemon::Daemon;
@@ -47,7 +47,7 @@ impl Daemon {
 
         let leased = sites.join(&self.setup.config, content, now);
         let earlier_tables = sites.peer_tables();
-        self.apply_leased_keys(&changes.site_keys, now);
+        self.apply_leased_keys(&leased, now);
         if let Some(sites) = self.storage.sites_mut() {
             sites.drop_outdated_spill(earlier_tables);
         }
@@ -61,8 +61,8 @@ impl Daemon {
             return;
         };
 
-        let (durable, leased) = sites.sort_changes(changes, now);
-        self.apply_durable_keys(&durable, now);
+        let changes = sites.sort_changes(changes, now);
+        self.apply_durable_keys(&changes.durable, now);
         self.apply_leased_keys(&changes.site_keys, now);
         self.review_store(false, now);
 
@@ -191,7 +191,7 @@ impl Daemon {
                 chosen_by,
             } => {
                 let event = match chosen_by {
-                    Some((owner, reason)) => Event::Adopted {
+                    Some(ChosenBy { owner, reason }) => Event::Adopted {
                         epoch: self.storage.epoch(),
                         owner,
                         reason,

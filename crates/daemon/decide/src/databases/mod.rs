@@ -39,6 +39,7 @@ use serde_json::Value;
 
 pub use self::alerts::AlertView;
 pub(crate) use self::call_context::add_rejoins;
+pub(crate) use self::watch::Enforcement;
 pub use crate::events::database::{AlertKind, DatabaseEvent};
 pub use losses::add_stored_losses;
 pub use pointsman_promotion::oversight::{

@@ -16,6 +16,14 @@ use crate::events::database::DatabaseEvent;
 use crate::events::notice::Output;
 use crate::storage::Storage;
 
+/// What was done to enforce the last promotion of a database.
+#[derive(Default)]
+pub(crate) struct Enforcement {
+    pub(crate) events: Vec<Event>,
+    /// An obligation was opened to restore a fence.
+    pub(crate) is_restoring_fence: bool,
+}
+
 impl Oversight {
     /// Records a round of probes, and retries the fences of servers that answer again.
     pub(crate) fn oversee_round(
@@ -88,8 +96,7 @@ impl Oversight {
         std::mem::take(&mut self.with_new_round)
     }
 
-    /// Keeps the recorded promotion current, and restores fences that were undone. Returns the
-    /// events, and whether an obligation was opened.
+    /// Keeps the recorded promotion current, and restores fences that were undone.
     #[must_use]
     pub(crate) fn act_on(
         &mut self,
@@ -97,10 +104,9 @@ impl Oversight {
         cluster: &str,
         review: &Review,
         now: Now,
-    ) -> (Vec<Event>, bool) {
-        let mut events = Vec::new();
+    ) -> Enforcement {
         let Some(database) = self.databases.get_mut(cluster) else {
-            return (events, false);
+            return Enforcement::default();
         };
         let assessment = &review.assessment;
         let event = |kind, description| Event::Database {
@@ -119,8 +125,10 @@ impl Oversight {
 
         let is_superseded = database.stays_superseded(assessment, now.mono);
         let Some(promotion) = promotion else {
-            return (events, false);
+            return Enforcement::default();
         };
+
+        let mut events = Vec::new();
         if is_superseded {
             self.history.supersede(engine, cluster);
             let description = describe::superseded(database, &promotion);
@@ -146,7 +154,10 @@ impl Oversight {
             engine.owe(stage, obligation);
         }
 
-        (events, !opened.is_empty())
+        Enforcement {
+            events,
+            is_restoring_fence: !opened.is_empty(),
+        }
     }
 
     /// Reports losses and resolved alerts, and stores what has changed.

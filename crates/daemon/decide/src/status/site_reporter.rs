@@ -14,6 +14,7 @@ use crate::databases::Oversight;
 use crate::steering::Balancer;
 use crate::traffic::anycast::Anycast;
 use crate::triggers::Triggers;
+use crate::triggers::summary::TriggerPhase;
 use crate::zones::publisher::Publisher;
 use crate::{Situation, view};
 
@@ -25,6 +26,13 @@ pub(crate) struct SiteReporter<'a> {
     pub(crate) oversight: &'a Oversight,
     pub(crate) publisher: &'a Publisher,
     pub(crate) triggers: &'a Triggers,
+}
+
+/// A site's input to the election of the leader.
+pub(crate) struct SiteCandidacy {
+    pub(crate) report: SiteReport,
+    /// The site should hold the key `leader`.
+    pub(crate) wants_to_lead: bool,
 }
 
 impl SiteReporter<'_> {
@@ -189,14 +197,17 @@ impl SiteReporter<'_> {
     }
 
     /// The report, and whether this site should hold the key `leader`.
-    pub(crate) fn candidacy(&self, now: Now) -> Option<(SiteReport, bool)> {
+    pub(crate) fn candidacy(&self, now: Now) -> Option<SiteCandidacy> {
         let sites = self.situation.sites?;
         let config = &self.situation.setup.config;
         let facts = self.local_facts(sites);
 
         let is_running = || self.situation.engine.is_working(now);
         let wants_to_lead = sites.wants_to_lead(config, &facts, is_running, now.mono);
-        Some((sites.report(config, facts), wants_to_lead))
+        Some(SiteCandidacy {
+            report: sites.report(config, facts),
+            wants_to_lead,
+        })
     }
 
     /// Whether this site is fit to lead.
@@ -236,20 +247,20 @@ impl SiteReporter<'_> {
 
     /// The state and description of a workflow's triggers, as the report carries them.
     fn describe_triggers(&self, position: usize) -> (String, String) {
-        let (state, mut description) =
+        let mut summary =
             self.triggers
-                .describe_own_triggers(self.situation, position, Mono::default());
+                .summarize_local_triggers(self.situation, position, Mono::default());
 
         // The usual description of a hold-down has the remaining time, so every report would differ
         // from the one before.
-        if state == "holding"
+        if summary.phase == TriggerPhase::Holding
             && !self.triggers.watches_of(position).is_empty()
             && !self.triggers.has_yet_to_follow(position)
         {
-            description =
+            summary.description =
                 "the workflow starts when its hold-down and its dependencies are over".to_owned();
         }
 
-        (state, description)
+        summary.into_texts()
     }
 }

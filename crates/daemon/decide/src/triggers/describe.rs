@@ -139,17 +139,6 @@ impl Triggers {
         }
     }
 
-    /// The state and description of this site's own triggers for a workflow.
-    pub(crate) fn describe_own_triggers(
-        &self,
-        situation: Situation<'_>,
-        workflow: usize,
-        now: Mono,
-    ) -> (String, String) {
-        self.summarize_local_triggers(situation, workflow, now)
-            .into_texts()
-    }
-
     /// The phase of the most urgent of this site's triggers for a workflow, and a text about all.
     pub(crate) fn summarize_local_triggers(
         &self,

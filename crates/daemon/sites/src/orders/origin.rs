@@ -172,7 +172,7 @@ impl Sites {
     pub fn withdraw(
         &mut self,
         is_withdrawn: impl Fn(&str, Mono) -> bool,
-    ) -> BTreeMap<String, (Handed, Mono)> {
+    ) -> BTreeMap<String, Handed> {
         let removed = remove_where(&mut self.orders.pending, |key, pending| {
             is_withdrawn(key, pending.sent_at)
         });
@@ -180,7 +180,7 @@ impl Sites {
         let mut withdrawn = BTreeMap::new();
         for (key, pending) in removed {
             self.site_writes.push((key.clone(), None));
-            withdrawn.insert(key, (pending.forwarded, pending.sent_at));
+            withdrawn.insert(key, pending.forwarded);
         }
         withdrawn
     }

@@ -10,7 +10,7 @@ use pointsman_store_protocol::StateKey;
 
 use super::{Alarm, Recovery, Verdict};
 use crate::Sites;
-use crate::change::SitesChange;
+use crate::change::{ChosenBy, SitesChange};
 use crate::copy_report::{Choice, CopyReport, summarize};
 
 /// How long a recovery may last before the channels are asked for a decision. Sites reconnect
@@ -266,7 +266,7 @@ impl Sites {
             let choice = recovery.fill.and_then(|fill| fill.choice);
             changes.push(SitesChange::Restored {
                 description,
-                chosen_by: choice.map(|choice| (choice.owner, choice.reason)),
+                chosen_by: choice.map(|Choice { owner, reason, .. }| ChosenBy { owner, reason }),
             });
         }
 

@@ -24,14 +24,15 @@ impl Daemon {
         let ticket = self.storage.ticket(&order.what);
         order.check_signed()?;
 
-        let (is_state_behind, mut lines) =
-            self.arming
-                .begin_adoption(&mut self.engine, &mut self.storage, found)?;
+        let adoption = self
+            .arming
+            .begin_adoption(&mut self.engine, &mut self.storage, found)?;
         self.oversight.adopt_promotions(&self.engine, found);
+        let mut lines = adoption.lines;
 
         // The databases have seen calls that the state does not record. Its open executions, its
         // triggers and its dials may therefore be out of date.
-        if is_state_behind {
+        if adoption.was_behind {
             lines.extend(self.arming.cancel_outdated(&mut self.engine, found, order));
             lines.extend(self.triggers.skip_old_flips(
                 &self.setup,

@@ -150,7 +150,7 @@ impl Daemon {
             OrderKind::Evacuate { .. } => self.begin_evacuation(order, now)?,
             OrderKind::SteerEvacuation { region, action } => {
                 self.evacuations
-                    .steer(planner!(self), (&region, action), order, now)?
+                    .steer(planner!(self), &region, action, order, now)?
             }
 
             OrderKind::Update {

@@ -7,7 +7,7 @@ use pointsman_workflow::Mark;
 use super::workflows::NO_PARAMETERS;
 use crate::daemon::Daemon;
 use crate::storage::Pending;
-use crate::workflows::evacuations::Due;
+use crate::workflows::evacuations::{Due, DueStep};
 
 impl Daemon {
     /// Plans and begins an evacuation, or the return from one. Returns the reply.
@@ -33,7 +33,12 @@ impl Daemon {
         let has_ordered = match self.evacuations.due(planner!(self), now) {
             None => false,
             Some(Due::Steps(steps)) => {
-                for (position, order, mark) in &steps {
+                for DueStep {
+                    position,
+                    order,
+                    mark,
+                } in &steps
+                {
                     let refusal = self.start_step(*position, order, mark, now).err();
                     self.evacuations.note_start(*position, refusal, now.mono);
                 }

@@ -44,7 +44,7 @@ impl Daemon {
             return;
         };
 
-        for (key, (handed, _)) in sites.withdraw(is_withdrawn) {
+        for (key, handed) in sites.withdraw(is_withdrawn) {
             // An order that this site has applied alone has had its reply already.
             if handed.alone_since.is_some() {
                 continue;

@@ -9,9 +9,17 @@ use super::Arming;
 use super::fences::{describe_memory, recorded_fence};
 use crate::storage::Storage;
 
+/// The result of [`Arming::begin_adoption`].
+pub(crate) struct Adoption {
+    /// The state was behind the databases, so what it records as open is outdated.
+    pub(crate) was_behind: bool,
+    /// The lines of the reply to the operator.
+    pub(crate) lines: Vec<String>,
+}
+
 impl Arming {
-    /// Raises this daemon's fencing tokens above those of the databases. Returns whether the state
-    /// was behind the databases, and the lines of the reply. [`Self::arm`] completes the adoption.
+    /// Raises this daemon's fencing tokens above those of the databases. [`Self::arm`] completes
+    /// the adoption.
     ///
     /// # Errors
     /// Role changes are armed, and no database is ahead of the state.
@@ -20,7 +28,7 @@ impl Arming {
         engine: &mut Engine,
         storage: &mut Storage,
         found: &[NodeMemory],
-    ) -> Result<(bool, Vec<String>), Refused> {
+    ) -> Result<Adoption, Refused> {
         let fences = found.iter().filter_map(recorded_fence);
         if self.disarmed.is_none() && !fences.clone().any(|fence| self.is_ahead(storage, fence)) {
             return Err(RefusedKind::Conflict.because(
@@ -57,7 +65,7 @@ impl Arming {
             storage.epoch()
         )];
         lines.extend(found.iter().map(describe_memory));
-        Ok((was_behind, lines))
+        Ok(Adoption { was_behind, lines })
     }
 
     /// Cancels executions that were open in the restored state, and drops obligations to fence a

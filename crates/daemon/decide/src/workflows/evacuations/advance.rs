@@ -16,10 +16,18 @@ const RETRY_EVERY: Duration = Duration::from_secs(1);
 
 /// What the open evacuation needs now.
 pub(crate) enum Due {
-    /// Steps by their position, each with the mark that keeps it from starting twice.
-    Steps(Vec<(usize, Order, Mark)>),
+    /// These steps start now.
+    Steps(Vec<DueStep>),
     /// The evacuation is over. If there is an order, it drains the region first.
     End(Option<Order>),
+}
+
+/// A step of the open evacuation that starts now.
+pub(crate) struct DueStep {
+    pub(crate) position: usize,
+    pub(crate) order: Order,
+    /// Keeps the step from starting twice.
+    pub(crate) mark: Mark,
 }
 
 impl Evacuations {
@@ -61,7 +69,11 @@ impl Evacuations {
         let mut starts = Vec::new();
         for position in open.next(&states) {
             let step = &open.steps[position];
-            starts.push((position, open.signed(step.order()), start_mark(open, step)));
+            starts.push(DueStep {
+                position,
+                order: open.signed(step.order()),
+                mark: start_mark(open, step),
+            });
         }
         Some(Due::Steps(starts))
     }

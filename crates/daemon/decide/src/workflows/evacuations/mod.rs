@@ -14,7 +14,7 @@ use pointsman_order::{EvacuationVerb, Order, OrderKind, Refused, RefusedKind};
 use pointsman_store_protocol::EVACUATIONS;
 use serde_json::Value;
 
-pub(crate) use self::advance::Due;
+pub(crate) use self::advance::{Due, DueStep};
 use crate::events::notice::{Notice, Output};
 use crate::storage::map::Stored;
 use crate::{Event, Planner, Remark, SitesEvent, Situation, Storage};
@@ -118,7 +118,8 @@ impl Evacuations {
     pub(crate) fn steer(
         &mut self,
         planner: Planner<'_>,
-        (region, verb): (&str, EvacuationVerb),
+        region: &str,
+        verb: EvacuationVerb,
         order: Order,
         now: Now,
     ) -> Result<String, Refused> {
