@@ -12,7 +12,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(7 * 24 * 3600);
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Plan {
-    /// Adds the stage `confirm`, for which all others wait.
+    /// Adds the stage `confirm`, for which all other main stages wait. The daemon approves it
+    /// itself once the loss has been certain for `confirms_after`.
     pub fn add_confirmation(&mut self, question: String, confirms_after: Duration) {
         let policy = StagePolicy {
             timeout: ANSWER_WITHIN,
@@ -24,18 +25,19 @@ impl Plan {
             question,
             persons: 1,
         });
-        let stage = PlannedStage::new(self.unused_name("confirm", ".loss"), Vec::new(), policy, op);
-        self.make_room(0);
+        let name = self.unused_name("confirm", ".loss");
+        let confirmation = PlannedStage {
+            confirms_loss: true,
+            confirms_after,
+            ..PlannedStage::new(name, Vec::new(), policy, op)
+        };
 
-        // Not only the first stages, because those can be skipped.
-        self.stages.iter_mut().for_each(|stage| stage.needs.push(0));
-        self.stages.insert(
-            0,
-            PlannedStage {
-                confirms_loss: true,
-                confirms_after,
-                ..stage
-            },
-        );
+        // Every stage needs the confirmation directly. It is not enough that the first stages do,
+        // because those can be skipped.
+        self.make_room(0);
+        for stage in &mut self.stages {
+            stage.needs.push(0);
+        }
+        self.stages.insert(0, confirmation);
     }
 }

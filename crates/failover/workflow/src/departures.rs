@@ -25,13 +25,16 @@ impl Departures {
         self.left_routinely.remove(region);
     }
 
-    /// Marks the departures at this instant as routine. Returns whether that is news.
-    pub fn mark_routine(&mut self, at: Timestamp) -> bool {
-        let before = self.left_routinely.len();
-        let regions = self.left.iter().filter(|(_, left)| **left == at);
-        self.left_routinely
-            .extend(regions.map(|(region, _)| region.clone()));
-        self.left_routinely.len() > before
+    /// Marks the departures that happened at `time` as routine. Returns whether that changed
+    /// anything.
+    pub fn mark_routine(&mut self, time: Timestamp) -> bool {
+        let mut has_changed = false;
+        for (region, left_at) in &self.left {
+            if *left_at == time {
+                has_changed |= self.left_routinely.insert(region.clone());
+            }
+        }
+        has_changed
     }
 
     /// Forgets the departures from some regions. Returns whether there were any.
@@ -44,7 +47,9 @@ impl Departures {
 
     /// The regions that were left, and when.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Timestamp)> {
-        self.left.iter().map(|(region, at)| (region.as_str(), *at))
+        self.left
+            .iter()
+            .map(|(region, left_at)| (region.as_str(), *left_at))
     }
 
     /// When a region was left.
@@ -59,9 +64,11 @@ impl Departures {
         trigger: &Trigger,
         now: Timestamp,
     ) -> Option<Timestamp> {
+        // A routine move begins no default cooldown, only one that the trigger sets itself.
         if self.left_routinely.contains(region) && !trigger.has_own_cooldown {
             return None;
         }
+
         self.left_within(region, trigger.cooldown, now)
     }
 
@@ -69,6 +76,6 @@ impl Departures {
     /// so that a clock that was set back cannot extend the span for long.
     pub fn left_within(&self, region: &str, span: Duration, now: Timestamp) -> Option<Timestamp> {
         self.left(region)
-            .filter(|left| now.duration_since(*left).unsigned_abs() < span)
+            .filter(|left_at| now.duration_since(*left_at).unsigned_abs() < span)
     }
 }

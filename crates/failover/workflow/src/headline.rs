@@ -6,68 +6,61 @@
 
 use std::time::Duration;
 
-use std::collections::BTreeMap;
-
 use super::call::Shut;
 use super::moves::{Move, Moved};
-use super::seen::{NodeRole, Seen, SeenDatabase, SeenService, moment};
+use super::seen::{NodeRole, Seen, SeenDatabase, SeenNode, SeenRegion, moment};
 use super::{ExecutionView, OrderVerb, State};
 use crate::command_lines::{quoted, run};
 
 /// The time after a move within which probes see its writer.
 const NOTICED_WITHIN: Duration = Duration::from_secs(30);
 
-/// Returns the line; it is empty if the execution moves nothing.
+/// Summarises an execution in one line, which is empty if the execution moves nothing. Services
+/// are described only if the execution moves no database.
 pub fn headline(view: &ExecutionView, seen: &Seen) -> String {
-    let databases: Vec<_> = view
-        .moves
-        .iter()
-        .filter_map(|each| match &each.what {
-            Moved::Database(name) => Some(database(name, each, seen, view)),
-            Moved::Service(_) => None,
-        })
-        .collect();
-    if !databases.is_empty() {
-        return joined(databases, view);
-    }
-
-    // A service that moves in steps has several moves. Show the last completed move, or else the
-    // last planned one.
-    let last = |what: &Moved| {
-        view.moves
-            .iter()
-            .filter(|each| each.what == *what)
-            .max_by_key(|each| each.done)
-    };
-    let mut lines: Vec<String> = Vec::new();
-    for each in &view.moves {
-        let (Moved::Service(name), Some(last)) = (&each.what, last(&each.what)) else {
-            continue;
-        };
-        if std::ptr::eq(each, last) {
-            lines.push(service(name, each, seen, view));
+    let mut lines = Vec::new();
+    for movement in &view.moves {
+        if let Moved::Database(name) = &movement.what {
+            lines.push(describe_database(name, movement, seen, view));
         }
     }
 
-    joined(lines, view)
+    if lines.is_empty() {
+        for movement in &view.moves {
+            if let Moved::Service(name) = &movement.what
+                && is_latest_step(movement, view)
+            {
+                lines.push(describe_service(name, movement, seen, view));
+            }
+        }
+    }
+
+    join_lines(lines, view)
 }
 
-/// One command continues all moves, so only the last line that has it keeps it.
-fn joined(mut lines: Vec<String>, view: &ExecutionView) -> String {
-    if let Some(sentence) = continuation(view).map(|it| format!(". {it}")) {
-        for line in lines
-            .iter_mut()
-            .rev()
-            .filter(|line| line.contains(&sentence))
-            .skip(1)
-        {
+/// Whether a move is the one to show for its service. A service that moves in steps has several
+/// moves; the headline shows the last completed one, or else the last planned one.
+fn is_latest_step(movement: &Move, view: &ExecutionView) -> bool {
+    let steps = view.moves.iter().filter(|step| step.what == movement.what);
+    let latest = steps.max_by_key(|step| step.done);
+    latest.is_some_and(|latest| std::ptr::eq(latest, movement))
+}
+
+/// Joins the lines of all moves. One command continues all moves, so only its last mention stays.
+fn join_lines(mut lines: Vec<String>, view: &ExecutionView) -> String {
+    if let Some(hint) = continuation_hint(view) {
+        let sentence = format!(". {hint}");
+        let mentions = lines.iter_mut().filter(|line| line.contains(&sentence));
+        for line in mentions.rev().skip(1) {
             *line = line.replacen(&sentence, "", 1);
         }
     }
+
     lines.join(". ")
 }
 
-fn continuation(view: &ExecutionView) -> Option<String> {
+/// The sentence that suggests the first command of the first pending decision.
+fn continuation_hint(view: &ExecutionView) -> Option<String> {
     let decision = view
         .decisions
         .iter()
@@ -80,58 +73,19 @@ fn continuation(view: &ExecutionView) -> Option<String> {
     Some(format!("To continue{condition}: {}", decision.commands[0]))
 }
 
-fn database(name: &str, each: &Move, all: &Seen, view: &ExecutionView) -> String {
-    // Observations that are older than the last attempt's result do not show it.
-    let news = each.done.max(each.shut.as_ref().map(|shut| shut.since));
-    let Some(seen) = all.databases.get(name).filter(|seen| seen.asked > news) else {
-        return unobserved(name, each, all, view);
+fn describe_database(name: &str, movement: &Move, seen: &Seen, view: &ExecutionView) -> String {
+    // Observations that are older than the last attempt's result do not show that result.
+    let shut_since = movement.shut.as_ref().map(|shut| shut.since);
+    let last_change = movement.done.max(shut_since);
+    let database = match seen.databases.get(name) {
+        Some(database) if database.asked > last_change => database,
+        _ => return describe_unobserved_database(name, movement, seen, view),
     };
 
-    let writers: Vec<_> = seen.writers().collect();
+    let writers: Vec<_> = database.writers().collect();
     match writers.as_slice() {
-        [(region, writer)] => {
-            // Without a heartbeat the checks cannot tell whether a writer that answers can commit.
-            if let Some(lost) = all
-                .regions
-                .get(*region)
-                .filter(|it| each.done.is_none() && it.health.is_bad())
-            {
-                let health = lost.health;
-                let since = moment(lost.since);
-                return format!(
-                    "The writer of `{name}` answers in {region}, which has been {health} since \
-                     {since}"
-                );
-            }
-
-            // A later change of the writer within the region had an outage of its own.
-            let is_from_move = each
-                .done
-                .is_none_or(|done| writer.since <= done + NOTICED_WITHIN);
-            let gap = match &each.gap {
-                Some(gap) if is_from_move && each.to.iter().any(|to| to == region) => {
-                    format!("; writes were unavailable for {gap} s before that")
-                }
-                _ => String::new(),
-            };
-            let since = moment(writer.since);
-
-            // An old writer that has answered since the move is fenced, or will be in a moment.
-            let out_of_sight = |old: &&str| {
-                let node = seen.nodes.get(*old);
-                node.is_some_and(|node| {
-                    node.role == NodeRole::Silent && Some(node.since) <= each.done
-                })
-            };
-            let old = each
-                .unfenced
-                .as_deref()
-                .filter(out_of_sight)
-                .map(unfenced)
-                .unwrap_or_default();
-            format!("Applications can write to `{name}` in {region} since {since}{gap}{old}")
-        }
-        [] => without_writer(name, each, (seen, all), view),
+        [] => describe_missing_writer(name, movement, database, seen, view),
+        [(region, writer)] => describe_sole_writer(name, region, writer, movement, database, seen),
         several => {
             let regions: Vec<_> = several.iter().map(|(region, _)| *region).collect();
             format!(
@@ -143,165 +97,238 @@ fn database(name: &str, each: &Move, all: &Seen, view: &ExecutionView) -> String
     }
 }
 
-fn unfenced(old: &str) -> String {
+/// The line for a database whose only writer is in `region`.
+fn describe_sole_writer(
+    name: &str,
+    region: &str,
+    writer: &SeenNode,
+    movement: &Move,
+    database: &SeenDatabase,
+    seen: &Seen,
+) -> String {
+    // Without a heartbeat, the checks cannot tell whether a writer that answers can commit. So the
+    // line does not claim that applications can write in a lost region.
+    if movement.done.is_none()
+        && let Some(lost) = seen.regions.get(region)
+        && lost.health.is_bad()
+    {
+        let health = lost.health;
+        let since = moment(lost.since);
+        return format!(
+            "The writer of `{name}` answers in {region}, which has been {health} since {since}"
+        );
+    }
+
+    // The move's gap belongs to the writer that the move has promoted. A later change of the writer
+    // within the region had an outage of its own.
+    let is_in_target = movement.to.iter().any(|target| target == region);
+    let is_from_move = movement
+        .done
+        .is_none_or(|done| writer.since <= done + NOTICED_WITHIN);
+    let gap = match &movement.gap {
+        Some(gap) if is_in_target && is_from_move => {
+            format!("; writes were unavailable for {gap} s before that")
+        }
+        _ => String::new(),
+    };
+
+    // An old writer that has answered since the move is fenced, or will be in a moment.
+    let old = if let Some(old_region) = &movement.unfenced
+        && let Some(old_writer) = database.nodes.get(old_region)
+        && old_writer.role == NodeRole::Silent
+        && movement.done.is_some_and(|done| old_writer.since <= done)
+    {
+        unfenced_warning(old_region)
+    } else {
+        String::new()
+    };
+
+    let since = moment(writer.since);
+    format!("Applications can write to `{name}` in {region} since {since}{gap}{old}")
+}
+
+fn unfenced_warning(old: &str) -> String {
     format!("; {old} could not be fenced, and clients that reach it may still write there")
 }
 
-fn without_writer(
+/// The line for a database in which no writer is observed.
+fn describe_missing_writer(
     name: &str,
-    each: &Move,
-    (seen, all): (&SeenDatabase, &Seen),
+    movement: &Move,
+    database: &SeenDatabase,
+    seen: &Seen,
     view: &ExecutionView,
 ) -> String {
-    let shut_in = |region: &str| {
-        each.shut
-            .as_ref()
-            .is_some_and(|shut| shut.region.as_deref() == Some(region))
-    };
-    let mut hidden = false;
-    let nodes = seen.nodes.iter().map(|(region, node)| match node.role {
-        NodeRole::Silent if shut_in(region) => format!("{region} was fenced and does not answer"),
-        role => {
-            hidden |= role == NodeRole::Silent;
-            format!("{region} {}", role.describe())
+    let fenced_region = movement.shut.as_ref().and_then(|shut| shut.region.as_ref());
+
+    // A node that does not answer may still be a writer, unless the execution has fenced it.
+    let mut may_have_hidden_writer = false;
+    let mut descriptions = Vec::new();
+    for (region, node) in &database.nodes {
+        let is_silent = node.role == NodeRole::Silent;
+        if is_silent && fenced_region == Some(region) {
+            descriptions.push(format!("{region} was fenced and does not answer"));
+        } else {
+            may_have_hidden_writer |= is_silent;
+            descriptions.push(format!("{region} {}", node.role.describe()));
         }
-    });
-    let nodes = nodes.collect::<Vec<_>>().join(", ");
-    let since = seen
-        .nobody_since
-        .map_or_else(String::new, |since| format!(" since {}", moment(since)));
-    let who = if hidden {
+    }
+
+    let nodes = descriptions.join(", ");
+    let since = match database.nobody_since {
+        Some(since) => format!(" since {}", moment(since)),
+        None => String::new(),
+    };
+    let impact = if may_have_hidden_writer {
         format!("No reachable server accepts writes to `{name}`{since}: {nodes}")
     } else {
         format!("Nobody can write to `{name}`{since}: {nodes}")
     };
 
-    // Running the move again would target the server that has just stopped responding.
-    let is_silent = seen
+    // If the new writer has stopped responding, running the move again would target that server.
+    let is_target_silent = database
         .nodes
         .iter()
-        .any(|(region, node)| each.to.contains(region) && node.role == NodeRole::Silent);
-    if is_silent && view.state.is_over() && each.done.is_some() {
-        return who;
+        .any(|(region, node)| movement.to.contains(region) && node.role == NodeRole::Silent);
+    if is_target_silent && view.state.is_over() && movement.done.is_some() {
+        return impact;
     }
 
-    format!("{who}{}", recovery_commands(each, all, view))
+    impact + &recovery_hints(movement, seen, view)
 }
 
 /// The line for a database without current observations: what the attempts have reported.
-fn unobserved(name: &str, each: &Move, all: &Seen, view: &ExecutionView) -> String {
-    let to = each.to.join(", ");
-    match (&each.done, &each.shut) {
-        (Some(done), _) => {
-            let old = each.unfenced.as_deref().map(unfenced).unwrap_or_default();
-            format!(
-                "{to} was made the writer of `{name}` at {}{old}",
-                moment(*done)
-            )
-        }
-        (None, Some(shut)) => {
-            let place = shut
-                .region
-                .as_ref()
-                .map_or_else(String::new, |region| format!(" in {region}"));
-            let since = moment(shut.since);
-            let who = format!(
-                "Applications were shut out of `{name}`{place} at {since}, and no other server was \
-                 promoted"
-            );
-            format!("{who}{}", recovery_commands(each, all, view))
-        }
-        (None, None) => format!("The writer of `{name}` was not moved"),
+fn describe_unobserved_database(
+    name: &str,
+    movement: &Move,
+    seen: &Seen,
+    view: &ExecutionView,
+) -> String {
+    if let Some(done) = movement.done {
+        let to = movement.to.join(", ");
+        let old = match &movement.unfenced {
+            Some(old_region) => unfenced_warning(old_region),
+            None => String::new(),
+        };
+        return format!(
+            "{to} was made the writer of `{name}` at {}{old}",
+            moment(done)
+        );
+    }
+
+    let Some(shut) = &movement.shut else {
+        return format!("The writer of `{name}` was not moved");
+    };
+
+    let place = describe_place(shut);
+    let since = moment(shut.since);
+    let impact = format!(
+        "Applications were shut out of `{name}`{place} at {since}, and no other server was promoted"
+    );
+    impact + &recovery_hints(movement, seen, view)
+}
+
+/// " in REGION", if the agent has reported where it shut the applications out.
+fn describe_place(shut: &Shut) -> String {
+    match &shut.region {
+        Some(region) => format!(" in {region}"),
+        None => String::new(),
     }
 }
 
-fn service(name: &str, each: &Move, seen: &Seen, view: &ExecutionView) -> String {
-    let Some(SeenService { regions, .. }) = seen.services.get(name) else {
-        return match each.done {
-            Some(done) => {
-                format!(
-                    "Clients of `{name}` were sent to {} at {}",
-                    each.to.join(", "),
-                    moment(done)
-                )
-            }
+fn describe_service(name: &str, movement: &Move, seen: &Seen, view: &ExecutionView) -> String {
+    let Some(service) = seen.services.get(name) else {
+        return match movement.done {
+            Some(done) => format!(
+                "Clients of `{name}` were sent to {} at {}",
+                movement.to.join(", "),
+                moment(done)
+            ),
             None => format!("The clients of `{name}` were not moved"),
         };
     };
 
-    let lost: BTreeMap<_, _> = regions
-        .iter()
-        .filter_map(|region| {
-            Some((
-                region,
-                seen.regions
-                    .get(region)
-                    .filter(|seen| !seen.health.serves())?,
-            ))
-        })
-        .collect();
-    let description = regions.iter().map(|region| match lost.get(region) {
-        Some(lost) => format!(
-            "{region}, which has been {} since {}",
-            lost.health,
-            moment(lost.since)
-        ),
-        None => region.clone(),
-    });
-    let description = description.collect::<Vec<_>>().join(" and ");
-    match (regions.is_empty(), lost.is_empty()) {
-        (true, _) => format!(
-            "Clients of `{name}` are sent nowhere{}",
-            recovery_commands(each, seen, view)
-        ),
-        (false, true) => format!("Clients of `{name}` are sent to {description}"),
-        (false, false) => {
-            format!(
-                "Clients of `{name}` are sent to {description}{}",
-                recovery_commands(each, seen, view)
-            )
+    if service.regions.is_empty() {
+        let hints = recovery_hints(movement, seen, view);
+        return format!("Clients of `{name}` are sent nowhere{hints}");
+    }
+
+    let mut uses_lost_region = false;
+    let mut destinations = Vec::new();
+    for region in &service.regions {
+        if let Some(lost) = lost_region(seen, region) {
+            uses_lost_region = true;
+            destinations.push(format!(
+                "{region}, which has been {} since {}",
+                lost.health,
+                moment(lost.since)
+            ));
+        } else {
+            destinations.push(region.clone());
         }
     }
-}
 
-/// The commands that recover, each as a sentence of its own. No command targets a lost region.
-fn recovery_commands(each: &Move, seen: &Seen, view: &ExecutionView) -> String {
-    let is_lost = |region: &str| {
-        seen.regions
-            .get(region)
-            .is_some_and(|seen| !seen.health.serves())
-    };
-    let mut ways = Vec::new();
-    match continuation(view) {
-        Some(sentence) => ways.push(sentence),
-        None if view.state.is_over() => match (&each.what, each.to.first()) {
-            (Moved::Service(_), Some(to)) if is_lost(to) => {}
-            (Moved::Service(name), Some(to)) => ways.push(format!(
-                "To send them to {to}: pointsman dial {} {}=100 --reason \"…\"",
-                quoted(name),
-                quoted(to)
-            )),
-            _ if is_lost(&view.activate) => {}
-            _ => ways.push(format!(
-                "To run it again: {}",
-                run(&view.workflow, &view.deactivate, &view.activate)
-            )),
-        },
-        None if view.state == State::Paused => {}
-        None => ways.push("The execution is still running".to_owned()),
+    let description = destinations.join(" and ");
+    let mut line = format!("Clients of `{name}` are sent to {description}");
+    if uses_lost_region {
+        line += &recovery_hints(movement, seen, view);
     }
 
-    if let Some(Shut {
-        region, way_back, ..
-    }) = each.shut.as_ref().filter(|shut| !shut.way_back.is_empty())
+    line
+}
+
+/// The observations of a region, if they show that it does not serve.
+fn lost_region<'a>(seen: &'a Seen, name: &str) -> Option<&'a SeenRegion> {
+    let region = seen.regions.get(name);
+    region.filter(|region| !region.health.serves())
+}
+
+/// The commands that recover, each as a sentence to append to a line.
+fn recovery_hints(movement: &Move, seen: &Seen, view: &ExecutionView) -> String {
+    let mut hints = Vec::new();
+
+    if let Some(hint) = continuation_hint(view) {
+        hints.push(hint);
+    } else if view.state.is_over() {
+        hints.extend(repetition_hint(movement, seen, view));
+    } else if view.state != State::Paused {
+        hints.push("The execution is still running".to_owned());
+    }
+
+    if let Some(shut) = &movement.shut
+        && !shut.way_back.is_empty()
     {
-        let place = region
-            .as_ref()
-            .map_or_else(String::new, |region| format!(" in {region}"));
-        ways.push(format!(
-            "To let applications write again{place}, if no other server was promoted: {way_back}"
+        let place = describe_place(shut);
+        hints.push(format!(
+            "To let applications write again{place}, if no other server was promoted: {}",
+            shut.way_back
         ));
     }
 
-    ways.iter().map(|way| format!(". {way}")).collect()
+    hints.iter().map(|hint| format!(". {hint}")).collect()
+}
+
+/// The sentence that says how to repeat a move of an ended execution; `None` if the move would go
+/// to a lost region.
+fn repetition_hint(movement: &Move, seen: &Seen, view: &ExecutionView) -> Option<String> {
+    if let Moved::Service(name) = &movement.what
+        && let Some(to) = movement.to.first()
+    {
+        if lost_region(seen, to).is_some() {
+            return None;
+        }
+        return Some(format!(
+            "To send them to {to}: pointsman dial {} {}=100 --reason \"…\"",
+            quoted(name),
+            quoted(to)
+        ));
+    }
+
+    if lost_region(seen, &view.activate).is_some() {
+        return None;
+    }
+    Some(format!(
+        "To run it again: {}",
+        run(&view.workflow, &view.deactivate, &view.activate)
+    ))
 }

@@ -67,10 +67,9 @@ pub use agents::capacity::{
     CapacityHook, CapacityNeed, CapacityOp, CapacitySize, Provider, Workloads,
 };
 pub use agents::database::bootstrap::BootstrapOp;
-pub use agents::database::op::Lowered;
 pub use agents::database::op::{
-    ApplicationOp, DatabaseContext, DatabaseNode, DatabaseOp, DatabaseRole, MysqlOp, OwedFence,
-    PlannedRejoin, TookOver, WriterHealth,
+    ApplicationOp, DatabaseContext, DatabaseNode, DatabaseOp, DatabaseRole, Lowered, MysqlOp,
+    OwedFence, PlannedRejoin, TookOver, WriterHealth,
 };
 pub use agents::database::rejoin::{LostCommits, RejoinOp};
 pub use agents::database::request::{PromotionRequest, RequestState};
@@ -84,9 +83,8 @@ pub use agents::text::Text;
 pub use agents::update::{AwsCredentials, HostedZone, UpdateKey, UpdateOp, Weights, ZoneHost};
 pub use agents::wait::{Until, WaitOp};
 pub use agents::{Op, Spec, recovery};
-pub use call::Promoted;
 pub use call::{
-    Act, Call, Effect, ExecutionId, ObligationId, Outcome, Owed, RetryAdvice, Shut, Token,
+    Act, Call, Effect, ExecutionId, ObligationId, Outcome, Owed, Promoted, RetryAdvice, Shut, Token,
 };
 pub use cause::{By, Cause, OrderVerb};
 pub use command_lines::{quoted, with_options};
@@ -108,14 +106,11 @@ pub use loss::CountedLoss;
 pub use model::{
     Form, OnFailure, RetryJitter, RetryPolicy, Stage, StagePolicy, TargetChoice, Workflow,
 };
-pub use moves::Occasion;
-pub use moves::{Move, Moved, Promotion};
+pub use moves::{Move, Moved, Occasion, Promotion};
 pub use outputs::{
     ARCHIVE_GAP, LOST_AT_LEAST, LOST_TRANSACTIONS, ONLY_THERE, PROMOTION, REBUILT, STOPPED_BY_GUARD,
 };
-pub use plan::Incident;
-pub use plan::Ties;
-pub use plan::{Drill, Plan, PlannedStage, Undo};
+pub use plan::{Drill, Incident, Plan, PlannedStage, Ties, Undo};
 pub use planner::databases;
 pub use ready::{KeptCopy, Readiness, ReadinessFinding, Statement, script};
 pub use record::{
@@ -127,11 +122,11 @@ pub use rehearsal::{
 pub use rejoins::triggered_rejoins;
 pub use returned_writer::Return;
 pub use seen::{NodeRole, Seen, SeenDatabase, SeenNode, SeenRegion, SeenService};
-pub use subject::Subject;
-pub use subject::Thread;
+pub use subject::{Subject, Thread};
 pub use ties::DatabaseUsers;
 pub use trace::{spans, traceparent};
 pub use trigger_mark::Mark;
 pub use unplannable::Unplannable;
-pub use view::Turn;
-pub use view::{Decision, ExecutionView, ObligationView, QuestionId, StageState, StageView, State};
+pub use view::{
+    Decision, ExecutionView, ObligationView, QuestionId, StageState, StageView, State, Turn,
+};

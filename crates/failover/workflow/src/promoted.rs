@@ -16,19 +16,18 @@ impl DatabaseOp {
             took_over: promoted.took_over.clone(),
             ..OwedFence::default()
         };
-        let unfenced = self
-            .nodes
-            .iter()
-            .filter(|node| promoted.unfenced.contains(&node.target.address));
-        let fences = unfenced.map(|node| self.fence_of(node, fence.clone()));
-        fences
-            .chain(
-                promoted
-                    .lowered
-                    .clone()
-                    .and_then(|lowered| self.restoration(lowered)),
-            )
-            .collect()
+
+        let mut obligations = Vec::new();
+        for node in &self.nodes {
+            if promoted.unfenced.contains(&node.target.address) {
+                obligations.push(self.fence_of(node, fence.clone()));
+            }
+        }
+        if let Some(lowered) = &promoted.lowered {
+            obligations.extend(self.restoration(lowered.clone()));
+        }
+
+        obligations
     }
 
     /// The obligation to restore the durability that this promotion has lowered.
@@ -38,6 +37,7 @@ impl DatabaseOp {
     pub fn restoration(&self, lowered: Lowered) -> Option<Owed> {
         let node = self.candidate()?;
         let name = self.name_of(node);
+
         let region = format!("{} (durability)", self.region);
         let owed = OwedFence {
             within: Some(self.region.clone()),
@@ -50,13 +50,14 @@ impl DatabaseOp {
             owed: Some(owed.into()),
             ..self.planned()
         };
-        let what = format!(
+
+        let description = format!(
             "restore synchronous replication of `{}` on {name} once a standby has caught up",
             self.cluster
         );
         Some(Owed {
             region,
-            what,
+            what: description,
             op: Op::Database(op),
         })
     }

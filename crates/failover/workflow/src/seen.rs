@@ -31,10 +31,10 @@ pub struct SeenRegion {
     pub episode: Option<u64>,
     /// Whether the newest results contradict its health.
     pub wavers: bool,
-    /// Its loss starts nothing unattended: a writer may still work, a check may be mistyped, or a
-    /// whole cluster is lost.
+    /// The region's loss is only presumed, so no workflow runs for it without an operator. A writer
+    /// may still work, a check may be mistyped, or a whole cluster is lost.
     pub presumed: bool,
-    /// It fails only because a writer is lost, so it can take over.
+    /// The region is unhealthy only because it has no writer, so it can still take over.
     pub lacks_only_writer: bool,
 }
 
@@ -46,7 +46,7 @@ pub struct SeenDatabase {
     /// Since when no reachable node has accepted the writes of applications.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nobody_since: Option<Timestamp>,
-    /// When the nodes were last asked.
+    /// When the nodes were last probed.
     #[serde(skip)]
     pub asked: Option<Timestamp>,
     /// The writer is in a crash loop.
@@ -112,11 +112,10 @@ impl NodeRole {
 impl SeenDatabase {
     /// The regions whose nodes accept writes, with those nodes.
     pub fn writers(&self) -> impl Iterator<Item = (&str, &SeenNode)> {
-        let nodes = self
-            .nodes
+        self.nodes
             .iter()
-            .map(|(region, node)| (region.as_str(), node));
-        nodes.filter(|(_, node)| node.role == NodeRole::Writer)
+            .filter(|(_, node)| node.role == NodeRole::Writer)
+            .map(|(region, node)| (region.as_str(), node))
     }
 }
 
@@ -125,7 +124,7 @@ impl SeenDatabase {
 pub struct SeenService {
     /// The regions that clients are sent to.
     pub regions: Vec<String>,
-    /// Who dialled it last: an execution and its stage, or a person.
+    /// Who dialled the service last: an execution and its stage, or a person.
     pub dialled_by: Option<String>,
 }
 
