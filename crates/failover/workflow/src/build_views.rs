@@ -1,6 +1,6 @@
 //! Builds the views of executions and obligations from the state of the engine.
 
-use pointsman_base::Now;
+use pointsman_base::{Mono, Now, Timestamp};
 
 use super::cause::OrderVerb;
 use super::execution::{Ending, Execution, Hold};
@@ -8,14 +8,27 @@ use super::headline::headline;
 use super::obligation::Obligation;
 use super::seen::Seen;
 use super::stage::{Part, Phase, Stage};
-use super::view::{Decision, ExecutionView, ObligationView, StageView, State};
+use super::view::{Decision, ExecutionView, ObligationView, QuestionId, StageView, State};
 use crate::command_lines::{command, command_on};
 
 impl Execution {
-    /// The execution as shown. `present` is the time and, if new work is not allowed, the reason;
-    /// it is `None` for the final view, which the journal keeps.
-    pub fn view(&self, present: Option<(Now, Option<&str>)>) -> ExecutionView {
-        let (state, why) = self.state(present.and_then(|(_, held)| held));
+    /// The view of an open execution. `blocker` says why the engine allows it no new work.
+    pub fn current_view(&self, now: Now, blocker: Option<&str>) -> ExecutionView {
+        self.view(Some(now), blocker)
+    }
+
+    /// The view of an execution that is over, which the journal keeps.
+    pub fn final_view(&self) -> ExecutionView {
+        self.view(None, None)
+    }
+
+    fn view(&self, now: Option<Now>, blocker: Option<&str>) -> ExecutionView {
+        let (state, why) = self.state_and_reason(blocker);
+        let stages = self
+            .shown_stages()
+            .map(|stage| self.stage_view(stage, now))
+            .collect();
+
         let mut view = ExecutionView {
             id: self.id.clone(),
             workflow: self.plan.workflow.clone(),
@@ -28,259 +41,270 @@ impl Execution {
             headline: String::new(),
             why,
             strands: None,
-            stays_because: if state.is_over() {
-                None
-            } else {
-                self.stays_because.clone()
-            },
-            decisions: if state.is_over() {
-                Vec::new()
-            } else {
-                self.decisions()
-            },
+            stays_because: None,
+            decisions: Vec::new(),
             started: self.started,
             ended: None,
-            stages: self
-                .stages
-                .iter()
-                .filter(|stage| self.shows(stage))
-                .map(|stage| self.stage_view(stage, present.map(|(now, _)| now)))
-                .collect(),
+            stages,
             moves: self.moves(),
             drill: self.plan.drill.clone(),
             losses: Vec::new(),
             incident: self.plan.incident.clone(),
             turns: self.turns.clone(),
         };
+        if !state.is_over() {
+            view.stays_because.clone_from(&self.stays_because);
+            view.decisions = self.decisions();
+        }
+
         view.headline = headline(&view, &Seen::default());
         view
     }
 
-    fn state(&self, held: Option<&str>) -> (State, Option<String>) {
-        let exceptions: Vec<String> = self.exceptions().map(exception).collect();
-        match (&self.ending, self.is_over()) {
-            (Some(Ending::Failed { stage, why, .. }), over) => {
-                let state = if over { State::Failed } else { State::Failing };
-                (
-                    state,
-                    Some(format!(
-                        "stage `{stage}` failed: {why}{}",
-                        self.describe_rollback()
-                    )),
-                )
+    fn state_and_reason(&self, blocker: Option<&str>) -> (State, Option<String>) {
+        let is_over = self.is_over();
+
+        match &self.ending {
+            Some(Ending::Failed { stage, why, .. }) => {
+                let state = if is_over {
+                    State::Failed
+                } else {
+                    State::Failing
+                };
+                let reason = format!("stage `{stage}` failed: {why}{}", self.describe_rollback());
+                (state, Some(reason))
             }
-            (Some(Ending::Cancelled(by)), true) => (State::Cancelled, Some(by.to_string())),
-            (Some(Ending::Cancelled(by)), false) => (State::Cancelling, Some(by.to_string())),
-            (None, true) if exceptions.is_empty() => (State::Succeeded, None),
-            (None, true) => (State::SucceededWithExceptions, Some(exceptions.join(", "))),
-            (None, false) => match (held, &self.hold) {
-                (Some(held), _) => (State::Paused, Some(held.to_owned())),
-                (None, Some(Hold::Operator(by))) => (State::Paused, Some(by.to_string())),
-                (None, Some(Hold::Timeout)) => {
-                    let time = pointsman_base::show_span(self.plan.timeout);
-                    (State::Paused, Some(format!("timed out after {time}")))
+            Some(Ending::Cancelled(by)) if is_over => (State::Cancelled, Some(by.to_string())),
+            Some(Ending::Cancelled(by)) => (State::Cancelling, Some(by.to_string())),
+            None if is_over => {
+                let exceptions: Vec<_> = self.exceptions().map(describe_exception).collect();
+                if exceptions.is_empty() {
+                    (State::Succeeded, None)
+                } else {
+                    (State::SucceededWithExceptions, Some(exceptions.join(", ")))
                 }
-                (None, None) => match self.stages.iter().find(|stage| stage.waits_for_operator()) {
-                    Some(stage) => {
-                        let why = format!(
-                            "stage `{}` is {}: {}",
-                            stage.plan.name,
-                            stage.state(),
-                            stage.description
-                        );
-                        (State::Paused, Some(why))
-                    }
-                    None => (State::Running, None),
-                },
+            }
+            None => match self.why_paused(blocker) {
+                Some(reason) => (State::Paused, Some(reason)),
+                None => (State::Running, None),
             },
         }
     }
 
-    /// What was undone after a failure, and what was not.
-    fn describe_rollback(&self) -> String {
-        let names = |done: bool| {
-            let each = self.stages.iter().enumerate();
-            let each = each.filter(|(at, _)| {
-                self.stages.iter().any(|stage| {
-                    stage.part == Part::Undoes(*at) && self.shows(stage) && stage.is_settled()
-                })
-            });
-            let names = each.filter(|(at, _)| self.was_undone(*at) == done);
-            names
-                .map(|(_, stage)| format!("`{}`", stage.plan.name))
-                .collect::<Vec<_>>()
-                .join(", ")
-        };
+    /// Why an execution that is not ending makes no progress; `None` if it runs.
+    fn why_paused(&self, blocker: Option<&str>) -> Option<String> {
+        if let Some(blocker) = blocker {
+            return Some(blocker.to_owned());
+        }
 
-        let undone = names(true);
-        let left = names(false);
-        let undone = if undone.is_empty() {
-            undone
-        } else {
-            format!("; undone: {undone}")
-        };
-        let left = if left.is_empty() {
-            left
-        } else {
-            format!("; not undone: {left}")
-        };
-        undone + &left
+        match &self.hold {
+            Some(Hold::Operator(by)) => Some(by.to_string()),
+            Some(Hold::Timeout) => {
+                let time = pointsman_base::show_span(self.plan.timeout);
+                Some(format!("timed out after {time}"))
+            }
+            None => {
+                let stage = self
+                    .stages
+                    .iter()
+                    .find(|stage| stage.waits_for_operator())?;
+                Some(format!(
+                    "stage `{}` is {}: {}",
+                    stage.plan.name,
+                    stage.state(),
+                    stage.description
+                ))
+            }
+        }
     }
 
-    fn decisions(&self) -> Vec<Decision> {
-        let whole = self.hold.as_ref().map(|hold| {
-            let choices = vec![OrderVerb::Resume, OrderVerb::Cancel];
-            let commands = choices
-                .iter()
-                .map(|order| command(*order, &self.id.0, None))
-                .collect();
-            Decision {
-                stage: None,
-                what: format!("paused ({hold})"),
-                choices,
-                commands,
-                hazards: Vec::new(),
-                question: None,
-                declined_question: None,
-            }
-        });
-        let ending = self.ending.is_some() || self.main_is_over();
-
-        // In a part that is no longer active, only a stage with an unknown outcome still needs an
-        // order.
-        let stages = self
-            .stages
-            .iter()
-            .filter(|stage| stage.waits_for_operator() && self.concerns(stage));
-        let stages = stages.map(|stage| {
-            let mut choices: Vec<OrderVerb> = stage.choices().to_vec();
-            choices.retain(|order| *order != OrderVerb::Skip || !stage.needs_several_approvers());
-            let mut what = format!(
-                "{}: {}",
-                stage.state(),
-                stage.request.question().unwrap_or(&stage.description)
-            );
-            if let Some(why) = &stage.obsolete_question {
-                // There is nothing left to approve: the first choice is to check again.
-                choices.retain(|order| *order != OrderVerb::Approve);
-                choices.insert(0, OrderVerb::Retry);
-                what.push_str(&format!(" (Since then: {why})"));
+    /// Lists the stages whose rollback has ended: those that were undone, and those that were not.
+    fn describe_rollback(&self) -> String {
+        let mut undone_names = Vec::new();
+        let mut remaining_names = Vec::new();
+        for (position, stage) in self.stages.iter().enumerate() {
+            let has_rollback_ended = self.stages.iter().any(|undo| {
+                undo.part == Part::Undoes(position) && self.is_shown(undo) && undo.is_settled()
+            });
+            if !has_rollback_ended {
+                continue;
             }
 
-            if stage.cannot_be_checked() {
-                what.push_str(
-                    ". Check at its target whether the call has taken effect: `not-applied` \
-                     repeats it, and `applied` continues with the next stage",
-                );
-            }
-
-            // A cancelled execution would still wait for the outcome of this stage.
-            if !ending && !stage.is_open() {
-                choices.push(OrderVerb::Cancel);
-            }
-
-            let commands = choices
-                .iter()
-                .map(|order| self.command(*order, stage))
-                .collect();
-            let hazards = if matches!(stage.phase, Phase::Asking { .. }) {
-                stage.hazards.clone()
+            let name = format!("`{}`", stage.plan.name);
+            if self.was_undone(position) {
+                undone_names.push(name);
             } else {
-                None
-            };
-            Decision {
-                stage: Some(stage.plan.name.clone()),
-                what,
-                choices,
-                commands,
-                hazards: hazards.unwrap_or_default(),
-                question: self.question(stage),
-                declined_question: (stage.phase == Phase::Declined).then(|| stage.asked.clone()),
+                remaining_names.push(name);
             }
-        });
-        whole.into_iter().chain(stages).collect()
+        }
+
+        let mut text = String::new();
+        if !undone_names.is_empty() {
+            let undone = undone_names.join(", ");
+            text += &format!("; undone: {undone}");
+        }
+        if !remaining_names.is_empty() {
+            let left = remaining_names.join(", ");
+            text += &format!("; not undone: {left}");
+        }
+
+        text
+    }
+
+    /// The decisions that operators must take: on a hold of the whole execution, and on each stage
+    /// that waits.
+    fn decisions(&self) -> Vec<Decision> {
+        let mut decisions = Vec::new();
+        if let Some(hold) = &self.hold {
+            decisions.push(self.hold_decision(hold));
+        }
+        for stage in self.stages_awaiting_decision() {
+            decisions.push(self.stage_decision(stage));
+        }
+
+        decisions
+    }
+
+    fn hold_decision(&self, hold: &Hold) -> Decision {
+        let choices = vec![OrderVerb::Resume, OrderVerb::Cancel];
+        let commands = choices
+            .iter()
+            .map(|choice| command(*choice, &self.id.0, None))
+            .collect();
+
+        Decision {
+            stage: None,
+            what: format!("paused ({hold})"),
+            choices,
+            commands,
+            hazards: Vec::new(),
+            question: None,
+            declined_question: None,
+        }
+    }
+
+    fn stage_decision(&self, stage: &Stage) -> Decision {
+        let choices = self.offered_orders(stage);
+        let commands = choices
+            .iter()
+            .map(|choice| self.command(*choice, stage))
+            .collect();
+        let hazards = match &stage.hazards {
+            Some(hazards) if stage.is_asking() => hazards.clone(),
+            _ => Vec::new(),
+        };
+        let is_declined = stage.phase == Phase::Declined;
+
+        Decision {
+            stage: Some(stage.plan.name.clone()),
+            what: describe_decision(stage),
+            choices,
+            commands,
+            hazards,
+            question: self.question_id(stage),
+            declined_question: is_declined.then(|| stage.last_question.clone()),
+        }
+    }
+
+    /// The orders that operators are offered for a waiting stage. The first one is suggested.
+    fn offered_orders(&self, stage: &Stage) -> Vec<OrderVerb> {
+        let mut choices = stage.choices().to_vec();
+
+        // One person cannot skip an approval that needs several persons.
+        if stage.needs_several_approvers() {
+            choices.retain(|choice| *choice != OrderVerb::Skip);
+        }
+
+        // An obsolete question leaves nothing to approve, so the first choice is to check again.
+        if stage.obsolete_question.is_some() {
+            choices.retain(|choice| *choice != OrderVerb::Approve);
+            choices.insert(0, OrderVerb::Retry);
+        }
+
+        // `cancel` does not help with an open stage: the execution would still wait for its
+        // outcome.
+        let is_ending = self.ending.is_some() || self.main_is_over();
+        if !is_ending && !stage.is_open() {
+            choices.push(OrderVerb::Cancel);
+        }
+
+        choices
     }
 
     /// The command that gives this order to a stage. It names the stage only where that is
     /// necessary.
-    pub fn command(&self, order: OrderVerb, stage: &Stage) -> String {
-        let plain = order == OrderVerb::Cancel
-            || self.meant(order).is_ok_and(|of| of == self.subject(stage));
-        self.command_naming(order, stage, !plain)
+    pub fn command(&self, verb: OrderVerb, stage: &Stage) -> String {
+        let is_unambiguous = verb == OrderVerb::Cancel
+            || self
+                .implied_stage(verb)
+                .is_ok_and(|implied| implied == self.stage_subject(stage));
+
+        if is_unambiguous {
+            command_on(verb, &self.id.0, None, self.answered_question(verb, stage))
+        } else {
+            self.command_with_stage_name(verb, stage)
+        }
     }
 
-    /// Like [`Self::command`], but the caller decides whether the stage is named.
-    pub fn command_naming(&self, order: OrderVerb, stage: &Stage, names_stage: bool) -> String {
-        let question = if order.answers_a_question() {
-            self.question(stage)
-        } else {
-            None
-        };
-        command_on(
-            order,
-            &self.id.0,
-            names_stage.then_some(&stage.plan.name),
-            question,
-        )
+    /// Like [`Self::command`], but always names the stage.
+    pub fn command_with_stage_name(&self, verb: OrderVerb, stage: &Stage) -> String {
+        let question = self.answered_question(verb, stage);
+        command_on(verb, &self.id.0, Some(&stage.plan.name), question)
+    }
+
+    /// The question that this order to a stage would answer.
+    fn answered_question(&self, verb: OrderVerb, stage: &Stage) -> Option<QuestionId> {
+        if !verb.answers_a_question() {
+            return None;
+        }
+        self.question_id(stage)
     }
 
     fn stage_view(&self, stage: &Stage, now: Option<Now>) -> StageView {
-        let until = match &stage.phase {
-            Phase::Backoff { until } | Phase::Uncertain { until, .. } => Some(*until),
+        let next_call = match stage.phase {
+            Phase::Backoff { until } | Phase::Uncertain { until, .. } => {
+                now.map(|now| wall_time(until, now))
+            }
             _ => None,
         };
-        let next = now
-            .zip(until)
-            .map(|(now, until)| now.after(until.since(now.mono)).wall);
         let waits_for = match stage.phase {
             Phase::Waiting => self
-                .unsettled_before(stage)
-                .map(|need| need.plan.name.clone())
+                .unsettled_predecessors(stage)
+                .map(|predecessor| predecessor.plan.name.clone())
                 .collect(),
             _ => Vec::new(),
         };
+        let needs = stage
+            .plan
+            .needs
+            .iter()
+            .map(|position| self.stages[*position].plan.name.clone())
+            .collect();
+        let status = self
+            .describe_ttl_wait(stage, now.map(|now| now.mono))
+            .unwrap_or_else(|| stage.description.clone());
 
         StageView {
             name: stage.plan.name.clone(),
             agent: stage.plan.op.agent().to_owned(),
             state: stage.state(),
             attempts: stage.attempts,
-            why: self
-                .describe_ttl_wait(stage, now.map(|now| now.mono))
-                .unwrap_or_else(|| stage.description.clone()),
+            why: status,
             waits_for,
-            needs: stage
-                .plan
-                .needs
-                .iter()
-                .map(|need| self.stages[*need].plan.name.clone())
-                .collect(),
+            needs,
             approved_by: stage.approved_by.clone(),
             runs_last: stage.part != Part::Main,
             began: stage.began,
             ended: stage.ended,
-            next,
+            next: next_call,
             outputs: stage.outputs.clone(),
         }
     }
 }
 
-/// Describes a stage that ended without being done.
-fn exception(stage: &Stage) -> String {
-    let later = if stage.doubtful {
-        ", and may still take effect"
-    } else {
-        ""
-    };
-    format!("`{}` {}{later}", stage.plan.name, stage.state())
-}
-
 impl Obligation {
-    /// The obligation as shown.
+    /// The obligation as operators see it.
     pub fn view(&self, now: Now) -> ObligationView {
-        let next = self
-            .next_try()
-            .map(|until| now.after(until.since(now.mono)).wall);
         ObligationView {
             id: self.id,
             region: self.owed.region.clone(),
@@ -291,8 +315,41 @@ impl Obligation {
             since: self.since,
             attempts: self.attempts,
             why: self.description.clone(),
-            next,
+            next: self.next_call_at().map(|time| wall_time(time, now)),
             waits_for_operator: self.waits_for_operator(),
         }
     }
+}
+
+/// Describes what an operator must decide about a waiting stage.
+fn describe_decision(stage: &Stage) -> String {
+    let question = stage.request.question().unwrap_or(&stage.description);
+    let mut text = format!("{}: {}", stage.state(), question);
+
+    if let Some(why) = &stage.obsolete_question {
+        text.push_str(&format!(" (Since then: {why})"));
+    }
+    if stage.cannot_be_checked() {
+        text.push_str(
+            ". Check at its target whether the call has taken effect: `not-applied` \
+             repeats it, and `applied` continues with the next stage",
+        );
+    }
+
+    text
+}
+
+/// Describes a stage that ended without being done.
+fn describe_exception(stage: &Stage) -> String {
+    let later = if stage.may_still_take_effect {
+        ", and may still take effect"
+    } else {
+        ""
+    };
+    format!("`{}` {}{later}", stage.plan.name, stage.state())
+}
+
+/// The wall-clock time of a scheduled action.
+fn wall_time(time: Mono, now: Now) -> Timestamp {
+    now.after(time.since(now.mono)).wall
 }

@@ -4,9 +4,10 @@
 //!
 //! ```text
 //!  opened ──► Idle ──intent──► Running ──applied──► settled
-//!              ▲                │  │
-//!              └── not applied, │  └─ outcome unknown ─► Unresolved ── operator: applied ─► settled
-//!                  unreachable, unknown                      └──────── operator: retry ───► Idle
+//!              ▲                │  │                   ▲ operator: applied
+//!              ├─ not applied, ─┘  └─ unknown, and ─► Unresolved
+//!              │  unreachable, unknown   no check exists   │
+//!              └────────────── operator: retry ────────────┘
 //! ```
 
 use std::time::Duration;
@@ -15,12 +16,12 @@ use pointsman_base::{Mono, Timestamp};
 
 use super::call::ObligationId;
 use super::cause::OrderVerb;
-use super::execution::{Context, Next};
-use super::in_flight::InFlight;
-use super::stage::Illegal;
-use super::{Act, Call, ExecutionId, Op, Outcome, Owed, Token};
-use crate::record::{Answer, ExecutionOrder, Intent, Record, Stamp, Then};
-use crate::retry_rules::{judge_owed, outcome_text};
+use super::execution::{Context, DueCall, Next};
+use super::in_flight::{CallResult, InFlight};
+use super::stage::IllegalRecord;
+use super::{Act, Call, ExecutionId, Op, Owed, Token};
+use crate::record::{Answer, Intent, Record, Stamp, Then};
+use crate::retry_rules::{judge_obligation, outcome_text};
 use crate::subject::Subject;
 
 /// The time limit of one call for an obligation.
@@ -28,19 +29,31 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, PartialEq, Debug)]
 enum Phase {
+    /// The next call, an attempt or a check, starts at `until`.
     Idle { act: Act, until: Mono },
+    /// A call is in flight, or is about to be dispatched.
     Running { act: Act, intent: Token },
+    /// Only an operator can determine whether the last attempt took effect.
     Unresolved,
 }
 
-/// One obligation.
+/// Whether an obligation is still open after a record.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ObligationStatus {
+    Open,
+    Met,
+}
+
+/// An open obligation.
 #[derive(Clone, Debug)]
 pub(super) struct Obligation {
     pub id: ObligationId,
     pub owed: Owed,
     /// The execution that opened the obligation.
     pub execution: ExecutionId,
+    /// The stage of that execution.
     pub stage: String,
+    /// When the obligation was opened.
     pub since: Timestamp,
     /// The number of attempts so far.
     pub attempts: u32,
@@ -81,7 +94,7 @@ impl Obligation {
         }
     }
 
-    fn subject(&self) -> Subject {
+    pub fn subject(&self) -> Subject {
         Subject::Obligation(self.id)
     }
 
@@ -93,88 +106,95 @@ impl Obligation {
         matches!(self.phase, Phase::Running { .. })
     }
 
-    /// When the next attempt starts; `None` during an attempt, or if an operator must decide.
-    pub fn next_try(&self) -> Option<Mono> {
+    /// When the next call starts; `None` during a call, or if an operator must decide.
+    pub fn next_call_at(&self) -> Option<Mono> {
         match self.phase {
             Phase::Idle { until, .. } => Some(until),
             Phase::Running { .. } | Phase::Unresolved => None,
         }
     }
 
+    /// Makes the engine compute the obligation's next actions as soon as possible.
+    pub fn request_evaluation(&mut self) {
+        self.evaluate_at = Mono::default();
+    }
+
+    /// Computes the next actions from the state alone.
     pub fn next(&self, context: &mut Context<'_>) -> Next {
         let mut next = Next::default();
-        match &self.phase {
-            Phase::Idle { act, until } if context.plan => {
-                if context.now < *until {
-                    next.wake(*until);
-                } else {
-                    let attempt = self.attempts + u32::from(*act == Act::Apply);
-                    let of = self.subject();
-                    let heard = self.description.clone();
-                    next.records.push(Record::Intent(Intent {
-                        of,
-                        act: *act,
-                        attempt,
-                        heard,
-                    }));
+
+        match self.phase {
+            Phase::Idle { act, until } => {
+                if context.may_write_intents && next.is_due_or_wake(until, context.now) {
+                    next.records.push(self.intent_record(act));
                 }
             }
             Phase::Running { act, intent } => {
-                if intent.epoch != context.epoch {
-                    let reason = "the daemon was restarted before the answer came".to_owned();
-                    next.records.push(self.answer(
-                        *act,
-                        intent.index,
-                        Outcome::Unknown { reason, shut: None },
-                        true,
-                        context,
-                    ));
-                } else if let Some(outcome) = self.in_flight.answer(intent.index) {
-                    next.records.push(self.answer(
-                        *act,
-                        intent.index,
-                        outcome.clone(),
-                        false,
-                        context,
-                    ));
-                } else if let Some(overdue) = self.in_flight.overdue(intent.index) {
-                    if context.now >= overdue {
-                        let reason = "the agent never answered".to_owned();
-                        next.records.push(self.answer(
-                            *act,
-                            intent.index,
-                            Outcome::Unknown { reason, shut: None },
-                            false,
-                            context,
-                        ));
-                    } else {
-                        next.wake(overdue);
-                    }
-                } else if context.open {
-                    next.calls.push((0, self.call(*act, *intent)));
+                if let Some(result) = self.call_result(act, intent, context, &mut next) {
+                    next.records.push(self.answer_record(result, context.rng));
+                } else if context.may_dispatch && !self.in_flight.was_sent(intent.index) {
+                    let call = self.call(act, intent);
+                    next.calls.push(DueCall { position: 0, call });
                 }
             }
-            Phase::Idle { .. } | Phase::Unresolved => {}
+            Phase::Unresolved => {}
         }
 
         next
     }
 
-    fn answer(
+    fn intent_record(&self, act: Act) -> Record {
+        let attempt = match act {
+            Act::Apply => self.attempts + 1,
+            Act::Observe => self.attempts,
+        };
+
+        Record::Intent(Intent {
+            of: self.subject(),
+            act,
+            attempt,
+            status_message: self.description.clone(),
+        })
+    }
+
+    /// How the running call has ended; `None` if it was not dispatched, or may still be answered.
+    fn call_result(
         &self,
         act: Act,
-        intent: u64,
-        outcome: Outcome,
-        lost: bool,
-        context: &mut Context<'_>,
-    ) -> Record {
-        let then = judge_owed(&self.owed.op, act, self.attempts, &outcome, context.rng);
+        intent: Token,
+        context: &Context<'_>,
+        next: &mut Next,
+    ) -> Option<CallResult> {
+        if intent.epoch != context.epoch {
+            return Some(CallResult::lost_in_restart(intent.index, act));
+        }
+        if let Some(outcome) = self.in_flight.answer(intent.index) {
+            return Some(CallResult::answered(intent.index, act, outcome.clone()));
+        }
+
+        let overdue_at = self.in_flight.overdue_at(intent.index)?;
+        if next.is_due_or_wake(overdue_at, context.now) {
+            return Some(CallResult::overdue(intent.index, act));
+        }
+
+        None
+    }
+
+    fn answer_record(&self, result: CallResult, rng: &mut fastrand::Rng) -> Record {
+        let then = judge_obligation(
+            &self.owed.op,
+            result.act,
+            self.attempts,
+            &result.outcome,
+            rng,
+        );
+
         Record::Answer(Box::new(Answer {
             of: self.subject(),
-            intent,
-            outcome,
+            intent: result.intent,
+            outcome: result.outcome,
             then,
-            lost,
+            lost: result.lost,
         }))
     }
 
@@ -204,11 +224,11 @@ impl Obligation {
     }
 
     /// Retries the obligation now. This is not a decision, so it is not journaled.
-    pub fn nudge(&mut self) {
+    pub fn retry_now(&mut self) {
         match &mut self.phase {
             Phase::Idle { until, .. } => {
                 *until = Mono::default();
-                self.evaluate_at = Mono::default();
+                self.request_evaluation();
             }
             Phase::Running { .. } => self.skip_backoff = true,
             Phase::Unresolved => {}
@@ -220,93 +240,126 @@ impl Obligation {
         matches!(self.phase, Phase::Running { intent: running, .. } if running.index == intent)
     }
 
-    /// Whether an operator may give this order now, and if not, why not.
-    pub fn may(&self, what: OrderVerb) -> Result<(), String> {
-        match (what, &self.phase) {
-            (OrderVerb::Retry | OrderVerb::Applied, Phase::Running { .. }) => Err(format!(
-                "obligation {} is being tried right now: wait for its answer",
-                self.id
-            )),
-            (OrderVerb::Retry | OrderVerb::Applied, _) => Ok(()),
-            _ => Err(format!(
+    /// Checks that the obligation accepts this order now. The error is the refusal, for operators.
+    pub fn check_order(&self, verb: OrderVerb) -> Result<(), String> {
+        if !matches!(verb, OrderVerb::Retry | OrderVerb::Applied) {
+            return Err(format!(
                 "obligation {} takes `{}` or `{}`",
                 self.id,
                 OrderVerb::Retry,
                 OrderVerb::Applied
-            )),
+            ));
+        }
+        if self.is_running() {
+            return Err(format!(
+                "obligation {} is being tried right now: wait for its answer",
+                self.id
+            ));
+        }
+
+        Ok(())
+    }
+
+    /// Applies a durable record about this obligation.
+    pub fn apply_record(
+        &mut self,
+        stamp: Stamp,
+        record: &Record,
+        now: Mono,
+    ) -> Result<ObligationStatus, IllegalRecord> {
+        self.request_evaluation();
+
+        match record {
+            Record::Intent(intent) => {
+                self.apply_intent(intent, stamp.token)?;
+                Ok(ObligationStatus::Open)
+            }
+            Record::Answer(answer) => self.apply_answer(answer, now),
+            Record::Order(order) => self.apply_order(order.what, now),
+            _ => Err(IllegalRecord(format!(
+                "{} takes no such record",
+                self.subject()
+            ))),
         }
     }
 
-    /// Applies a durable record about it. Returns whether the obligation is settled.
-    pub fn fold(&mut self, stamp: Stamp, record: &Record, now: Mono) -> Result<bool, Illegal> {
-        self.evaluate_at = Mono::default();
-        match record {
-            Record::Intent(intent) => {
-                // Earlier records are not read back after a restart, so this one carries the whole
-                // state.
-                let Phase::Idle { .. } = self.phase else {
-                    return Err(Illegal(format!("{} is not idle", self.subject())));
-                };
-
-                self.attempts = intent.attempt;
-                intent.heard.clone_into(&mut self.description);
-                self.phase = Phase::Running {
-                    act: intent.act,
-                    intent: stamp.token,
-                };
-            }
-            Record::Answer(answer) => {
-                let Phase::Running { intent, .. } = self.phase else {
-                    return Err(Illegal(format!("{} awaits no answer", self.subject())));
-                };
-
-                if intent.index != answer.intent {
-                    return Err(Illegal(format!(
-                        "{} awaits no answer to {}",
-                        self.subject(),
-                        answer.intent
-                    )));
-                }
-
-                outcome_text(&answer.outcome).clone_into(&mut self.description);
-                self.in_flight.settle();
-                self.phase = match &answer.then {
-                    Then::Done => return Ok(true),
-                    Then::Again { after } => Phase::Idle {
-                        act: Act::Apply,
-                        until: now + *after,
-                    },
-                    Then::Look { after } => Phase::Idle {
-                        act: Act::Observe,
-                        until: now + *after,
-                    },
-                    Then::Unresolved => Phase::Unresolved,
-                    Then::Ask | Then::Fenced | Then::Fail { .. } | Then::Defer(_) => {
-                        return Err(Illegal(format!(
-                            "{} is only ever tried again",
-                            self.subject()
-                        )));
-                    }
-                };
-                if std::mem::take(&mut self.skip_backoff) {
-                    self.nudge();
-                }
-            }
-            Record::Order(ExecutionOrder { what, .. }) => {
-                self.may(*what).map_err(Illegal)?;
-                if *what == OrderVerb::Applied {
-                    return Ok(true);
-                }
-
-                let act = match self.phase {
-                    Phase::Idle { act, .. } => act,
-                    Phase::Running { .. } | Phase::Unresolved => Act::Apply,
-                };
-                self.phase = Phase::Idle { act, until: now };
-            }
-            _ => return Err(Illegal(format!("{} takes no such record", self.subject()))),
+    fn apply_intent(&mut self, intent: &Intent, token: Token) -> Result<(), IllegalRecord> {
+        if !matches!(self.phase, Phase::Idle { .. }) {
+            return Err(IllegalRecord(format!("{} is not idle", self.subject())));
         }
 
-        Ok(false)
+        // A restart does not read back the records of earlier calls, so each intent carries the
+        // whole state.
+        self.attempts = intent.attempt;
+        intent.status_message.clone_into(&mut self.description);
+        self.phase = Phase::Running {
+            act: intent.act,
+            intent: token,
+        };
+        Ok(())
+    }
+
+    fn apply_answer(
+        &mut self,
+        answer: &Answer,
+        now: Mono,
+    ) -> Result<ObligationStatus, IllegalRecord> {
+        if !self.is_running() {
+            return Err(IllegalRecord(format!(
+                "{} awaits no answer",
+                self.subject()
+            )));
+        }
+        if !self.awaits(answer.intent) {
+            let why = format!("{} awaits no answer to {}", self.subject(), answer.intent);
+            return Err(IllegalRecord(why));
+        }
+
+        outcome_text(&answer.outcome).clone_into(&mut self.description);
+        self.in_flight.clear();
+
+        self.phase = match answer.then {
+            Then::Done => return Ok(ObligationStatus::Met),
+            Then::Again { after } => Phase::Idle {
+                act: Act::Apply,
+                until: now + after,
+            },
+            Then::Look { after } => Phase::Idle {
+                act: Act::Observe,
+                until: now + after,
+            },
+            Then::Unresolved => Phase::Unresolved,
+            Then::Ask | Then::Fenced | Then::Fail { .. } | Then::Defer(_) => {
+                let why = format!("{} is only ever tried again", self.subject());
+                return Err(IllegalRecord(why));
+            }
+        };
+
+        if self.skip_backoff {
+            self.skip_backoff = false;
+            self.retry_now();
+        }
+
+        Ok(ObligationStatus::Open)
+    }
+
+    /// Applies `resolve applied`, which closes the obligation, or `retry`, which makes its next
+    /// call due now.
+    fn apply_order(
+        &mut self,
+        verb: OrderVerb,
+        now: Mono,
+    ) -> Result<ObligationStatus, IllegalRecord> {
+        self.check_order(verb).map_err(IllegalRecord)?;
+        if verb == OrderVerb::Applied {
+            return Ok(ObligationStatus::Met);
+        }
+
+        let act = match self.phase {
+            Phase::Idle { act, .. } => act,
+            Phase::Running { .. } | Phase::Unresolved => Act::Apply,
+        };
+        self.phase = Phase::Idle { act, until: now };
+        Ok(ObligationStatus::Open)
     }
 }

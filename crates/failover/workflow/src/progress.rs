@@ -6,159 +6,140 @@ use super::call::Shut;
 use super::execution::Execution;
 use super::moves::{Move, Promotion};
 use super::outputs::{GAP, STOPPED_BY_GUARD};
-use super::stage::{Phase, Settled, Stage};
-use super::{DatabaseRole, ExecutionView, Moved, Op, PROMOTION, Token};
+use super::stage::Stage;
+use super::{DatabaseOp, DatabaseRole, DialOp, ExecutionView, Moved, Op, PROMOTION, Token};
 
 impl Execution {
-    /// Its promotions that are completed or recorded in the database, in order, each with its
-    /// cluster.
+    /// The promotions that are completed or recorded in the database, each with its cluster. They
+    /// are ordered by the end of their stages, and unfinished stages come last.
     pub(super) fn promotions(&self) -> Vec<(&str, Promotion)> {
-        let done = self.main().filter(|it| {
-            it.promotion.is_some()
-                || matches!(
-                    it.phase,
-                    Phase::Settled(Settled::Applied | Settled::Vouched)
-                )
-        });
-        let mut done: Vec<_> = done
-            .filter_map(|stage| Some((stage, stage.plan.op.database()?)))
-            .collect();
-        done.retain(|(_, op)| op.role == DatabaseRole::Writer);
-        done.sort_by_key(|(stage, _)| stage.ended.unwrap_or(Timestamp::MAX));
-        let each = done.into_iter().map(|(stage, op)| {
-            let candidate = if op.patroni.is_none() {
-                op.candidate()
-            } else {
-                None
-            };
-            let promotion = Promotion {
-                execution: self.id.clone(),
-                stage: stage.plan.name.clone(),
-                region: op.region.clone(),
-                server: candidate.map(|node| node.target.address.clone()),
-                token: stage
-                    .outputs
-                    .get(PROMOTION)
-                    .and_then(|token| Token::parse(token))
-                    .or(stage.promotion),
-                occasion: self.occasion(),
-            };
-            (op.cluster.as_str(), promotion)
-        });
-        each.collect()
+        let mut promoting_stages = Vec::new();
+        for stage in self.main_stages() {
+            if (stage.promotion_token.is_some() || stage.is_done())
+                && let Some(op) = stage.promotion_op()
+            {
+                promoting_stages.push((stage, op));
+            }
+        }
+        promoting_stages.sort_by_key(|(stage, _)| stage.ended.unwrap_or(Timestamp::MAX));
+
+        promoting_stages
+            .into_iter()
+            .map(|(stage, op)| (op.cluster.as_str(), self.promotion_by(stage, op)))
+            .collect()
     }
-}
 
-impl ExecutionView {
-    /// The last promotion of each cluster that it has completed.
-    pub(super) fn promotions(&self) -> impl Iterator<Item = (&str, Promotion)> {
-        self.moves.iter().filter_map(|each| {
-            let Moved::Database(cluster) = &each.what else {
-                return None;
-            };
+    fn promotion_by(&self, stage: &Stage, op: &DatabaseOp) -> Promotion {
+        // Patroni chooses the server itself.
+        let server = match op.patroni {
+            Some(_) => None,
+            None => op.candidate().map(|node| node.target.address.clone()),
+        };
+        let reported_token = stage
+            .outputs
+            .get(PROMOTION)
+            .and_then(|token| Token::parse(token));
 
-            let of_earlier_release = || {
-                let execution = self.id.clone();
-                let region = each.done.and(each.to.first())?.clone();
-                Some(Promotion {
-                    execution,
-                    stage: String::new(),
-                    region,
-                    server: None,
-                    token: None,
-                    occasion: None,
-                })
-            };
-
-            Some((
-                cluster.as_str(),
-                each.promotion.clone().or_else(of_earlier_release)?,
-            ))
-        })
+        Promotion {
+            execution: self.id.clone(),
+            stage: stage.plan.name.clone(),
+            region: op.region.clone(),
+            server,
+            token: reported_token.or(stage.promotion_token),
+            occasion: self.occasion(),
+        }
     }
-}
 
-impl Execution {
-    /// The databases and services that the execution moves.
+    /// The databases and services that the execution moves. A database has one move for all its
+    /// stages, and a service has one move for each stage that dials it.
     pub fn moves(&self) -> Vec<Move> {
-        let mut moves: Vec<Move> = Vec::new();
-        for (position, stage) in self.main().enumerate() {
-            let done = matches!(
-                stage.phase,
-                Phase::Settled(Settled::Applied | Settled::Vouched)
-            );
-            let done = if done && !self.was_undone(position) {
-                stage.ended
-            } else {
-                None
-            };
+        let mut moves = Vec::new();
+
+        for (position, stage) in self.main_stages().enumerate() {
+            let is_in_effect = stage.is_done() && !self.was_undone(position);
+            let done_at = if is_in_effect { stage.ended } else { None };
+
             match stage.plan.op.inner() {
                 Op::Database(op) => {
-                    let what = Moved::Database(op.cluster.clone());
-                    let known = moves.iter().position(|known| known.what == what);
-                    let at = known.unwrap_or_else(|| {
-                        let unfenced = None;
-                        moves.push(Move {
-                            what,
-                            to: Vec::new(),
-                            done: None,
-                            shut: None,
-                            unfenced,
-                            gap: None,
-                            promotion: None,
-                        });
-                        moves.len() - 1
-                    });
-                    moves[at].add(stage, op.role, &op.region, done);
+                    database_move(&mut moves, &op.cluster).add_stage(stage, op, done_at);
                 }
-                Op::Dial(op) => {
-                    let to = op.shares.iter().filter(|(_, share)| **share > 0);
-                    let to: Vec<String> = to.map(|(region, _)| region.clone()).collect();
-                    moves.extend(op.services().map(|service| {
-                        let what = Moved::Service(service.to_owned());
-                        Move {
-                            what,
-                            to: to.clone(),
-                            done,
-                            shut: None,
-                            unfenced: None,
-                            gap: None,
-                            promotion: None,
-                        }
-                    }));
-                }
+                Op::Dial(op) => add_service_moves(&mut moves, op, done_at),
                 _ => {}
             }
         }
 
         for (cluster, promotion) in self.promotions() {
-            let own = moves
-                .iter_mut()
-                .find(|each| matches!(&each.what, Moved::Database(name) if name == cluster));
-            own.into_iter()
-                .for_each(|each| each.promotion = Some(promotion.clone()));
+            if let Some(movement) = moves.iter_mut().find(|known| known.is_of_database(cluster)) {
+                movement.promotion = Some(promotion);
+            }
         }
 
         moves
     }
 }
 
+/// Finds the move of a database, or adds it.
+fn database_move<'a>(moves: &'a mut Vec<Move>, cluster: &str) -> &'a mut Move {
+    let known = moves.iter().position(|known| known.is_of_database(cluster));
+    let position = known.unwrap_or(moves.len());
+    if known.is_none() {
+        moves.push(Move::not_begun(Moved::Database(cluster.to_owned())));
+    }
+
+    &mut moves[position]
+}
+
+fn add_service_moves(moves: &mut Vec<Move>, dial: &DialOp, done_at: Option<Timestamp>) {
+    let target_regions: Vec<String> = dial
+        .shares
+        .iter()
+        .filter(|(_, share)| **share > 0)
+        .map(|(region, _)| region.clone())
+        .collect();
+
+    for service in dial.services() {
+        moves.push(Move {
+            to: target_regions.clone(),
+            done: done_at,
+            ..Move::not_begun(Moved::Service(service.to_owned()))
+        });
+    }
+}
+
 impl Move {
-    fn add(&mut self, stage: &Stage, role: DatabaseRole, region: &str, done: Option<Timestamp>) {
-        if role == DatabaseRole::Writer {
-            self.to = vec![region.to_owned()];
-            self.done = done;
+    fn not_begun(moved: Moved) -> Self {
+        Self {
+            what: moved,
+            to: Vec::new(),
+            done: None,
+            shut: None,
+            unfenced: None,
+            gap: None,
+            promotion: None,
+        }
+    }
+
+    /// Whether this is the move of the writer of that database.
+    pub(super) fn is_of_database(&self, cluster: &str) -> bool {
+        matches!(&self.what, Moved::Database(name) if name == cluster)
+    }
+
+    /// Adds what one stage of the database has achieved.
+    fn add_stage(&mut self, stage: &Stage, op: &DatabaseOp, done_at: Option<Timestamp>) {
+        if op.role == DatabaseRole::Writer {
+            self.to = vec![op.region.clone()];
+            self.done = done_at;
             self.gap = stage.outputs.get(GAP).cloned();
-            let unfenced = stage.left_unfenced.clone();
+
+            // An old writer that its guard has stopped accepts no writes, even without a fence.
             self.unfenced = if stage.outputs.contains_key(STOPPED_BY_GUARD) {
                 None
             } else {
-                unfenced
+                stage.unfenced_region.clone()
             };
         }
 
-        let earlier = self.shut.take();
-        self.shut = match (earlier, stage.shut.clone()) {
+        self.shut = match (self.shut.take(), stage.shut.clone()) {
             (Some(earlier), Some(later)) => Some(Shut {
                 since: earlier.since.min(later.since),
                 ..later
@@ -170,5 +151,36 @@ impl Move {
         if self.done.is_some() || stage.is_promoted {
             self.shut = None;
         }
+    }
+}
+
+impl ExecutionView {
+    /// For each cluster, the last promotion that the execution has completed.
+    pub(super) fn promotions(&self) -> impl Iterator<Item = (&str, Promotion)> {
+        self.moves.iter().filter_map(|movement| {
+            let Moved::Database(cluster) = &movement.what else {
+                return None;
+            };
+            Some((cluster.as_str(), self.promotion_in(movement)?))
+        })
+    }
+
+    fn promotion_in(&self, movement: &Move) -> Option<Promotion> {
+        if let Some(promotion) = &movement.promotion {
+            return Some(promotion.clone());
+        }
+
+        // Release 0.1 recorded only that the move was done, and its target region.
+        let (Some(_), Some(region)) = (movement.done, movement.to.first()) else {
+            return None;
+        };
+        Some(Promotion {
+            execution: self.id.clone(),
+            stage: String::new(),
+            region: region.clone(),
+            server: None,
+            token: None,
+            occasion: None,
+        })
     }
 }

@@ -13,14 +13,14 @@ use pointsman_base::{mix, stable_hash};
 use super::cause::{By, OrderVerb};
 use super::execution::Execution;
 use super::hazard::Approval;
-use super::stage::{Phase, Retried, Stage};
+use super::stage::{Phase, RetriedQuestion, Stage};
 use super::view::QuestionId;
 use crate::record::ExecutionOrder;
 use crate::subject::Subject;
 
-/// Maximum number of retried questions that can still be approved. The first ones stay, because
-/// notifications name them.
-const RETRIED_MAX: usize = 64;
+/// The maximum number of retried questions that can still be approved. The oldest ones are kept,
+/// because notifications name them.
+const RETRIED_QUESTIONS_MAX: usize = 64;
 
 impl OrderVerb {
     /// Whether the order answers a question, and so can name it.
@@ -30,122 +30,150 @@ impl OrderVerb {
 }
 
 impl Execution {
-    /// The question of a stage; `None` if the stage has none that can be answered.
-    pub fn question(&self, stage: &Stage) -> Option<QuestionId> {
-        matches!(stage.phase, Phase::Asking { .. } | Phase::Declined).then(|| {
-            // The text counts too, because a store that is restored repeats the numbers.
-            let facts = format!(
-                "{}\n{}\n{}\n{}",
-                self.id, stage.plan.name, stage.questions, stage.asked
-            );
-            QuestionId(format!("{:012x}", mix(stable_hash(facts.as_bytes())) >> 16))
-        })
+    /// The ID of a stage's question; `None` if the stage has none that can be answered.
+    pub fn question_id(&self, stage: &Stage) -> Option<QuestionId> {
+        if !stage.has_question() {
+            return None;
+        }
+
+        // The hash includes the text, because a store that was restored repeats the numbers.
+        let identity = format!(
+            "{}\n{}\n{}\n{}",
+            self.id, stage.plan.name, stage.question_count, stage.last_question
+        );
+        let hash = mix(stable_hash(identity.as_bytes()));
+        Some(QuestionId(format!("{:012x}", hash >> 16)))
     }
 
-    /// The value of [`Stage::retried`] after this order.
-    pub fn retried_after(&self, stage: &Stage, order: &ExecutionOrder) -> Vec<Retried> {
-        if order.what != OrderVerb::Retry || order.by != By::daemon(&order.by.why) {
+    /// The value of [`Stage::retried_questions`] after this order. A retry by the daemon adds the
+    /// current question, and any other order empties the list.
+    pub fn retried_questions_after(
+        &self,
+        stage: &Stage,
+        order: &ExecutionOrder,
+    ) -> Vec<RetriedQuestion> {
+        let is_automatic_retry =
+            order.what == OrderVerb::Retry && order.by == By::daemon(&order.by.why);
+        if !is_automatic_retry {
             return Vec::new();
         }
 
-        let last = self
-            .question(stage)
-            .zip(stage.hazards.clone())
-            .map(|(id, hazards)| Retried { id, hazards });
-        stage
-            .retried
-            .iter()
-            .cloned()
-            .chain(last)
-            .take(RETRIED_MAX)
-            .collect()
+        let mut questions = stage.retried_questions.clone();
+        if let Some(id) = self.question_id(stage)
+            && let Some(hazards) = stage.hazards.clone()
+        {
+            questions.push(RetriedQuestion { id, hazards });
+        }
+
+        questions.truncate(RETRIED_QUESTIONS_MAX);
+        questions
     }
 
     /// Whether a stage is in an automatic retry, after which it may ask again.
     pub fn is_retrying(&self, stage: &Stage) -> bool {
-        let is_calling = matches!(stage.phase, Phase::Running { .. } | Phase::Backoff { .. });
-        is_calling && !stage.retried.is_empty() && !self.held() && self.ending.is_none()
+        matches!(stage.phase, Phase::Running { .. } | Phase::Backoff { .. })
+            && !stage.retried_questions.is_empty()
+            && !self.is_on_hold()
+            && self.ending.is_none()
     }
 
-    /// Whether the approval of an earlier question covers all that the stage has asked since.
-    fn repeats(&self, stage: &Stage, question: &QuestionId) -> bool {
-        let earlier = stage.retried.iter().find(|it| it.id == *question);
-        let Some((earlier, hazards)) = earlier.zip(stage.hazards.as_ref()) else {
+    /// Whether a question from before an automatic retry can still be approved. It can if it named
+    /// all hazards of the stage's latest question.
+    fn may_approve_retried(&self, stage: &Stage, question: &QuestionId) -> bool {
+        let retried = &stage.retried_questions;
+        let Some(earlier) = retried.iter().find(|earlier| earlier.id == *question) else {
             return false;
         };
-        (self.is_retrying(stage) || matches!(stage.phase, Phase::Asking { .. }))
-            && hazards
-                .iter()
-                .all(|hazard| Approval::Hazards(&earlier.hazards).covers(hazard))
+        let Some(hazards) = &stage.hazards else {
+            return false;
+        };
+        if !self.is_retrying(stage) && !stage.is_asking() {
+            return false;
+        }
+
+        hazards
+            .iter()
+            .all(|hazard| Approval::Hazards(&earlier.hazards).covers(hazard))
     }
 
-    /// The stage that asks this question now.
+    /// The stage that asks this question now. If `subject` names a stage, only that stage counts.
     ///
     /// # Errors
-    /// No stage of `of` does. The message shows the current questions.
-    pub fn asking(
+    /// No such stage asks the question. The refusal shows the current questions.
+    pub fn stage_asking(
         &self,
-        of: &Subject,
-        what: OrderVerb,
+        subject: &Subject,
+        verb: OrderVerb,
         question: &QuestionId,
     ) -> Result<Subject, String> {
-        let is_meant = |stage: &&Stage| !matches!(of, Subject::Stage { stage: name, .. } if *name != stage.plan.name);
-        let open = self
-            .stages
+        let is_addressed = |stage: &Stage| match subject {
+            Subject::Stage { stage: name, .. } => *name == stage.plan.name,
+            Subject::Execution(_) | Subject::Obligation(_) => true,
+        };
+
+        for stage in self.stages_with_questions() {
+            if is_addressed(stage) && self.question_id(stage).as_ref() == Some(question) {
+                return Ok(self.stage_subject(stage));
+            }
+        }
+
+        if verb == OrderVerb::Approve {
+            for stage in &self.stages {
+                if is_addressed(stage) && self.may_approve_retried(stage, question) {
+                    return Ok(self.stage_subject(stage));
+                }
+            }
+        }
+
+        Err(self.describe_outdated_answer(verb))
+    }
+
+    fn stages_with_questions(&self) -> impl Iterator<Item = &Stage> {
+        self.stages
             .iter()
-            .filter(|stage| self.concerns(stage) && self.question(stage).is_some());
-        if let Some(stage) = open
-            .clone()
-            .filter(is_meant)
-            .find(|it| self.question(it).as_ref() == Some(question))
-        {
-            return Ok(self.subject(stage));
-        }
+            .filter(|stage| self.is_relevant(stage) && stage.has_question())
+    }
 
-        if what == OrderVerb::Approve
-            && let Some(stage) = self
-                .stages
-                .iter()
-                .filter(is_meant)
-                .find(|it| self.repeats(it, question))
-        {
-            return Ok(self.subject(stage));
-        }
-
-        let current: Vec<String> = open
-            .map(|stage| self.describe_question(stage, what))
-            .collect();
+    /// The refusal of an answer to a question that is no longer asked.
+    fn describe_outdated_answer(&self, verb: OrderVerb) -> String {
         let refused = format!(
             "`{}` does not ask that question any more, so nothing was done",
             self.id
         );
-        Err(if current.is_empty() {
+        let current_questions: Vec<String> = self
+            .stages_with_questions()
+            .map(|stage| self.describe_question(stage, verb))
+            .collect();
+
+        if current_questions.is_empty() {
             format!(
                 "{refused}; `pointsman workflow show {}` shows its state",
                 self.id
             )
         } else {
-            format!("{refused}\n{}", current.join("\n"))
-        })
+            format!("{refused}\n{}", current_questions.join("\n"))
+        }
     }
 
-    fn describe_question(&self, stage: &Stage, what: OrderVerb) -> String {
+    /// A stage's current question and, if it can be answered with `verb`, the command for that.
+    fn describe_question(&self, stage: &Stage, verb: OrderVerb) -> String {
         let name = &stage.plan.name;
         let description = &stage.description;
-        let question = match stage.phase {
-            Phase::Declined => format!(
+        let question = if stage.phase == Phase::Declined {
+            format!(
                 "stage `{name}` was {description}\nits question: {}",
-                stage.asked
-            ),
-            _ => format!("stage `{name}` now asks: {description}"),
+                stage.last_question
+            )
+        } else {
+            format!("stage `{name}` now asks: {description}")
         };
 
-        match &stage.obsolete_question {
-            Some(why) => format!("{question} (Since then: {why})"),
-            None if stage.may(what).is_ok() => {
-                format!("{question}\nto {what} it:\n  {}", self.command(what, stage))
-            }
-            None => question,
+        if let Some(why) = &stage.obsolete_question {
+            format!("{question} (Since then: {why})")
+        } else if stage.check_order(verb).is_ok() {
+            format!("{question}\nto {verb} it:\n  {}", self.command(verb, stage))
+        } else {
+            question
         }
     }
 }

@@ -12,7 +12,6 @@ use std::time::Duration;
 use pointsman_base::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::call::ObligationId;
 use super::cause::{By, Cause, OrderVerb};
 use super::view::ExecutionView;
 use super::{Act, Outcome, Owed, Plan, Token};
@@ -34,7 +33,7 @@ pub enum Record {
     Started(Box<Started>),
     /// A call is about to be made.
     Intent(Intent),
-    /// A call has ended, and what follows from that.
+    /// A call has ended. Includes the decision on its outcome.
     Answer(Box<Answer>),
     /// An operator, or the daemon itself, has given an order.
     Order(ExecutionOrder),
@@ -56,8 +55,8 @@ pub struct Started {
     /// The random part of the id. A lost or restored store reuses journal indices, and a target
     /// that remembers idempotency keys must not confuse this execution with an older one.
     pub tag: String,
-    /// The return that has started it. Earlier releases ignore this, and see an execution that an
-    /// operator started.
+    /// The return of a replaced writer that has started the execution. Earlier releases ignore
+    /// this, and see an execution that an operator started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub returned: Option<super::Return>,
 }
@@ -73,8 +72,8 @@ pub struct Intent {
     pub attempt: u32,
     /// The latest status message of an obligation, whose earlier records are not replayed. Empty
     /// for stages.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub heard: String,
+    #[serde(rename = "heard", default, skip_serializing_if = "String::is_empty")]
+    pub status_message: String,
 }
 
 /// A call has ended.
@@ -100,13 +99,15 @@ pub enum Then {
     /// The operation is done.
     Done,
     /// Retry the operation.
+    #[serde(rename = "again")]
     Again {
-        /// After this long, counted from now or from a restart.
+        /// The delay, counted from the time at which the record is applied or replayed.
         after: Duration,
     },
     /// Check whether the operation took effect.
+    #[serde(rename = "look")]
     Look {
-        /// After this long, counted from now or from a restart.
+        /// The delay, counted from the time at which the record is applied or replayed.
         after: Duration,
     },
     /// An operator must answer the agent's question.
@@ -135,6 +136,17 @@ pub struct ExecutionOrder {
     pub by: By,
 }
 
+impl ExecutionOrder {
+    /// An order that the daemon itself gives.
+    pub(super) fn by_daemon(subject: Subject, verb: OrderVerb, why: &str) -> Self {
+        Self {
+            of: subject,
+            what: verb,
+            by: By::daemon(why),
+        }
+    }
+}
+
 /// A timeout has passed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Expired {
@@ -159,8 +171,8 @@ pub struct Replayed {
     pub stamp: Stamp,
     /// Content of the record.
     pub record: Record,
-    /// Whether the thread that it opened is still open. A record may be read back as part of
-    /// another thread although the one that it opened is closed.
+    /// Whether the thread that the record opened is still open. For example, an answer that opened
+    /// an obligation is read back with its execution even after the obligation is met.
     pub open: bool,
 }
 
@@ -200,7 +212,7 @@ impl Record {
     /// # Errors
     /// When its JSON is not what Pointsman writes.
     pub fn read(kind: &str, body: &str) -> Option<Result<Self, String>> {
-        let read = match kind.strip_prefix(Self::PREFIX)? {
+        let parsed = match kind.strip_prefix(Self::PREFIX)? {
             "started" => serde_json::from_str(body).map(Self::Started),
             "intent" => serde_json::from_str(body).map(Self::Intent),
             "answer" => serde_json::from_str(body).map(Self::Answer),
@@ -210,57 +222,61 @@ impl Record {
             "settled" => serde_json::from_str(body).map(Self::Settled),
             other => return Some(Err(format!("`{other}` is a kind of a later version"))),
         };
-        Some(read.map_err(|why| why.to_string()))
+        Some(parsed.map_err(|error| error.to_string()))
     }
 
-    /// What the record leaves owed, and the stage or obligation that left it.
-    pub(super) fn owed(&self) -> Option<(&Owed, &Subject)> {
+    /// What the record is about; `None` for the first and the last record of an execution.
+    pub(super) fn subject(&self) -> Option<&Subject> {
+        match self {
+            Self::Started(_) | Self::Settled(_) => None,
+            Self::Intent(intent) => Some(&intent.of),
+            Self::Answer(answer) => Some(&answer.of),
+            Self::Order(order) => Some(&order.of),
+            Self::Expired(expired) => Some(&expired.of),
+            Self::Owes(owes) => Some(&owes.of),
+        }
+    }
+
+    /// The obligation that the record opens.
+    pub(super) fn opened_obligation(&self) -> Option<&Owed> {
         match self {
             Self::Answer(answer) => match (&answer.outcome, &answer.then) {
-                (
-                    Outcome::Applied {
-                        owed: Some(owed), ..
-                    },
-                    Then::Done,
-                ) => Some((owed, &answer.of)),
-                (_, Then::Defer(owed)) => Some((owed, &answer.of)),
+                (Outcome::Applied { owed, .. }, Then::Done) => owed.as_deref(),
+                (_, Then::Defer(owed)) => Some(owed),
                 _ => None,
             },
-            Self::Owes(owes) => Some((&owes.owed, &owes.of)),
+            Self::Owes(owes) => Some(&owes.owed),
             _ => None,
         }
     }
 
-    /// The threads that the record belongs to.
+    /// The threads that the record belongs to: that of its subject, and that of an obligation which
+    /// it opens.
     pub fn threads(&self) -> Vec<Thread> {
-        let obligation = |id: &ObligationId| id.0;
-        let mut threads = match self {
-            Self::Started(_) => vec![Thread::Opens],
-            Self::Settled(view) => view.id.number().map(Thread::Closes).into_iter().collect(),
-            Self::Intent(Intent {
-                of: Subject::Obligation(id),
-                ..
-            }) => {
-                vec![Thread::Replaces(obligation(id))]
-            }
-            Self::Answer(answer) => match (&answer.of, &answer.then) {
-                (Subject::Obligation(id), Then::Done) => vec![Thread::Ends(obligation(id))],
-                (of, _) => of.thread().into_iter().collect(),
-            },
-            Self::Order(order) => match (&order.of, order.what) {
-                (Subject::Obligation(id), OrderVerb::Applied) => vec![Thread::Ends(obligation(id))],
-                (of, _) => of.thread().into_iter().collect(),
-            },
-            Self::Intent(Intent { of, .. }) | Self::Expired(Expired { of }) => {
-                of.thread().into_iter().collect()
-            }
-            Self::Owes(owes) => owes.of.thread().into_iter().collect(),
-        };
-
-        if self.owed().is_some() {
+        let mut threads = Vec::from_iter(self.subject_thread());
+        if self.opened_obligation().is_some() {
             threads.push(Thread::Opens);
         }
-
         threads
+    }
+
+    /// How the record belongs to the thread of its execution or obligation.
+    fn subject_thread(&self) -> Option<Thread> {
+        let subject = match self {
+            Self::Started(_) => return Some(Thread::Opens),
+            Self::Settled(view) => return view.id.number().map(Thread::Closes),
+            _ => self.subject()?,
+        };
+        let Subject::Obligation(id) = subject else {
+            return subject.thread();
+        };
+
+        match self {
+            // An obligation's intent carries the whole state, so earlier calls need no replay.
+            Self::Intent(_) => Some(Thread::Replaces(id.0)),
+            Self::Answer(answer) if answer.then == Then::Done => Some(Thread::Ends(id.0)),
+            Self::Order(order) if order.what == OrderVerb::Applied => Some(Thread::Ends(id.0)),
+            _ => subject.thread(),
+        }
     }
 }

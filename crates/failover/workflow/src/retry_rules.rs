@@ -25,68 +25,62 @@ pub(super) const OBLIGATION_RETRY: RetryPolicy = RetryPolicy {
     jitter: RetryJitter::Full,
 };
 
-/// The longest wait of an obligation that needs a provider's API. No probe reports the return of
-/// that API.
+/// The longest backoff of an obligation that needs a provider's API. It is short because no probe
+/// reports when that API is back, so nothing else triggers a retry.
 const PROVIDER_INTERVAL_MAX: Duration = Duration::from_secs(10);
 
 /// Whether a stage may be deferred as an obligation when its target cannot be reached.
-pub(super) fn deferrable(op: &Op) -> bool {
+pub(super) fn is_deferrable(op: &Op) -> bool {
     op.database()
         .is_some_and(|database| database.role == DatabaseRole::Reader)
 }
 
-/// The circumstances of an outcome.
+/// The facts about a stage that decide what follows from an outcome.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Case<'a> {
+pub(super) struct Circumstances<'a> {
     pub op: &'a Op,
     pub retry: &'a RetryPolicy,
-    /// Whether the call was to act or to check.
+    /// Whether the call was an attempt or a check.
     pub act: Act,
     /// Attempts so far that count against the maximum, this one included.
-    pub tries: u32,
+    pub counted_attempts: u32,
     /// Consecutive inconclusive checks before this one.
     pub inconclusive_checks: u32,
     /// Time since the first call of the stage.
     pub elapsed: Duration,
     /// Time until the stage's timeout.
-    pub left: Duration,
+    pub time_left: Duration,
     /// No answer came, because the process that waited for it was gone.
     pub lost: bool,
 }
 
-/// Decides what follows from an outcome.
-pub(super) fn judge(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
+/// Decides what follows from the outcome of a stage's call.
+pub(super) fn judge(stage: &Circumstances<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
+    match stage.act {
+        Act::Apply => judge_attempt(stage, outcome, rng),
+        Act::Observe => judge_check(stage, outcome, rng),
+    }
+}
+
+fn judge_attempt(stage: &Circumstances<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
     match outcome {
         Outcome::Applied { .. } => Then::Done,
-        _ if case.act == Act::Observe => judge_check(case, outcome, rng),
-        Outcome::NotApplied {
-            reason,
-            retry: RetryAdvice::Never,
-            ..
-        } => Then::Fail {
-            why: reason.clone(),
+        Outcome::NotApplied { reason, retry, .. } => match retry {
+            RetryAdvice::Never => Then::Fail {
+                why: reason.clone(),
+            },
+            RetryAdvice::Backoff => retry_or_fail(stage, reason, Duration::ZERO, rng),
+            RetryAdvice::After(delay) => retry_or_fail(stage, reason, *delay, rng),
         },
-        Outcome::NotApplied {
-            reason,
-            retry: RetryAdvice::Backoff,
-            ..
-        } => again(case, reason, Duration::ZERO, rng),
-        Outcome::NotApplied {
-            reason,
-            retry: RetryAdvice::After(asked),
-            ..
-        } => again(case, reason, *asked, rng),
-        Outcome::Unreachable { reason, .. } if deferrable(case.op) => {
-            unreachable(case, reason, rng)
+        Outcome::Unreachable { reason, .. } if is_deferrable(stage.op) => {
+            retry_or_defer(stage, reason, rng)
         }
-        Outcome::Unreachable { reason, .. } => again(case, reason, Duration::ZERO, rng),
-        Outcome::Unknown { reason, .. } => match recovery(case.op) {
-            Recovery::Redo => again(
-                case,
-                &format!("outcome unknown: {reason}"),
-                Duration::ZERO,
-                rng,
-            ),
+        Outcome::Unreachable { reason, .. } => retry_or_fail(stage, reason, Duration::ZERO, rng),
+        Outcome::Unknown { reason, .. } => match recovery(stage.op) {
+            Recovery::Redo => {
+                let reason = format!("outcome unknown: {reason}");
+                retry_or_fail(stage, &reason, Duration::ZERO, rng)
+            }
             Recovery::LookThenRedo | Recovery::LookThenAsk => Then::Look {
                 after: Duration::ZERO,
             },
@@ -97,28 +91,85 @@ pub(super) fn judge(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng)
     }
 }
 
-/// Plans another attempt, if attempts and time are left; otherwise the stage fails.
-fn again(case: &Case<'_>, reason: &str, asked: Duration, rng: &mut fastrand::Rng) -> Then {
-    if case.lost {
-        // A restart of the daemon interrupted the attempt, so the attempt does not count.
+fn judge_check(stage: &Circumstances<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
+    if matches!(outcome, Outcome::Applied { .. }) {
+        return Then::Done;
+    }
+
+    let backoff = stage.retry.wait(stage.inconclusive_checks + 1, rng);
+    match outcome {
+        // The check's advice on retrying is ignored: the next attempt finds out.
+        Outcome::NotApplied { reason, .. } => retry_or_fail(stage, reason, Duration::ZERO, rng),
+        // An unreachable target counts the same for a check as for an attempt.
+        Outcome::Unreachable { reason, .. } if is_deferrable(stage.op) => {
+            retry_or_defer(stage, reason, rng)
+        }
+        _ => judge_inconclusive_check(stage, outcome, backoff, rng),
+    }
+}
+
+/// Decides whether to check again after `backoff`, to repeat the attempt, or to ask an operator.
+fn judge_inconclusive_check(
+    stage: &Circumstances<'_>,
+    outcome: &Outcome,
+    backoff: Duration,
+    rng: &mut fastrand::Rng,
+) -> Then {
+    // A restart of the daemon interrupted the check, so the check does not count.
+    if stage.lost {
+        return Then::Look {
+            after: Duration::ZERO,
+        };
+    }
+    if stage.inconclusive_checks + 1 < CHECKS_MIN {
+        return Then::Look { after: backoff };
+    }
+
+    // An operation that is safe to repeat needs no certainty about the last attempt.
+    if recovery(stage.op) == Recovery::LookThenRedo {
+        let reason = format!("outcome unknown: {}", outcome_text(outcome));
+        return retry_or_fail(stage, &reason, Duration::ZERO, rng);
+    }
+
+    // A remote agent that does not know the outcome of an operation without a check by now has no
+    // way to find out.
+    if recovery(stage.op.inner()) == Recovery::Ask {
+        return Then::Unresolved;
+    }
+
+    // Keep checking while there is time, because the alternative is to page an operator.
+    if backoff < stage.time_left {
+        Then::Look { after: backoff }
+    } else {
+        Then::Unresolved
+    }
+}
+
+/// Plans another attempt after at least `delay_min`. The stage fails instead if it has no attempts
+/// or no time left.
+fn retry_or_fail(
+    stage: &Circumstances<'_>,
+    reason: &str,
+    delay_min: Duration,
+    rng: &mut fastrand::Rng,
+) -> Then {
+    // A restart of the daemon interrupted the attempt, so the attempt does not count.
+    if stage.lost {
         return Then::Again {
             after: Duration::ZERO,
         };
     }
 
-    if case.tries >= case.retry.max_attempts {
-        let attempts = if case.tries == 1 {
-            "attempt"
-        } else {
-            "attempts"
-        };
+    let count = stage.counted_attempts;
+    if count >= stage.retry.max_attempts {
+        let attempts = if count == 1 { "attempt" } else { "attempts" };
         return Then::Fail {
-            why: format!("given up after {} {attempts}: {reason}", case.tries),
+            why: format!("given up after {count} {attempts}: {reason}"),
         };
     }
 
-    let after = case.retry.wait(case.tries, rng).max(asked);
-    if after >= case.left {
+    let after = stage.retry.wait(count, rng).max(delay_min);
+    if after >= stage.time_left {
         return Then::Fail {
             why: format!("no time left for another attempt: {reason}"),
         };
@@ -127,64 +178,35 @@ fn again(case: &Case<'_>, reason: &str, asked: Duration, rng: &mut fastrand::Rng
     Then::Again { after }
 }
 
-/// Tries an unreachable target again until [`DEFER_AFTER`] has passed, then defers the stage.
-fn unreachable(case: &Case<'_>, reason: &str, rng: &mut fastrand::Rng) -> Then {
-    let patience = DEFER_AFTER
-        .min(case.elapsed.saturating_add(case.left))
-        .saturating_sub(case.elapsed);
-    if patience.is_zero() {
-        let Some(database) = case.op.database() else {
-            return again(case, reason, Duration::ZERO, rng);
+/// Retries an unreachable target until [`DEFER_AFTER`] or the stage's timeout has passed, and then
+/// turns the stage into an obligation.
+fn retry_or_defer(stage: &Circumstances<'_>, reason: &str, rng: &mut fastrand::Rng) -> Then {
+    let timeout = stage.elapsed.saturating_add(stage.time_left);
+    let until_deferral = DEFER_AFTER.min(timeout).saturating_sub(stage.elapsed);
+    if !until_deferral.is_zero() {
+        let backoff = stage.retry.wait(stage.counted_attempts, rng);
+        return Then::Again {
+            after: backoff.min(until_deferral),
         };
-
-        let tried = rounded_span(case.elapsed);
-        let what = format!(
-            "`{}` in {} must become a reader (not reached in {tried}: {reason})",
-            database.cluster, database.region
-        );
-
-        // The daemon meets obligations itself, because the server may be back before its local
-        // agent is.
-        let op = case.op.inner().clone();
-        return Then::Defer(Box::new(Owed {
-            region: database.region.clone(),
-            what,
-            op,
-        }));
     }
 
-    Then::Again {
-        after: case.retry.wait(case.tries, rng).min(patience),
-    }
-}
+    let Some(database) = stage.op.database() else {
+        return retry_or_fail(stage, reason, Duration::ZERO, rng);
+    };
 
-/// Judges a check that found the stage not applied, or that was inconclusive.
-fn judge_check(case: &Case<'_>, outcome: &Outcome, rng: &mut fastrand::Rng) -> Then {
-    let after = case.retry.wait(case.inconclusive_checks + 1, rng);
-    let redo = recovery(case.op) == Recovery::LookThenRedo;
-    match outcome {
-        // The check's advice on retrying is ignored: the next attempt finds out.
-        Outcome::NotApplied { reason, .. } => again(case, reason, Duration::ZERO, rng),
-        // An unreachable target counts the same for a check as for an attempt.
-        Outcome::Unreachable { reason, .. } if deferrable(case.op) => {
-            unreachable(case, reason, rng)
-        }
-        _ if case.lost => Then::Look {
-            after: Duration::ZERO,
-        },
-        _ if case.inconclusive_checks + 1 < CHECKS_MIN => Then::Look { after },
-        _ if redo => again(
-            case,
-            &format!("outcome unknown: {}", outcome_text(outcome)),
-            Duration::ZERO,
-            rng,
-        ),
-        // If the remote agent does not know the outcome by now, it has no way to find out.
-        _ if recovery(case.op.inner()) == Recovery::Ask => Then::Unresolved,
-        // Keep checking while there is time, because the alternative is to page an operator.
-        _ if after < case.left => Then::Look { after },
-        _ => Then::Unresolved,
-    }
+    let tried = rounded_span(stage.elapsed);
+    let description = format!(
+        "`{}` in {} must become a reader (not reached in {tried}: {reason})",
+        database.cluster, database.region
+    );
+
+    // The obligation leaves out the stage's remote agent. The daemon meets obligations itself,
+    // because the server may be back before its local agent is.
+    Then::Defer(Box::new(Owed {
+        region: database.region.clone(),
+        what: description,
+        op: stage.op.inner().clone(),
+    }))
 }
 
 /// The text that comes with an outcome.
@@ -199,8 +221,9 @@ pub(super) fn outcome_text(outcome: &Outcome) -> &str {
     }
 }
 
-/// What follows for an obligation: it is retried until it is settled.
-pub(super) fn judge_owed(
+/// Decides what follows from the outcome of an obligation's call. An obligation never fails: it is
+/// retried until it is met, or until only an operator can determine the outcome.
+pub(super) fn judge_obligation(
     op: &Op,
     act: Act,
     attempt: u32,
@@ -214,7 +237,8 @@ pub(super) fn judge_owed(
 
     match (outcome, recovery(op)) {
         (Outcome::Applied { .. }, _) => Then::Done,
-        // The backoff has preceded the check, and an old writer may be committing meanwhile.
+        // The backoff has already passed before the check. Retry at once, because an old writer may
+        // be committing meanwhile.
         (Outcome::NotApplied { .. }, _) if act == Act::Observe => Then::Again {
             after: Duration::ZERO,
         },
@@ -392,17 +416,17 @@ mod tests {
         let blind = exec(false, false);
         let redo = exec(false, true);
         let seen = exec(true, true);
-        let base = Case {
+        let base = Circumstances {
             op: &writer,
             retry: &retry,
             act: Act::Apply,
-            tries: 1,
+            counted_attempts: 1,
             inconclusive_checks: 0,
             elapsed: seconds(1),
-            left: seconds(599),
+            time_left: seconds(599),
             lost: false,
         };
-        let observe = Case {
+        let observe = Circumstances {
             act: Act::Observe,
             ..base
         };
@@ -412,24 +436,33 @@ mod tests {
             // not applied
             (base, no(RetryAdvice::Backoff), again(seconds(1))),
             (
-                Case { tries: 2, ..base },
+                Circumstances {
+                    counted_attempts: 2,
+                    ..base
+                },
                 no(RetryAdvice::Backoff),
                 again(seconds(2)),
             ),
             (
-                Case { tries: 3, ..base },
+                Circumstances {
+                    counted_attempts: 3,
+                    ..base
+                },
                 no(RetryAdvice::Backoff),
                 fail("given up after 3 attempts: r"),
             ),
             (base, no(RetryAdvice::After(seconds(7))), again(seconds(7))),
             (
-                Case { tries: 2, ..base },
+                Circumstances {
+                    counted_attempts: 2,
+                    ..base
+                },
                 no(RetryAdvice::After(seconds(1))),
                 again(seconds(2)),
             ),
             (
-                Case {
-                    left: seconds(1),
+                Circumstances {
+                    time_left: seconds(1),
                     ..base
                 },
                 no(RetryAdvice::Backoff),
@@ -442,8 +475,8 @@ mod tests {
             ),
             (base, no(RetryAdvice::Never), fail("r")),
             (
-                Case {
-                    tries: 3,
+                Circumstances {
+                    counted_attempts: 3,
                     lost: true,
                     ..base
                 },
@@ -453,24 +486,27 @@ mod tests {
             // unreachable
             (base, dead(), again(seconds(1))),
             (
-                Case { tries: 3, ..base },
+                Circumstances {
+                    counted_attempts: 3,
+                    ..base
+                },
                 dead(),
                 fail("given up after 3 attempts: r"),
             ),
             (
-                Case {
+                Circumstances {
                     op: &reader,
-                    tries: 3,
+                    counted_attempts: 3,
                     ..base
                 },
                 dead(),
                 again(seconds(4)),
             ),
             (
-                Case {
+                Circumstances {
                     op: &reader,
                     elapsed: seconds(8),
-                    tries: 3,
+                    counted_attempts: 3,
                     ..base
                 },
                 dead(),
@@ -479,33 +515,41 @@ mod tests {
             // unknown
             (base, unknown(), judge_check(seconds(0))),
             (
-                Case { op: &seen, ..base },
+                Circumstances { op: &seen, ..base },
                 unknown(),
                 judge_check(seconds(0)),
             ),
-            (Case { op: &redo, ..base }, unknown(), again(seconds(1))),
             (
-                Case {
+                Circumstances { op: &redo, ..base },
+                unknown(),
+                again(seconds(1)),
+            ),
+            (
+                Circumstances {
                     op: &redo,
-                    tries: 3,
+                    counted_attempts: 3,
                     ..base
                 },
                 unknown(),
                 fail("given up after 3 attempts: outcome unknown: r"),
             ),
             (
-                Case {
+                Circumstances {
                     op: &redo,
-                    tries: 3,
+                    counted_attempts: 3,
                     lost: true,
                     ..base
                 },
                 unknown(),
                 again(seconds(0)),
             ),
-            (Case { op: &blind, ..base }, unknown(), Then::Unresolved),
             (
-                Case {
+                Circumstances { op: &blind, ..base },
+                unknown(),
+                Then::Unresolved,
+            ),
+            (
+                Circumstances {
                     op: &blind,
                     lost: true,
                     ..base
@@ -516,8 +560,8 @@ mod tests {
             // checks
             (observe, no(RetryAdvice::Never), again(seconds(1))),
             (
-                Case {
-                    tries: 3,
+                Circumstances {
+                    counted_attempts: 3,
                     ..observe
                 },
                 no(RetryAdvice::Backoff),
@@ -540,17 +584,17 @@ mod tests {
                 judge_check(seconds(1)),
             ),
             (
-                Case {
+                Circumstances {
                     inconclusive_checks: 9,
                     lost: true,
-                    left: seconds(0),
+                    time_left: seconds(0),
                     ..observe
                 },
                 unknown(),
                 judge_check(seconds(0)),
             ),
             (
-                Case {
+                Circumstances {
                     inconclusive_checks: 4,
                     ..observe
                 },
@@ -558,25 +602,25 @@ mod tests {
                 judge_check(seconds(16)),
             ),
             (
-                Case {
+                Circumstances {
                     inconclusive_checks: 3,
-                    left: seconds(0),
+                    time_left: seconds(0),
                     ..observe
                 },
                 unknown(),
                 judge_check(seconds(8)),
             ),
             (
-                Case {
+                Circumstances {
                     inconclusive_checks: 4,
-                    left: seconds(16),
+                    time_left: seconds(16),
                     ..observe
                 },
                 unknown(),
                 Then::Unresolved,
             ),
             (
-                Case {
+                Circumstances {
                     op: &seen,
                     inconclusive_checks: 4,
                     ..observe
@@ -585,7 +629,7 @@ mod tests {
                 again(seconds(1)),
             ),
             (
-                Case {
+                Circumstances {
                     op: &reader,
                     inconclusive_checks: 4,
                     ..observe
@@ -615,21 +659,21 @@ mod tests {
         }
 
         for case in [
-            Case {
+            Circumstances {
                 op: &reader,
                 elapsed: seconds(10),
                 ..base
             },
-            Case {
+            Circumstances {
                 op: &reader,
                 elapsed: seconds(10),
                 ..observe
             },
             // The stage's own timeout comes first if it is shorter.
-            Case {
+            Circumstances {
                 op: &reader,
                 elapsed: seconds(5),
-                left: seconds(0),
+                time_left: seconds(0),
                 ..base
             },
         ] {
@@ -649,7 +693,8 @@ mod tests {
     #[test]
     fn an_obligation_is_only_ever_tried_again_or_asked_about() {
         let mut rng = fastrand::Rng::with_seed(1);
-        let mut then = |op: &Op, act, outcome: &Outcome| judge_owed(op, act, 20, outcome, &mut rng);
+        let mut then =
+            |op: &Op, act, outcome: &Outcome| judge_obligation(op, act, 20, outcome, &mut rng);
         let reason = || "r".to_owned();
         let unfenced = Outcome::not_applied(reason(), RetryAdvice::Backoff);
         assert_eq!(

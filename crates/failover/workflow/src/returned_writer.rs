@@ -42,11 +42,8 @@ impl Plan {
     /// The first stage that moves a writer or clients. A fence in the target region moves nothing.
     pub fn moving_stage(&self) -> Option<&PlannedStage> {
         self.all_stages().find(|stage| {
-            stage
-                .op
-                .operation()
-                .directed()
-                .is_some_and(|op| op.moves(&self.activate))
+            let directed = stage.op.operation().directed();
+            directed.is_some_and(|op| op.moves(&self.activate))
         })
     }
 }

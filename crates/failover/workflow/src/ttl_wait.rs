@@ -15,10 +15,11 @@ use super::{
 };
 use crate::stage::TtlWait;
 
+/// The longest wait, however long answers are cached.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 impl TtlWait {
-    /// Begins or continues a wait for answers that expire at this time.
+    /// Begins or continues a wait for answers that expire at `expiry`.
     pub fn until(earlier: Option<Self>, expiry: Mono, now: Mono) -> Self {
         let began = earlier.map_or(now, |wait| wait.began);
         Self {
@@ -26,13 +27,10 @@ impl TtlWait {
             ends: expiry.min(began + WAIT_MAX),
         }
     }
-
-    pub fn ends(self) -> Mono {
-        self.ends
-    }
 }
 
 impl WaitOp {
+    /// A wait that ends at once.
     pub(super) fn instant() -> Self {
         Self {
             until: Until::Elapsed(Duration::ZERO),
@@ -47,45 +45,50 @@ impl WaitOp {
 impl Plan {
     /// The services that the plan dials.
     pub fn dialled(&self) -> impl Iterator<Item = &str> {
-        let stages = self.stages.iter().filter(|stage| stage.left_out.is_none());
-        let dials = stages.filter_map(|stage| {
-            if let Op::Dial(dial) = &stage.op {
-                Some(dial)
-            } else {
-                None
-            }
-        });
-        dials.flat_map(|dial| dial.services())
+        self.stages
+            .iter()
+            .filter(|stage| stage.left_out.is_none())
+            .filter_map(|stage| match &stage.op {
+                Op::Dial(dial) => Some(dial),
+                _ => None,
+            })
+            .flat_map(|dial| dial.services())
     }
 
     /// Adds a stage `NAME.ttl` before each stage that may be the first to fence a writer.
     pub fn add_ttl_waits(&mut self) {
-        // From the end, so that the positions of the remaining stages stay valid.
-        for at in (0..self.stages.len()).rev() {
-            if fences(&self.stages[at]) && !self.follows_a_fence(at) {
-                self.add_ttl_wait(at);
+        // Insert from the end, so that the positions of the remaining stages stay valid.
+        for position in (0..self.stages.len()).rev() {
+            if may_fence(&self.stages[position]) && !self.follows_a_fence(position) {
+                self.insert_ttl_wait(position);
                 self.timeout += WAIT_MAX;
             }
         }
     }
 
-    fn follows_a_fence(&self, at: usize) -> bool {
-        let mut open = self.stages[at].needs.clone();
-        let mut seen = vec![false; self.stages.len()];
-        while let Some(need) = open.pop() {
-            if fences(&self.stages[need]) {
+    /// Whether the stage at this position needs a stage that may fence, directly or indirectly.
+    fn follows_a_fence(&self, position: usize) -> bool {
+        let mut pending = self.stages[position].needs.clone();
+        let mut is_visited = vec![false; self.stages.len()];
+
+        while let Some(need) = pending.pop() {
+            if may_fence(&self.stages[need]) {
                 return true;
             }
-            if !std::mem::replace(&mut seen[need], true) {
-                open.extend(&self.stages[need].needs);
+            if !is_visited[need] {
+                is_visited[need] = true;
+                pending.extend(&self.stages[need].needs);
             }
         }
 
         false
     }
 
-    fn add_ttl_wait(&mut self, at: usize) {
-        self.make_room(at);
+    /// Inserts a wait before the stage at this position, which then needs that wait.
+    fn insert_ttl_wait(&mut self, position: usize) {
+        self.make_room(position);
+
+        let name = self.unused_name(&self.stages[position].name, ".ttl");
         let policy = StagePolicy {
             timeout: WAIT_MAX,
             attempt_timeout: WAIT_MAX,
@@ -93,22 +96,20 @@ impl Plan {
             on_failure: OnFailure::Continue,
         };
         let op = Op::Wait(WaitOp::instant());
-        let name = self.unused_name(&self.stages[at].name, ".ttl");
-        let fence = &mut self.stages[at];
-        let wait = PlannedStage::new(name, fence.needs.clone(), policy, op);
+        let fence = &mut self.stages[position];
         let wait = PlannedStage {
             only: fence.only.clone(),
             awaits_ttls: true,
-            ..wait
+            ..PlannedStage::new(name, fence.needs.clone(), policy, op)
         };
 
         // The fence keeps its own needs, because the wait can be skipped before they are met.
-        fence.needs.push(at);
-        self.stages.insert(at, wait);
+        fence.needs.push(position);
+        self.stages.insert(position, wait);
     }
 }
 
-fn fences(stage: &PlannedStage) -> bool {
+fn may_fence(stage: &PlannedStage) -> bool {
     stage.left_out.is_none() && stage.op.database().is_some()
 }
 
@@ -118,10 +119,10 @@ impl Execution {
         stage.plan.awaits_ttls
             && stage.phase == Phase::Waiting
             && self.may_start(stage)
-            && !self.held()
+            && !self.is_on_hold()
     }
 
-    /// The text of a stage that waits for cached answers, or has done so.
+    /// The status message of a stage that waits for cached answers, or has done so.
     pub fn describe_ttl_wait(&self, stage: &Stage, now: Option<Mono>) -> Option<String> {
         if stage.plan.awaits_ttls && stage.phase == Phase::Settled(Settled::Applied) {
             return Some("the wait for cached DNS answers is over".to_owned());
@@ -130,11 +131,11 @@ impl Execution {
             return None;
         }
 
-        let left = stage.ttl_wait?.ends.since(now?);
-        let skip = self.command_naming(OrderVerb::Skip, stage, true);
+        let time_left = stage.ttl_wait?.ends.since(now?);
+        let skip = self.command_with_stage_name(OrderVerb::Skip, stage);
         Some(format!(
             "waits {} for cached DNS answers to expire; to move now: {skip}",
-            rounded_up_span(left)
+            rounded_up_span(time_left)
         ))
     }
 }
@@ -147,10 +148,7 @@ mod tests {
     fn a_wait_ends_after_a_minute_however_long_answers_are_cached() {
         let at = |seconds| Mono(Duration::from_secs(seconds));
         let first = TtlWait::until(None, at(109), at(100));
-        assert_eq!(first.ends(), at(109));
-        assert_eq!(
-            TtlWait::until(Some(first), at(3600), at(105)).ends(),
-            at(160)
-        );
+        assert_eq!(first.ends, at(109));
+        assert_eq!(TtlWait::until(Some(first), at(3600), at(105)).ends, at(160));
     }
 }

@@ -2,15 +2,14 @@
 
 use pointsman_config::HostPort;
 
-use super::observe::Due;
-use super::{Claim, Claimed, Engine};
+use super::due::Due;
+use super::{Claimed, Engine};
 use crate::execution::Execution;
-use crate::obligation::Obligation;
 use crate::record::Owes;
-use crate::stage::Phase;
+use crate::stage::{Phase, Stage};
 use crate::subject::Subject;
 use crate::{
-    DatabaseNode, ExecutionId, ObligationId, OrderVerb, Owed, PlannedRejoin, Promotion, Token,
+    DatabaseNode, ExecutionId, ObligationId, Op, OrderVerb, Owed, PlannedRejoin, Promotion, Token,
 };
 
 /// The open execution that holds a cluster.
@@ -34,139 +33,124 @@ impl Engine {
         self.promotions.get(cluster)
     }
 
+    /// Records a promotion as the cluster's last one, unless a later execution has made another.
     pub(super) fn note_promotion(&mut self, cluster: String, promotion: Promotion) {
-        let number = promotion.execution.number();
-        if self
-            .promotions
-            .get(&cluster)
-            .is_none_or(|last| last.execution.number() <= number)
+        if let Some(last) = self.promotions.get(&cluster)
+            && (*last == promotion || last.execution.number() > promotion.execution.number())
         {
-            if self.promotions.get(&cluster) != Some(&promotion) {
-                self.end_returns_before(&cluster, &promotion);
-            }
-            self.promotions.insert(cluster, promotion);
+            return;
         }
+
+        self.end_executions_outdated_by(&cluster, &promotion);
+        self.promotions.insert(cluster, promotion);
     }
 
     /// The open execution that holds a cluster.
     pub fn holder(&self, cluster: &str) -> Option<Holder<'_>> {
-        let Claim::Execution(id) = self.claims.get(&Claimed::Cluster(cluster.to_owned()))? else {
-            return None;
-        };
+        let execution = self.cluster_claimant(cluster)?;
+        let may_attempt = self.allows_all_work() && !execution.is_on_hold();
 
-        let execution: &Execution = self.executions.get(&id.number()?)?;
-        let proceeds = self.held.is_none() && self.disarmed.is_none() && !execution.held();
-        let mut own = execution.stages.iter().filter(|it| {
-            it.plan
-                .op
-                .database()
-                .is_some_and(|op| op.cluster == cluster)
-        });
-        let changes_roles = own.any(|stage| match stage.phase {
+        let changes_roles = stages_in_cluster(execution, cluster).any(|stage| match stage.phase {
             Phase::Running { .. } | Phase::Checking { .. } | Phase::Uncertain { .. } => true,
-            Phase::Backoff { .. } => proceeds,
-            _ => !stage.unfenced.is_empty(),
+            Phase::Backoff { .. } => may_attempt,
+            _ => !stage.unrecorded_obligations.is_empty(),
         });
-        let may_be_cancelled = execution
-            .may(&Subject::Execution(id.clone()), OrderVerb::Cancel)
-            .is_ok();
-        let is_for_return = execution.returned.is_some();
+        let cancellation = execution.check_order(&execution.subject(), OrderVerb::Cancel);
+
         Some(Holder {
-            id,
-            runs: proceeds && !execution.waits_for_operator(),
+            id: &execution.id,
+            runs: may_attempt && !execution.waits_for_operator(),
             changes_roles,
-            is_for_return,
-            may_be_cancelled,
+            is_for_return: execution.returned.is_some(),
+            may_be_cancelled: cancellation.is_ok(),
         })
+    }
+
+    fn cluster_claimant(&self, cluster: &str) -> Option<&Execution> {
+        self.claimant(&Claimed::Cluster(cluster.to_owned()))
     }
 
     /// Whether the execution that holds a cluster has promoted a PostgreSQL server, and has yet to
     /// verify it.
     pub fn awaits_standbys(&self, cluster: &str) -> bool {
-        let holder = self
-            .holder(cluster)
-            .and_then(|holder| self.executions.get(&holder.id.number()?));
-        holder
-            .into_iter()
-            .flat_map(|execution| &execution.stages)
-            .any(|stage| {
-                let is_own = stage
-                    .plan
-                    .op
-                    .database()
-                    .is_some_and(|op| op.cluster == cluster && op.is_plain_postgres());
-                is_own && stage.promotion.is_some() && !stage.is_settled()
-            })
+        let Some(execution) = self.cluster_claimant(cluster) else {
+            return false;
+        };
+
+        stages_in_cluster(execution, cluster).any(|stage| {
+            let is_postgres = stage
+                .plan
+                .op
+                .database()
+                .is_some_and(|op| op.is_plain_postgres());
+            is_postgres && stage.promotion_token.is_some() && !stage.is_settled()
+        })
     }
 
     /// The rejoins that are stages of an open execution.
     pub fn rejoins_of(&self, execution: &ExecutionId, cluster: &str) -> Vec<PlannedRejoin> {
-        let execution = execution
-            .number()
-            .and_then(|number| self.executions.get(&number));
-        execution
-            .map(|execution| execution.plan.rejoins(cluster))
-            .unwrap_or_default()
+        match self.execution_with_number_of(execution) {
+            Some(execution) => execution.plan.rejoins(cluster),
+            None => Vec::new(),
+        }
     }
 
     /// The open obligation that restores synchronous replication in a cluster, and its server.
     pub fn restoration(&self, cluster: &str) -> Option<(ObligationId, &HostPort)> {
-        let mut own = self
-            .obligations
-            .values()
-            .filter(|open| is_of(&open.owed, cluster));
-        own.find_map(|open| Some((open.id, &open.owed.restores()?.0)))
+        for obligation in self.obligations.values() {
+            if acts_on_cluster(&obligation.owed.op, cluster)
+                && let Some((server, _)) = obligation.owed.restores()
+            {
+                return Some((obligation.id, server));
+            }
+        }
+
+        None
     }
 
-    /// Retries those obligations now, because replication has changed.
+    /// Retries the obligations that restore synchronous replication in a cluster now, because its
+    /// replication has changed.
     pub fn retry_restorations(&mut self, cluster: &str) {
-        let own = self
-            .obligations
-            .values_mut()
-            .filter(|open| is_of(&open.owed, cluster));
-        own.filter(|open| open.owed.restores().is_some())
-            .for_each(Obligation::nudge);
-    }
-
-    /// Whether role changes are armed.
-    pub fn is_armed(&self) -> bool {
-        self.disarmed.is_none()
+        for obligation in self.obligations.values_mut() {
+            let owed = &obligation.owed;
+            if acts_on_cluster(&owed.op, cluster) && owed.restores().is_some() {
+                obligation.retry_now();
+            }
+        }
     }
 
     /// The open obligation that covers a server.
     pub fn fence_owed(&self, cluster: &str, node: &DatabaseNode) -> Option<ObligationId> {
         self.obligations
             .values()
-            .find(|open| covers(&open.owed, cluster, node))
-            .map(|open| open.id)
+            .find(|obligation| covers_server(&obligation.owed, cluster, node))
+            .map(|obligation| obligation.id)
     }
 
     /// Whether an obligation covers a server, or is about to be recorded.
     pub fn owes_fence(&self, cluster: &str, node: &DatabaseNode) -> bool {
         self.fence_owed(cluster, node).is_some()
             || self
-                .late
+                .pending_obligations
                 .iter()
-                .any(|owes| covers(&owes.owed, cluster, node))
+                .any(|owes| covers_server(&owes.owed, cluster, node))
     }
 
     /// Retries the obligations that cover a server now, because the server is reachable again.
     pub fn retry_fences(&mut self, cluster: &str, node: &DatabaseNode) {
-        for open in self
-            .obligations
-            .values_mut()
-            .filter(|open| covers(&open.owed, cluster, node))
-        {
-            open.nudge();
+        for obligation in self.obligations.values_mut() {
+            if covers_server(&obligation.owed, cluster, node) {
+                obligation.retry_now();
+            }
         }
     }
 
     /// Opens an obligation on behalf of a stage, which may have ended. The obligation exists once
     /// its record is durable.
-    pub fn owe(&mut self, of: Subject, owed: Owed) {
-        let owes = Owes { of, owed };
-        if !self.late.contains(&owes) {
-            self.late.push(owes);
+    pub fn owe(&mut self, stage: Subject, owed: Owed) {
+        let owes = Owes { of: stage, owed };
+        if !self.pending_obligations.contains(&owes) {
+            self.pending_obligations.push(owes);
         }
     }
 
@@ -177,54 +161,74 @@ impl Engine {
         if self.restorable.get(cluster) != Some(&promotion) {
             self.restorable.insert(cluster.to_owned(), promotion);
         }
-        let own = self
-            .obligations
-            .values_mut()
-            .filter(|open| restores_in(&open.owed) == Some(cluster));
-        own.for_each(|open| open.evaluate_at = Default::default());
+
+        for obligation in self.obligations.values_mut() {
+            if cluster_of_undone_fence(&obligation.owed) == Some(cluster) {
+                obligation.request_evaluation();
+            }
+        }
     }
 
-    /// When an obligation that restores a fence is due; `None` if it is another obligation.
-    pub(super) fn restoring_due(&self, owed: &Owed) -> Option<Due> {
-        let cluster = restores_in(owed)?;
+    /// When an obligation that restores an undone fence is due; `None` for any other obligation.
+    pub(super) fn undone_fence_due(&self, owed: &Owed) -> Option<Due> {
+        let cluster = cluster_of_undone_fence(owed)?;
         let promotion = owed.fence()?.promotion;
-        let is_last = self
+
+        // The daemon sets this entry once it has probed the servers after the engine's start.
+        let Some(&restorable) = self.restorable.get(cluster) else {
+            return Some(Due::Later);
+        };
+
+        let is_allowed = restorable.is_some() && restorable == promotion;
+        let is_last_promotion = self
             .last_promotion(cluster)
             .is_none_or(|last| last.token == promotion);
-        Some(match self.restorable.get(cluster) {
-            // The servers have not been probed since this engine started.
-            None => Due::Later,
-            Some(allowed) if allowed.is_none() || *allowed != promotion || !is_last => Due::Never(
-                format!("the fence in `{cluster}` may not be restored at present"),
-            ),
-            Some(_)
-                if self
-                    .holder(cluster)
-                    .is_some_and(|holder| holder.changes_roles) =>
-            {
-                Due::Later
-            }
-            Some(_) => Due::Now,
-        })
+        if !is_allowed || !is_last_promotion {
+            let why = format!("the fence in `{cluster}` may not be restored at present");
+            return Some(Due::Never(why));
+        }
+
+        if self
+            .holder(cluster)
+            .is_some_and(|holder| holder.changes_roles)
+        {
+            return Some(Due::Later);
+        }
+
+        Some(Due::Now)
     }
+}
+
+/// The stages of an execution that change roles in a cluster.
+fn stages_in_cluster<'a>(
+    execution: &'a Execution,
+    cluster: &'a str,
+) -> impl Iterator<Item = &'a Stage> {
+    execution
+        .stages
+        .iter()
+        .filter(|stage| acts_on_cluster(&stage.plan.op, cluster))
+}
+
+fn acts_on_cluster(op: &Op, cluster: &str) -> bool {
+    op.database().is_some_and(|op| op.cluster == cluster)
 }
 
 /// The cluster in which an obligation restores a fence that was undone.
-fn restores_in(owed: &Owed) -> Option<&str> {
-    owed.fence()
-        .filter(|fence| fence.undone)
-        .and(owed.op.database())
-        .map(|op| op.cluster.as_str())
+fn cluster_of_undone_fence(owed: &Owed) -> Option<&str> {
+    if !owed.fence()?.undone {
+        return None;
+    }
+    Some(&owed.op.database()?.cluster)
 }
 
-fn is_of(owed: &Owed, cluster: &str) -> bool {
-    owed.op.database().is_some_and(|op| op.cluster == cluster)
-}
-
-fn covers(owed: &Owed, cluster: &str, node: &DatabaseNode) -> bool {
+/// Whether an obligation fences this server. An obligation that names no server covers its whole
+/// region.
+fn covers_server(owed: &Owed, cluster: &str, node: &DatabaseNode) -> bool {
     let Some(op) = owed.op.database().filter(|op| op.cluster == cluster) else {
         return false;
     };
+
     match owed.fence().and_then(|fence| fence.server.as_ref()) {
         Some(server) => *server == node.target.address,
         None => op.region == node.region,
@@ -232,8 +236,8 @@ fn covers(owed: &Owed, cluster: &str, node: &DatabaseNode) -> bool {
 }
 
 impl Owed {
-    /// The server's region, if it is also the new writer's region. Such an obligation quarantines
-    /// no region.
+    /// The region of the obligation's server, if that is also the new writer's region. Such an
+    /// obligation quarantines no region.
     pub fn within(&self) -> Option<&str> {
         self.fence()?.within.as_deref()
     }

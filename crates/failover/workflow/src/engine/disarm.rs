@@ -5,30 +5,45 @@ use pointsman_base::Mono;
 
 use crate::engine::Engine;
 use crate::trigger_mark::Mark;
-use crate::{DatabaseRole, ExecutionId, ObligationId, Op};
+use crate::{DatabaseRole, ExecutionId, ObligationId, Op, Plan};
 
 impl Engine {
     /// Sets the reason why no database may be changed; `None` arms the engine again.
     pub fn disarm(&mut self, why: Option<String>) {
         if self.disarmed != why {
             self.disarmed = why;
-            self.touch_all();
+            self.request_full_evaluation();
         }
+    }
+
+    /// Whether role changes are armed.
+    pub fn is_armed(&self) -> bool {
+        self.disarmed.is_none()
+    }
+
+    /// Why a plan may not run because role changes are disarmed; `None` if they are armed, or if
+    /// the plan changes no role.
+    pub(super) fn why_disarmed_for(&self, plan: &Plan) -> Option<&str> {
+        if !plan.changes_roles() {
+            return None;
+        }
+        self.disarmed.as_deref()
     }
 
     /// Time spent disarmed does not count against the timeouts of executions that move a database.
     pub(super) fn extend_timeouts_while_disarmed(&mut self, now: Mono) {
-        match (&self.disarmed, self.disarmed_since) {
-            (Some(_), None) => self.disarmed_since = Some(now),
-            (None, Some(since)) => {
-                self.disarmed_since = None;
-                let own = self
-                    .executions
-                    .values_mut()
-                    .filter(|it| it.plan.clusters().next().is_some());
-                own.for_each(|execution| execution.extend_timeouts(now.since(since)));
+        if self.disarmed.is_some() {
+            self.disarmed_since.get_or_insert(now);
+            return;
+        }
+        let Some(since) = self.disarmed_since.take() else {
+            return;
+        };
+
+        for execution in self.executions.values_mut() {
+            if execution.plan.changes_roles() {
+                execution.extend_timeouts(now.since(since));
             }
-            _ => {}
         }
     }
 
@@ -36,13 +51,13 @@ impl Engine {
     /// process.
     pub fn raise(&mut self, epoch: u64) {
         self.epoch = self.epoch.max(epoch);
-        self.touch_all();
+        self.request_full_evaluation();
     }
 
     /// Records that a workflow has run for a flip of a region, even if the journal does not show
     /// that.
     pub fn has_run(&mut self, mark: Mark) {
-        self.mark(mark);
+        self.add_mark(mark);
     }
 
     /// The ids of the open executions.
@@ -55,17 +70,16 @@ impl Engine {
 
     /// Fences that quarantine a region, each with its database cluster and region.
     pub fn owed_fences(&self) -> Vec<(ObligationId, String, String)> {
-        let fences = self
-            .obligations
-            .values()
-            .filter_map(|open| match &open.owed.op {
-                Op::Database(op)
-                    if op.role == DatabaseRole::Reader && open.owed.within().is_none() =>
-                {
-                    Some((open.id, op.cluster.clone(), op.region.clone()))
-                }
-                _ => None,
-            });
-        fences.collect()
+        let mut fences = Vec::new();
+        for obligation in self.obligations.values() {
+            if let Op::Database(op) = &obligation.owed.op
+                && op.role == DatabaseRole::Reader
+                && obligation.owed.within().is_none()
+            {
+                fences.push((obligation.id, op.cluster.clone(), op.region.clone()));
+            }
+        }
+
+        fences
     }
 }

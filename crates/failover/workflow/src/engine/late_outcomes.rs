@@ -1,10 +1,9 @@
 //! Outcomes of calls that an earlier leader has made and could not journal.
 
-use pointsman_base::Mono;
 use serde::{Deserialize, Serialize};
 
 use super::Engine;
-use super::terms::clipped;
+use super::outcomes::truncate_outcome;
 use crate::stage::Phase;
 use crate::{Act, Call, ExecutionId, Outcome, Token};
 
@@ -19,18 +18,23 @@ pub struct LateOutcome {
 }
 
 impl LateOutcome {
-    /// `None` if the next leader would gain nothing from the outcome.
+    /// Keeps the outcome of a call for the next leader; `None` if that leader would gain nothing
+    /// from the outcome.
     pub fn of(call: &Call, outcome: &Outcome) -> Option<Self> {
         let is_certain = matches!(
             outcome,
             Outcome::Applied { .. } | Outcome::NotApplied { .. }
         );
-        (is_certain && call.outlasts_leadership()).then(|| Self {
+        if !is_certain || !call.outlasts_leadership() {
+            return None;
+        }
+
+        Some(Self {
             execution: call.execution.clone(),
             stage: call.stage.clone(),
             attempt: call.attempt,
             token: call.token,
-            outcome: clipped(outcome.clone()),
+            outcome: truncate_outcome(outcome.clone()),
         })
     }
 
@@ -43,35 +47,37 @@ impl LateOutcome {
 impl Engine {
     /// Whether the attempt is still open. A later attempt or an operator's decision closes it.
     pub fn awaits(&self, late: &LateOutcome) -> bool {
-        self.awaiting(late).is_some()
+        self.awaiting_stage(late).is_some()
     }
 
     /// Accepts the outcome if its attempt is still open. It takes effect once it is durable.
     pub fn accept_late(&mut self, late: &LateOutcome) {
-        if let Some((number, position)) = self.awaiting(late)
-            && let Some(execution) = self.executions.get_mut(&number)
-            && execution.stages[position]
-                .in_flight
-                .accept_answer(late.token.index, &late.outcome)
-        {
-            execution.evaluate_at = Mono::default();
+        let Some(position) = self.awaiting_stage(late) else {
+            return;
+        };
+        let Some(execution) = self.open_execution_mut(&late.execution) else {
+            return;
+        };
+
+        let in_flight = &mut execution.stages[position].in_flight;
+        if in_flight.accept_answer(late.token.index, &late.outcome) {
+            execution.request_evaluation();
         }
     }
 
-    /// The number of the execution and the position of the stage that await an outcome.
-    fn awaiting(&self, late: &LateOutcome) -> Option<(u64, usize)> {
-        let number = late.execution.number()?;
-        let execution = self
-            .executions
-            .get(&number)
-            .filter(|execution| execution.id == late.execution)?;
+    /// The position of the stage that awaits an outcome, within the outcome's execution.
+    fn awaiting_stage(&self, late: &LateOutcome) -> Option<usize> {
+        let execution = self.open_execution(&late.execution)?;
         let position = execution.position(&late.stage)?;
         let stage = &execution.stages[position];
 
-        // A restored store can give the same index to another call.
-        let is_other = matches!(stage.phase, Phase::Running { intent } if intent != late.token);
-        let is_open =
-            stage.attempts == late.attempt && stage.awaits(late.token.index) == Some(Act::Apply);
-        (is_open && !is_other).then_some((number, position))
+        // A restored store can give the same journal index to another call.
+        if matches!(stage.phase, Phase::Running { intent } if intent != late.token) {
+            return None;
+        }
+
+        let is_open = stage.attempts == late.attempt
+            && stage.awaited_act(late.token.index) == Some(Act::Apply);
+        is_open.then_some(position)
     }
 }

@@ -14,14 +14,19 @@
 //! - The store has at most one batch at a time, so every batch builds on all earlier batches.
 //! - The next actions are computed from the state, so a restart computes the same actions.
 
+mod admission;
 mod advance;
+mod apply;
 mod approach;
+mod batch;
+mod claims;
 mod databases;
 mod disarm;
-mod fold;
+mod due;
 mod late_outcomes;
 mod observe;
 mod orders;
+mod outcomes;
 mod poolers;
 mod provisional;
 mod queries;
@@ -33,21 +38,18 @@ mod waits;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use pointsman_base::{Mono, Timestamp};
-use terms::clipped;
+use pointsman_base::Mono;
 
-use super::call::ObligationId;
-use super::cause::{Cause, OrderVerb};
-use super::execution::{Execution, Inheritance};
-use super::obligation::Obligation;
-use super::seen::Seen;
-use super::view::ExecutionView;
-use super::{
-    Call, DatabaseUsers, ExecutionId, Outcome, Plan, Promotion, QuestionId, Return, Token,
-};
-use crate::record::{ExecutionOrder, Owes, Record, Replayed, Started};
-use crate::subject::Subject;
+use self::batch::{BatchLimit, BatchedRecord, StoreHealth};
+use self::claims::Claim;
+use crate::call::ObligationId;
+use crate::execution::{Execution, Inheritance};
+use crate::obligation::Obligation;
+use crate::record::{Owes, Record, Replayed, Stamp};
+use crate::seen::Seen;
 use crate::trigger_mark::Mark;
+use crate::view::ExecutionView;
+use crate::{DatabaseUsers, ExecutionId, Promotion, QuestionId, Token};
 
 pub use self::late_outcomes::LateOutcome;
 pub use self::terms::{
@@ -58,86 +60,83 @@ pub use approach::Approach;
 pub use databases::Holder;
 pub use waits::{DialStep, WaitId};
 
-/// The maximum number of records in a batch: large enough to share one sync among many records, and
-/// small enough that the first record is not delayed for long.
-const BATCH_MAX: usize = 1024;
 /// The number of finished executions that the engine and the store keep.
 pub const SETTLED_MAX: usize = 10_000;
 
 /// All executions and obligations.
+///
+/// An execution's *number* is the journal index of its first record.
 #[derive(Debug)]
 pub struct Engine {
+    /// The epoch in the fencing tokens of this process.
     epoch: u64,
+
+    // ── what the journal says ──
+    /// The open executions, by number.
     executions: BTreeMap<u64, Execution>,
+    /// The ended executions, by number.
     settled: BTreeMap<u64, ExecutionView>,
-    /// For each of those, the record that ended it.
-    settled_by: BTreeMap<u64, crate::Stamp>,
-    obligations: BTreeMap<ObligationId, Obligation>,
-    ran: BTreeMap<(String, String), u64>,
+    /// For each ended execution, the stamp of its last record.
+    settled_stamps: BTreeMap<u64, Stamp>,
     /// The number of the last execution that has ended, for each workflow and each cluster.
     last_ended: BTreeMap<Claimed, u64>,
-    users: Arc<DatabaseUsers>,
+    obligations: BTreeMap<ObligationId, Obligation>,
+    /// The generation of the newest [`Mark`], by workflow and region.
+    marks: BTreeMap<(String, String), u64>,
     /// The workflows and clusters that are in use, each with the execution that holds it.
     claims: BTreeMap<Claimed, Claim>,
     /// The last completed promotion of each cluster.
     promotions: BTreeMap<String, Promotion>,
+    /// The numbers of the executions that are compared with observations.
+    watched: BTreeSet<u64>,
+    /// Set if the journal contradicts the state. The engine then does nothing more.
+    fault: Option<Implausible>,
+
+    // ── what is not durable yet ──
+    /// Starts and orders that have not been sent to the store yet, in order of arrival.
+    requests: VecDeque<(Receipt, Record)>,
+    /// The questions that those orders answer.
+    answered_questions: BTreeMap<Receipt, QuestionId>,
+    /// The number of the last receipt that was issued.
+    last_receipt: u64,
+    /// The number of admitted executions that are not durable yet.
+    pending_starts: usize,
+    /// Obligations from late answers or from the daemon that are not in the journal yet.
+    pending_obligations: Vec<Owes>,
+    /// The batch that the store is writing.
+    batch: Option<Vec<BatchedRecord>>,
+    batch_limit: BatchLimit,
+    store: StoreHealth,
+
+    // ── what the engine's owner has reported ──
+    /// When [`Engine::advance`] was last called.
+    advanced_at: Mono,
+    /// Why new work was not allowed at that time.
+    blocker: Option<WorkBlocker>,
+    /// The store is failing, so nothing can be recorded.
+    store_unavailable: bool,
+    /// Why no role of a database may be changed; see [`Engine::disarm`].
+    disarmed: Option<String>,
+    disarmed_since: Option<Mono>,
+    /// The latest observations.
+    seen: Seen,
+    database_users: Arc<DatabaseUsers>,
     /// For each cluster, the promotion whose undone fences may be restored; see
     /// [`Engine::allow_restoring`].
     restorable: BTreeMap<String, Option<Token>>,
     /// A workflow may run for the returns of several regions at once.
     parallel_returns: bool,
-    /// Numbers of the executions that are compared with observations.
-    watched: BTreeSet<u64>,
-    seen: Seen,
-    /// Why no database role may be changed, if the engine's own state is the reason.
-    disarmed: Option<String>,
-    disarmed_since: Option<Mono>,
-    /// Obligations from late answers or from the daemon that are not in the journal yet.
-    late: Vec<Owes>,
-    /// Starts and orders that have not been sent to the store yet, in order of arrival.
-    asked: VecDeque<(Receipt, Record)>,
-    /// The questions that those orders answer.
-    questions: BTreeMap<Receipt, QuestionId>,
-    receipts: u64,
-    /// Number of accepted executions that are not durable yet.
-    starting: usize,
-    /// The batch that the store is writing.
-    batch: Option<Vec<(Option<Receipt>, Timestamp, Record)>>,
-    store: StoreHealth,
-    /// Why new work is not allowed, and since when.
-    held: Option<(String, Mono)>,
-    /// The owner has reported that the store is failing, so nothing can be recorded.
-    store_unavailable: bool,
-    /// When [`Engine::advance`] was last called.
-    advanced: Mono,
-    /// Set if the journal contradicts the state. The engine then does nothing more.
-    fault: Option<Implausible>,
-    /// When this process took over from one that may still be alive; `None` if the previous process
-    /// has certainly ended.
+    /// Set if this process took over from one that may still be alive.
     inherited: Option<Inheritance>,
-    /// Name of the site that runs this engine, if there are several.
-    owner: Option<String>,
-    /// The maximum size of a batch, in records and in octets.
-    batch_max: (usize, usize),
+    /// The name of the site that runs this engine, if there are several sites.
+    site: Option<String>,
 }
 
-/// What holds a workflow or a cluster.
-#[derive(Clone, PartialEq, Eq, Debug)]
-enum Claim {
-    /// An execution of this workflow that is not durable yet.
-    Starting(String),
-    /// An open execution.
-    Execution(ExecutionId),
-}
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-enum StoreHealth {
-    Fine,
-    Failing {
-        why: String,
-        failures: u32,
-        until: Mono,
-    },
+/// A period in which no new work is allowed.
+#[derive(Debug)]
+struct WorkBlocker {
+    why: String,
+    since: Mono,
 }
 
 impl Engine {
@@ -145,35 +144,38 @@ impl Engine {
     pub fn new(epoch: u64) -> Self {
         Self {
             epoch,
+
             executions: BTreeMap::new(),
             settled: BTreeMap::new(),
-            settled_by: BTreeMap::new(),
-            obligations: BTreeMap::new(),
-            ran: BTreeMap::new(),
+            settled_stamps: BTreeMap::new(),
             last_ended: BTreeMap::new(),
-            users: Arc::default(),
-            late: Vec::new(),
-            asked: VecDeque::new(),
-            questions: BTreeMap::new(),
-            receipts: 0,
-            starting: 0,
-            batch: None,
-            store: StoreHealth::Fine,
-            held: None,
-            store_unavailable: false,
-            advanced: Mono::default(),
+            obligations: BTreeMap::new(),
+            marks: BTreeMap::new(),
             claims: BTreeMap::new(),
             promotions: BTreeMap::new(),
-            restorable: BTreeMap::new(),
-            parallel_returns: false,
             watched: BTreeSet::new(),
-            seen: Seen::default(),
+            fault: None,
+
+            requests: VecDeque::new(),
+            answered_questions: BTreeMap::new(),
+            last_receipt: 0,
+            pending_starts: 0,
+            pending_obligations: Vec::new(),
+            batch: None,
+            batch_limit: BatchLimit::DEFAULT,
+            store: StoreHealth::Fine,
+
+            advanced_at: Mono::default(),
+            blocker: None,
+            store_unavailable: false,
             disarmed: None,
             disarmed_since: None,
-            fault: None,
+            seen: Seen::default(),
+            database_users: Arc::default(),
+            restorable: BTreeMap::new(),
+            parallel_returns: false,
             inherited: None,
-            owner: None,
-            batch_max: (BATCH_MAX, usize::MAX),
+            site: None,
         }
     }
 
@@ -191,15 +193,11 @@ impl Engine {
     ) -> Result<Self, Implausible> {
         let mut engine = Self::new(epoch);
         for mark in marks {
-            engine.mark(mark);
+            engine.add_mark(mark);
         }
 
-        for Replayed {
-            stamp,
-            record,
-            open,
-        } in records
-        {
+        for replayed in records {
+            let stamp = replayed.stamp;
             let index = stamp.token.index;
             if stamp.token.epoch >= epoch {
                 let why = format!(
@@ -210,7 +208,7 @@ impl Engine {
             }
 
             engine
-                .fold(stamp, record, open, now)
+                .apply_record(stamp, replayed.record, replayed.open, now)
                 .map_err(|why| Implausible { index, why })?;
         }
 
@@ -219,358 +217,73 @@ impl Engine {
 
     /// Limits the size of each batch. A batch of a single record may exceed `octets`.
     pub fn limit_batches(&mut self, records: usize, octets: usize) {
-        self.batch_max = (records, octets);
+        self.batch_limit = BatchLimit { records, octets };
     }
 
     /// Sets the name of the site that runs this engine, which views of executions show.
     pub fn run_by(&mut self, site: &str) {
-        self.owner = Some(site.to_owned());
+        self.site = Some(site.to_owned());
     }
 
     /// Records that the previous process may still be alive, with calls in flight. Unless the
     /// target itself refuses old tokens, such a call counts as lost only after its timeout.
-    /// `ended`: an epoch whose process has certainly ended.
+    /// `ended` is an epoch whose process has certainly ended.
     pub fn inherits(&mut self, now: Mono, ended: Option<u64>) {
-        self.inherited = Some(Inheritance { since: now, ended });
+        self.inherited = Some(Inheritance {
+            since: now,
+            ended_epoch: ended,
+        });
     }
 
-    // ── inputs ──
-
-    /// Admits an execution. The execution exists once its record is durable.
-    ///
-    /// For a flip, the owner should repeat this call for as long as the flip holds: the engine
-    /// refuses it once the execution exists, and forgets a request that a failing store has lost.
-    ///
-    /// # Errors
-    /// The reason why the execution may not start.
-    pub fn start(
-        &mut self,
-        plan: Plan,
-        cause: Cause,
-        gate: &Gate,
-        rng: &mut fastrand::Rng,
-    ) -> Result<Receipt, Refusal> {
-        if let Some(why) = self.closed(gate) {
-            return Err(Refusal::Closed(why));
-        }
-
-        if let Cause::Flip {
-            region, generation, ..
-        } = &cause
-            && let Some(ran) = self
-                .ran(&plan.workflow, &plan.health_key(region))
-                .filter(|ran| ran >= generation)
-        {
-            let workflow = plan.workflow;
-            let region = region.clone();
-            return Err(Refusal::AlreadyRan {
-                workflow,
-                region,
-                generation: ran,
-            });
-        }
-
-        if let Err(refusal) = self.admits(&plan, gate) {
-            if let (Refusal::Busy { .. }, Cause::Flip { region, health, .. }) = (&refusal, &cause) {
-                self.mark_blocking(&plan, region);
-                if health.is_bad() {
-                    self.make_way_for(&plan, region);
-                }
-            }
-            return Err(refusal);
-        }
-
-        self.accept(plan, cause, None, rng)
-    }
-
-    /// Claims what an admitted plan needs, and queues its first record.
-    fn accept(
-        &mut self,
-        plan: Plan,
-        cause: Cause,
-        returned: Option<Return>,
-        rng: &mut fastrand::Rng,
-    ) -> Result<Receipt, Refusal> {
-        if self.executions.len() + self.starting >= EXECUTIONS_MAX {
-            return Err(Refusal::Full);
-        }
-
-        for what in claimed(&plan, returned.as_ref()) {
-            self.claims
-                .insert(what, Claim::Starting(plan.workflow.clone()));
-        }
-
-        self.starting += 1;
-        let tag = (0..4)
-            .map(|_| char::from(TAG_LETTERS[rng.usize(..TAG_LETTERS.len())]))
-            .collect();
-        Ok(self.ask(Record::Started(Box::new(Started {
-            cause,
-            plan,
-            tag,
-            returned,
-        }))))
-    }
-
-    /// Whether an execution of a plan could start now.
-    ///
-    /// # Errors
-    /// The refusal that a start of this plan would get.
-    pub fn admits(&self, plan: &Plan, gate: &Gate) -> Result<(), Refusal> {
-        let disarmed = || {
-            if plan.clusters().next().is_some() {
-                self.disarmed.clone()
-            } else {
-                None
-            }
-        };
-        match self.closed(gate).or_else(disarmed) {
-            Some(why) => Err(Refusal::Closed(why)),
-            None => self.free(plan),
-        }
-    }
-
-    /// Accepts the outcome of a call. The outcome takes effect once it is durable.
-    pub fn outcome(&mut self, call: &Call, outcome: Outcome) -> OutcomeReceipt {
-        let outcome = clipped(outcome);
-        let intent = call.token.index;
-        if call.token.epoch != self.epoch {
-            return OutcomeReceipt::Late;
-        }
-
-        let paying = self
-            .obligations
-            .values_mut()
-            .find(|obligation| obligation.awaits(intent));
-        if let Some(obligation) = paying {
-            obligation.evaluate_at = Mono::default();
-            return if obligation.in_flight.accept_answer(intent, &outcome) {
-                OutcomeReceipt::Taken
-            } else {
-                OutcomeReceipt::Late
-            };
-        }
-
-        let execution = call
-            .execution
-            .number()
-            .and_then(|number| self.executions.get_mut(&number));
-        let Some(execution) = execution.filter(|execution| execution.id == call.execution) else {
-            return OutcomeReceipt::Late;
-        };
-
-        let stage = execution
-            .stages
-            .iter_mut()
-            .find(|stage| stage.plan.name == call.stage);
-        let Some(stage) = stage else {
-            return OutcomeReceipt::Late;
-        };
-        if stage.awaits(intent).is_some() && stage.in_flight.accept_answer(intent, &outcome) {
-            execution.evaluate_at = Mono::default();
-            return OutcomeReceipt::Taken;
-        }
-
-        // The answer is too late for the stage, but its obligations must still be met.
-        if let Outcome::Applied {
-            owed: Some(owed),
-            also_owed,
-            ..
-        } = outcome
-            && stage.awaits(intent).is_none()
-            && stage.in_flight.take_given_up(intent)
-        {
-            let execution = call.execution.clone();
-            let stage = call.stage.clone();
-            let of = Subject::Stage { execution, stage };
-            let all = std::iter::once(*owed).chain(also_owed);
-            self.late.extend(all.map(|owed| Owes {
-                of: of.clone(),
-                owed,
-            }));
-        }
-
-        OutcomeReceipt::Late
-    }
-
-    // ── internals ──
-
-    fn ask(&mut self, record: Record) -> Receipt {
-        self.receipts += 1;
-        let receipt = Receipt(self.receipts);
-        self.asked.push_back((receipt, record));
+    /// Queues a start or an order for one of the next batches.
+    fn queue_request(&mut self, record: Record) -> Receipt {
+        self.last_receipt += 1;
+        let receipt = Receipt(self.last_receipt);
+        self.requests.push_back((receipt, record));
         receipt
     }
 
-    /// Why new work is not allowed; `None` if it is.
-    fn closed(&self, gate: &Gate) -> Option<String> {
+    /// Why new work is not allowed now; `None` if it is.
+    fn current_blocker(&self, gate: &Gate) -> Option<String> {
         if let Some(fault) = &self.fault {
             return Some(fault.to_string());
         }
+
         match &self.store {
             StoreHealth::Failing { why, .. } => Gate::StoreFailing(why.clone()).reason(),
             StoreHealth::Fine => gate.reason(),
         }
     }
 
-    /// Resolves an order that names only the execution to the single stage that it can apply to.
-    fn meant(&self, of: Subject, what: OrderVerb) -> Result<Subject, Refusal> {
-        let Subject::Execution(id) = &of else {
-            return Ok(of);
-        };
+    /// Whether all kinds of new work are allowed, including changes of database roles.
+    fn allows_all_work(&self) -> bool {
+        self.blocker.is_none() && self.is_armed()
+    }
 
-        let execution = id.number().and_then(|number| self.executions.get(&number));
-        match execution.filter(|execution| execution.id == *id) {
-            Some(execution) if what.is_for_a_stage() => {
-                execution.meant(what).map_err(Refusal::Unfit)
-            }
-            _ => Ok(of),
+    /// The open execution with this id.
+    fn open_execution(&self, id: &ExecutionId) -> Option<&Execution> {
+        self.execution_with_number_of(id)
+            .filter(|execution| execution.id == *id)
+    }
+
+    fn open_execution_mut(&mut self, id: &ExecutionId) -> Option<&mut Execution> {
+        self.executions
+            .get_mut(&id.number()?)
+            .filter(|execution| execution.id == *id)
+    }
+
+    /// Like [`Self::open_execution`], but compares only the number in the id.
+    fn execution_with_number_of(&self, id: &ExecutionId) -> Option<&Execution> {
+        self.executions.get(&id.number()?)
+    }
+
+    /// Makes the next [`Engine::advance`] evaluate every execution and every obligation.
+    fn request_full_evaluation(&mut self) {
+        for execution in self.executions.values_mut() {
+            execution.request_evaluation();
         }
-    }
-
-    /// Whether an operator's order fits the current state.
-    fn fits(&self, order: &ExecutionOrder) -> Result<(), Refusal> {
-        match &order.of {
-            Subject::Obligation(id) => {
-                let obligation = self
-                    .obligations
-                    .get(id)
-                    .ok_or(Refusal::NoSuchObligation(*id))?;
-                obligation.may(order.what).map_err(Refusal::Unfit)
-            }
-            Subject::Execution(id) | Subject::Stage { execution: id, .. } => {
-                let number = id.number().unwrap_or_default();
-                match self
-                    .executions
-                    .get(&number)
-                    .filter(|execution| execution.id == *id)
-                {
-                    Some(execution) => execution
-                        .may(&order.of, order.what)
-                        .and_then(|()| execution.check_order_is_current(order))
-                        .map_err(Refusal::Unfit),
-                    None => Err(
-                        match self.settled.get(&number).filter(|view| view.id == *id) {
-                            Some(view) => Refusal::Over(view.describe_end()),
-                            None => Refusal::NoSuchExecution(id.to_string()),
-                        },
-                    ),
-                }
-            }
+        for obligation in self.obligations.values_mut() {
+            obligation.request_evaluation();
         }
-    }
-
-    /// Marks the executions that block a plan, so that they can give way to the failover of
-    /// `region`.
-    fn mark_blocking(&mut self, plan: &Plan, region: &str) {
-        for number in self.in_the_way_of(plan) {
-            if let Some(execution) = self.executions.get_mut(&number) {
-                execution.blocks = Some((plan.workflow.clone(), plan.health_key(region)));
-            }
-        }
-    }
-
-    /// Checks that nothing blocks a plan: no execution of the same workflow or on the same cluster,
-    /// and no obligation of a region that the plan uses.
-    fn free(&self, plan: &Plan) -> Result<(), Refusal> {
-        self.unclaimed(claimed(plan, None))?;
-        for region in plan.uses() {
-            if let Some(open) =
-                self.quarantine(region, |cluster, users| plan.uses_database(cluster, users))
-            {
-                let region = region.to_owned();
-                let what = open.owed.what.clone();
-                return Err(Refusal::Owes {
-                    region,
-                    what,
-                    obligation: open.id,
-                });
-            }
-        }
-
-        Ok(())
-    }
-
-    /// The claims that exclude this one. The returns of different regions share their workflow.
-    fn holders<'a>(&'a self, what: &'a Claimed) -> impl Iterator<Item = &'a Claim> {
-        let whole = match what {
-            Claimed::Return(workflow, _) => self.claims.get(&Claimed::Workflow(workflow.clone())),
-            Claimed::Workflow(_) | Claimed::Cluster(_) => None,
-        };
-        let name = if let Claimed::Workflow(name) = what {
-            name.as_str()
-        } else {
-            ""
-        };
-        let parts = self
-            .claims
-            .range(Claimed::Return(name.to_owned(), String::new())..);
-        let parts =
-            parts.take_while(move |(part, _)| matches!(part, Claimed::Return(of, _) if of == name));
-        self.claims
-            .get(what)
-            .into_iter()
-            .chain(whole)
-            .chain(parts.map(|(_, claim)| claim))
-    }
-
-    /// The numbers of the executions that keep a plan from starting.
-    fn in_the_way_of(&self, plan: &Plan) -> Vec<u64> {
-        let wanted = claimed(plan, None);
-        let numbers = wanted
-            .iter()
-            .flat_map(|what| self.holders(what))
-            .filter_map(|claim| match claim {
-                Claim::Execution(id) => id.number(),
-                Claim::Starting(_) => None,
-            });
-        numbers.collect()
-    }
-
-    /// Checks that no execution holds any of these workflows and clusters.
-    fn unclaimed(&self, wanted: impl IntoIterator<Item = Claimed>) -> Result<(), Refusal> {
-        for what in wanted {
-            let (execution, number) = match self.holders(&what).next() {
-                None => continue,
-                Some(Claim::Starting(workflow)) => (workflow.clone(), None),
-                Some(Claim::Execution(execution)) => (execution.to_string(), execution.number()),
-            };
-            let other = number.and_then(|number| self.executions.get(&number));
-            let waits = other.is_some_and(Execution::waits_for_operator);
-            return Err(Refusal::Busy {
-                what,
-                execution,
-                waits,
-            });
-        }
-        Ok(())
-    }
-}
-
-/// Letters and digits that are hard to confuse.
-const TAG_LETTERS: &[u8] = b"abcdefghjkmnpqrstuvwxyz23456789";
-
-/// The workflow and the clusters that an execution of a plan holds until it ends.
-fn claimed(plan: &Plan, returned: Option<&Return>) -> Vec<Claimed> {
-    let clusters: BTreeSet<&str> = plan.clusters().collect();
-    let clusters = clusters
-        .into_iter()
-        .map(|cluster| Claimed::Cluster(cluster.to_owned()));
-    let workflow = match returned {
-        Some(returned) => Claimed::Return(plan.workflow.clone(), returned.region.clone()),
-        None => Claimed::Workflow(plan.workflow.clone()),
-    };
-    std::iter::once(workflow).chain(clusters).collect()
-}
-
-/// The execution or obligation that an order is about. Each gets at most one order per batch.
-/// `None` for other records.
-fn whole(record: &Record) -> Option<Subject> {
-    match record {
-        Record::Order(order) => Some(match &order.of {
-            Subject::Stage { execution, .. } => Subject::Execution(execution.clone()),
-            whole => whole.clone(),
-        }),
-        _ => None,
     }
 }

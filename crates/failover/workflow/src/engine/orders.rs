@@ -1,4 +1,4 @@
-//! Checks and accepts operators' orders that may name a question.
+//! Checks and accepts operators' orders, and answers queries about approvals.
 
 use super::{Engine, Receipt, Refusal};
 use crate::cause::{By, OrderVerb};
@@ -6,6 +6,7 @@ use crate::execution::Execution;
 use crate::identity::Identity;
 use crate::plan::Plan;
 use crate::record::{ExecutionOrder, Record};
+use crate::stage::Stage;
 use crate::subject::Subject;
 use crate::view::QuestionId;
 use crate::{ExecutionId, Op};
@@ -15,8 +16,13 @@ impl Engine {
     ///
     /// # Errors
     /// The reason why the order is refused.
-    pub fn order(&mut self, of: Subject, what: OrderVerb, by: By) -> Result<Receipt, Refusal> {
-        self.order_on(None, ExecutionOrder { of, what, by })
+    pub fn order(&mut self, subject: Subject, verb: OrderVerb, by: By) -> Result<Receipt, Refusal> {
+        let order = ExecutionOrder {
+            of: subject,
+            what: verb,
+            by,
+        };
+        self.order_on(None, order)
     }
 
     /// Like [`Engine::order`], but only if `question` is still open when the order is journaled.
@@ -29,9 +35,12 @@ impl Engine {
         order: ExecutionOrder,
     ) -> Result<Receipt, Refusal> {
         let order = self.check_order(question.as_ref(), order)?;
-        let receipt = self.ask(Record::Order(order));
-        self.questions
-            .extend(question.map(|question| (receipt, question)));
+
+        let receipt = self.queue_request(Record::Order(order));
+        if let Some(question) = question {
+            self.answered_questions.insert(receipt, question);
+        }
+
         Ok(receipt)
     }
 
@@ -48,39 +57,80 @@ impl Engine {
             return Err(Refusal::Closed(fault.to_string()));
         }
 
-        let of = self.asking(&order.of, order.what, question)?;
+        let subject = self.asking(&order.of, order.what, question)?;
         let order = ExecutionOrder {
-            of: self.meant(of, order.what)?,
+            of: self.resolve_implied_stage(subject, order.what)?,
             ..order
         };
-        if question.is_none() || !self.awaits_retry(&order) {
-            self.fits(&order)?;
+
+        // An approval that waits for a retry is checked when it leaves the queue.
+        let is_postponed = question.is_some() && self.awaits_retry(&order);
+        if !is_postponed {
+            self.check_against_state(&order)?;
         }
 
         Ok(order)
     }
 
-    /// Whether an approval must wait for the end of an automatic retry. No release reads a journal
-    /// that has it earlier.
-    pub(super) fn awaits_retry(&self, order: &ExecutionOrder) -> bool {
-        let Subject::Stage { execution, stage } = &order.of else {
-            return false;
-        };
+    /// Resolves an order that names only the execution to the single stage that it can apply to.
+    fn resolve_implied_stage(&self, subject: Subject, verb: OrderVerb) -> Result<Subject, Refusal> {
+        if verb.is_for_a_stage()
+            && let Subject::Execution(id) = &subject
+            && let Some(execution) = self.open_execution(id)
+        {
+            return execution.implied_stage(verb).map_err(Refusal::Unfit);
+        }
 
-        let execution = if order.what == OrderVerb::Approve && self.held.is_none() {
-            self.open_execution(execution)
-        } else {
-            None
-        };
-        execution.is_some_and(|it| {
-            it.position(stage)
-                .is_some_and(|at| it.is_retrying(&it.stages[at]))
-        })
+        Ok(subject)
     }
 
-    /// Whether a queued request cannot be journaled yet.
-    pub(super) fn is_early(&self, receipt: Receipt, record: &Record) -> bool {
-        matches!(record, Record::Order(order) if self.questions.contains_key(&receipt) && self.awaits_retry(order))
+    /// Checks that the subject of an order exists, and accepts the order in its current state.
+    pub(super) fn check_against_state(&self, order: &ExecutionOrder) -> Result<(), Refusal> {
+        match &order.of {
+            Subject::Obligation(id) => {
+                let Some(obligation) = self.obligations.get(id) else {
+                    return Err(Refusal::NoSuchObligation(*id));
+                };
+                obligation.check_order(order.what).map_err(Refusal::Unfit)
+            }
+            Subject::Execution(id) | Subject::Stage { execution: id, .. } => {
+                let Some(execution) = self.open_execution(id) else {
+                    return Err(match self.ended_execution(id) {
+                        Some(view) => Refusal::Over(view.describe_end()),
+                        None => Refusal::NoSuchExecution(id.to_string()),
+                    });
+                };
+
+                execution
+                    .check_order(&order.of, order.what)
+                    .map_err(Refusal::Unfit)?;
+                execution.check_new_order(order).map_err(Refusal::Unfit)
+            }
+        }
+    }
+
+    /// Whether an order is an approval that must wait until an automatic retry has ended. Every
+    /// release refuses a journal in which a stage is approved while it does not ask.
+    fn awaits_retry(&self, order: &ExecutionOrder) -> bool {
+        if order.what == OrderVerb::Approve
+            && self.blocker.is_none()
+            && let Subject::Stage { execution, stage } = &order.of
+            && let Some(execution) = self.open_execution(execution)
+            && let Some(stage) = execution.stage(stage)
+        {
+            return execution.is_retrying(stage);
+        }
+
+        false
+    }
+
+    /// Whether a queued request must stay queued, because it approves a question whose stage is
+    /// being retried.
+    pub(super) fn is_postponed(&self, receipt: Receipt, record: &Record) -> bool {
+        let Record::Order(order) = record else {
+            return false;
+        };
+        self.answered_questions.contains_key(&receipt) && self.awaits_retry(order)
     }
 
     /// Narrows the subject of an order to the stage that asks `question`.
@@ -89,50 +139,57 @@ impl Engine {
     /// The question is not open, or the order cannot answer one.
     pub fn asking(
         &self,
-        of: &Subject,
-        what: OrderVerb,
+        subject: &Subject,
+        verb: OrderVerb,
         question: Option<&QuestionId>,
     ) -> Result<Subject, Refusal> {
         let Some(question) = question else {
-            return Ok(of.clone());
+            return Ok(subject.clone());
         };
-        match of {
+
+        let id = match subject {
             Subject::Execution(id) | Subject::Stage { execution: id, .. }
-                if what.answers_a_question() =>
+                if verb.answers_a_question() =>
             {
-                // `fits` refuses orders to other executions, and says how they have ended.
-                let Some(execution) = self.open_execution(id) else {
-                    return Ok(of.clone());
-                };
-                execution.asking(of, what, question).map_err(Refusal::Unfit)
+                id
             }
-            _ => Err(Refusal::Unfit(
-                "only `approve` and `decline` of a stage can name a question".to_owned(),
-            )),
-        }
+            _ => {
+                return Err(Refusal::Unfit(
+                    "only `approve` and `decline` of a stage can name a question".to_owned(),
+                ));
+            }
+        };
+
+        // `check_against_state` refuses an order to an execution that is not open, and says how
+        // that execution has ended.
+        let Some(execution) = self.open_execution(id) else {
+            return Ok(subject.clone());
+        };
+
+        execution
+            .stage_asking(subject, verb, question)
+            .map_err(Refusal::Unfit)
     }
 
-    /// How many persons must still approve a stage.
-    pub fn missing_approvals(&self, of: &Subject) -> usize {
-        let Subject::Stage { execution, stage } = of else {
+    /// How many persons must still approve a stage. Only an approval stage can need more than one.
+    pub fn missing_approvals(&self, subject: &Subject) -> usize {
+        let Subject::Stage { execution, stage } = subject else {
             return 1;
         };
 
-        let stage = self
-            .open_execution(execution)
-            .and_then(|it| Some(&it.stages[it.position(stage)?]));
-        match stage.map(|stage| (&stage.plan.op, stage.approvers.len())) {
-            Some((Op::Approval(approval), given)) => {
-                (approval.persons as usize).saturating_sub(given)
-            }
-            _ => 1,
-        }
+        self.open_stage(execution, stage)
+            .and_then(Stage::missing_approvals)
+            .unwrap_or(1)
     }
 
     /// Who has approved a stage so far; `None` unless several persons have to.
     pub fn joint_approvers(&self, id: &ExecutionId, stage: &str) -> Option<Vec<Identity>> {
-        let execution = self.open_execution(id)?;
-        execution.stages[execution.position(stage)?].joint_approvers()
+        self.open_stage(id, stage)?.joint_approvers()
+    }
+
+    /// A stage of an open execution.
+    fn open_stage(&self, id: &ExecutionId, name: &str) -> Option<&Stage> {
+        self.open_execution(id)?.stage(name)
     }
 
     /// The executions that lack an approval and would then dial a service, each with its plan.
@@ -140,13 +197,14 @@ impl Engine {
         &'a self,
         service: &'a str,
     ) -> impl Iterator<Item = (&'a ExecutionId, &'a Plan)> {
-        let found = self.executions.values().filter(move |execution| {
-let ahead = || execution.main().filter(|stage| !stage.is_settled());
-execution.ending.is_none()
-            && ahead().any(|stage| execution.question(stage).is_some() || (matches!(stage.plan.op, Op::Approval(_)) && !stage.approved))
-            && ahead().any(|stage| matches!(&stage.plan.op, Op::Dial(dial) if dial.services().any(|it| it == service)))
-});
-        found.map(|execution| (&execution.id, &execution.plan))
+        self.executions
+            .values()
+            .filter(move |execution| {
+                execution.ending.is_none()
+                    && lacks_approval(execution)
+                    && has_yet_to_dial(execution, service)
+            })
+            .map(|execution| (&execution.id, &execution.plan))
     }
 
     /// The starts and orders in the batch that the store is about to write.
@@ -154,7 +212,7 @@ execution.ending.is_none()
         self.batch
             .iter()
             .flatten()
-            .filter_map(|(receipt, _, record)| Some(((*receipt)?, record)))
+            .filter_map(|batched| Some((batched.receipt?, &batched.record)))
     }
 
     /// The first execution after the journal index `after` that has this workflow and tag.
@@ -167,17 +225,27 @@ execution.ending.is_none()
             .settled
             .range(after..)
             .map(|(number, view)| (*number, &view.id));
-        let found = open
-            .chain(settled)
-            .filter(|(number, id)| **id == ExecutionId::new(workflow, *number, tag));
-        found
-            .min_by_key(|(number, _)| *number)
-            .map(|(_, id)| id.clone())
-    }
 
-    pub(super) fn open_execution(&self, id: &ExecutionId) -> Option<&Execution> {
-        self.executions
-            .get(&id.number()?)
-            .filter(|execution| execution.id == *id)
+        let (_, id) = open
+            .chain(settled)
+            .filter(|(number, id)| **id == ExecutionId::new(workflow, *number, tag))
+            .min_by_key(|(number, _)| *number)?;
+        Some(id.clone())
     }
+}
+
+/// Whether a main stage asks a question now, or is an approval stage that will ask one.
+fn lacks_approval(execution: &Execution) -> bool {
+    execution
+        .unsettled_main_stages()
+        .any(|stage| stage.has_question() || (stage.is_approval() && !stage.approved))
+}
+
+fn has_yet_to_dial(execution: &Execution, service: &str) -> bool {
+    execution
+        .unsettled_main_stages()
+        .any(|stage| match &stage.plan.op {
+            Op::Dial(dial) => dial.services().any(|dialled| dialled == service),
+            _ => false,
+        })
 }

@@ -6,28 +6,37 @@ use super::Engine;
 use crate::{Cause, DatabaseOp, ExecutionId, PlannedAgent};
 
 impl Engine {
-    /// The agents for a call of this execution, or without one for a test of readiness. Only the
-    /// stages of a planned move have any: a triggered move must not wait for an agent in the failed
-    /// region.
+    /// The agents that pause PgBouncer during a call of `execution`. A test of readiness passes no
+    /// execution.
+    ///
+    /// Only the stages of a planned move have such agents, because a triggered move must not wait
+    /// for an agent in the failed region.
     pub fn poolers(
         &self,
         config: &Config,
         op: &DatabaseOp,
         execution: Option<&ExecutionId>,
     ) -> Vec<PlannedAgent> {
-        let is_planned = op.owed.is_none()
-            && execution.is_none_or(|id| {
-                self.open_execution(id)
-                    .is_some_and(|it| matches!(it.cause, Cause::Person(_)))
-            });
-        let own = config
+        let is_obligation = op.owed.is_some();
+        let is_planned = execution.is_none_or(|id| self.was_started_by_order(id));
+        if is_obligation || !is_planned {
+            return Vec::new();
+        }
+
+        config
             .agents
             .iter()
-            .filter(|(_, it)| is_planned && it.pgbouncer_for.as_ref() == Some(&op.cluster));
-        own.map(|(name, it)| PlannedAgent {
-            name: name.clone(),
-            reached: it.reached.clone(),
-        })
-        .collect()
+            .filter(|(_, agent)| agent.pgbouncer_for.as_ref() == Some(&op.cluster))
+            .map(|(name, agent)| PlannedAgent {
+                name: name.clone(),
+                reached: agent.reached.clone(),
+            })
+            .collect()
+    }
+
+    /// Whether an execution is open, and was not started by a flip.
+    fn was_started_by_order(&self, id: &ExecutionId) -> bool {
+        self.open_execution(id)
+            .is_some_and(|execution| matches!(execution.cause, Cause::Person(_)))
     }
 }

@@ -1,15 +1,15 @@
 //! Starts the executions of returns, and makes them give way to failovers.
 
-use super::{Claimed, Engine, Gate, Receipt, Refusal, claimed};
+use super::claims::claims_of;
+use super::{Claimed, Engine, Gate, Receipt, Refusal};
+use crate::execution::Execution;
 use crate::returned_writer::GivingWay;
 use crate::{By, Cause, Plan, Promotion, Return};
 
 impl Engine {
     /// Whether a workflow has started for this return, or was not needed for it.
     pub fn has_handled(&self, workflow: &str, returned: &Return) -> bool {
-        let mark = returned.mark(workflow);
-        self.ran(&mark.workflow, &mark.region)
-            .is_some_and(|ran| ran >= mark.generation)
+        self.has_mark(&returned.mark(workflow))
     }
 
     /// Sets whether a workflow may run for the returns of several regions at once. Earlier releases
@@ -20,7 +20,7 @@ impl Engine {
 
     /// Whether a workflow has an execution that may concern the return of this region.
     pub fn runs_for(&self, workflow: &str, region: &str) -> bool {
-        self.holders(&Claimed::Return(workflow.to_owned(), region.to_owned()))
+        self.conflicting_claims(&Claimed::Return(workflow.to_owned(), region.to_owned()))
             .next()
             .is_some()
     }
@@ -38,30 +38,28 @@ impl Engine {
         rng: &mut fastrand::Rng,
     ) -> Result<Receipt, Refusal> {
         if self.has_handled(&plan.workflow, &returned) {
-            let Return {
-                region,
-                promotion: generation,
-                ..
-            } = returned;
             return Err(Refusal::AlreadyRan {
                 workflow: plan.workflow,
-                region,
-                generation,
+                region: returned.region,
+                generation: returned.promotion,
             });
         }
 
-        // The promotion on record may be outdated while role changes are disarmed, whichever stages
-        // the plan has.
-        if let Some(why) = self.closed(gate).or_else(|| self.disarmed.clone()) {
+        // While role changes are disarmed, the journal's last promotion may be outdated. So no
+        // return starts then, even if its plan changes no role.
+        if let Some(why) = self.current_blocker(gate).or_else(|| self.disarmed.clone()) {
             return Err(Refusal::Closed(why));
         }
 
-        self.unclaimed(claimed(&plan, self.parallel_returns.then_some(&returned)))?;
+        // With parallel returns, only an execution for the same region conflicts with this one.
+        let parallel_return = self.parallel_returns.then_some(&returned);
+        self.check_unclaimed(claims_of(&plan, parallel_return))?;
 
-        // The promotion may be waiting for this very standby. The rejoin itself tests that the
-        // writer can commit.
+        // A return normally waits until no execution holds its cluster. A promotion that is not
+        // verified yet may be waiting for this very standby, so that promotion does not block the
+        // return. The rejoin itself tests that the writer can commit.
         if !self.awaits_standbys(&returned.cluster) {
-            self.unclaimed([Claimed::Cluster(returned.cluster.clone())])?;
+            self.check_unclaimed([Claimed::Cluster(returned.cluster.clone())])?;
         }
 
         let Return {
@@ -72,9 +70,10 @@ impl Engine {
             plan.deactivate
         );
 
-        // Earlier releases could not read another kind of cause.
+        // Earlier releases could not read a new kind of cause, so this looks like an operator's
+        // start.
         let cause = Cause::Person(By::trigger(why));
-        self.accept(plan, cause, Some(returned), rng)
+        self.queue_start(plan, cause, Some(returned), rng)
     }
 
     /// Admits an operator's start of a workflow for a return. It gives way to failovers as a
@@ -90,19 +89,18 @@ impl Engine {
         rng: &mut fastrand::Rng,
     ) -> Result<Receipt, Refusal> {
         self.admits(&plan, gate)?;
-        self.accept(plan, Cause::Person(by), Some(returned), rng)
+        self.queue_start(plan, Cause::Person(by), Some(returned), rng)
     }
 
     /// Ends the executions of returns that keep the failover of a lost region from starting.
     pub(super) fn make_way_for(&mut self, failover: &Plan, lost: &str) {
-        for number in self.in_the_way_of(failover) {
-            let Some(execution) = self
-                .executions
-                .get_mut(&number)
-                .filter(|it| it.returned.is_some())
-            else {
+        for number in self.executions_blocking(failover) {
+            let Some(execution) = self.executions.get_mut(&number) else {
                 continue;
             };
+            if execution.returned.is_none() {
+                continue;
+            }
 
             let why = format!(
                 "it gives way to `{}`, because {lost} is lost",
@@ -115,28 +113,43 @@ impl Engine {
         }
     }
 
-    /// Ends the returns and followers whose plan names an earlier writer. A plan without a
-    /// `database` stage does not hold its cluster, so the region that it would rebuild may even
-    /// have become the writer.
-    pub(super) fn end_returns_before(&mut self, cluster: &str, promotion: &Promotion) {
+    /// Ends the returns and followers whose plan assumes an earlier writer of a cluster.
+    ///
+    /// A plan without a `database` stage does not hold its cluster, so a promotion can happen while
+    /// it runs. The region that a return would rebuild may even have become the writer.
+    pub(super) fn end_executions_outdated_by(&mut self, cluster: &str, promotion: &Promotion) {
         for execution in self.executions.values_mut() {
-            let is_earlier = |it: &Return| {
-                it.cluster == cluster && Some(it.promotion) < promotion.execution.number()
-            };
-            let followed = if execution.plan.activate == promotion.region {
-                None
-            } else {
-                execution.plan.ties.follows.get(cluster)
-            };
-            let is_astray =
-                followed.is_some_and(|earlier| Some(*earlier) < promotion.execution.number());
-            if is_astray || execution.returned.as_ref().is_some_and(is_earlier) {
+            let is_outdated_follower = is_outdated_follower(execution, cluster, promotion);
+            if is_outdated_follower || is_outdated_return(execution, cluster, promotion) {
                 let why = format!("{} has become the writer of `{cluster}`", promotion.region);
                 execution.give_way(GivingWay {
                     why,
-                    awaits_calls: is_astray,
+                    awaits_calls: is_outdated_follower,
                 });
             }
         }
     }
+}
+
+/// Whether an execution follows an earlier promotion of the cluster, and moves its clients to a
+/// region other than that of the new writer.
+fn is_outdated_follower(execution: &Execution, cluster: &str, promotion: &Promotion) -> bool {
+    let Some(&followed) = execution.plan.ties.follows.get(cluster) else {
+        return false;
+    };
+    execution.plan.activate != promotion.region && is_later_than(promotion, followed)
+}
+
+/// Whether an execution handles a return after an earlier promotion of the cluster.
+fn is_outdated_return(execution: &Execution, cluster: &str, promotion: &Promotion) -> bool {
+    let Some(returned) = &execution.returned else {
+        return false;
+    };
+    returned.cluster == cluster && is_later_than(promotion, returned.promotion)
+}
+
+/// Whether a promotion was made by a later execution than the one with this number.
+fn is_later_than(promotion: &Promotion, execution_number: u64) -> bool {
+    let number = promotion.execution.number();
+    number.is_some_and(|number| number > execution_number)
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use pointsman_base::Now;
 
 use crate::engine::{Claim, Claimed, Engine};
-use crate::execution::Execution;
 use crate::obligation::Obligation;
 use crate::trigger_mark::Mark;
 use crate::{
@@ -16,37 +15,41 @@ use crate::{
 impl Engine {
     /// Confines the quarantine for the fences of these databases to their users.
     pub fn confine_quarantines(&mut self, users: &Arc<DatabaseUsers>) {
-        self.users = Arc::clone(users);
+        self.database_users = Arc::clone(users);
     }
 
-    /// The first obligation that quarantines a whole region, or the users of a database for which
-    /// `concerns` is true.
-    pub(super) fn quarantine(
+    /// The first obligation that quarantines a region. A quarantine that is confined to the users
+    /// of a database counts only if `is_affected` is true for that database and its users.
+    pub(super) fn quarantining_obligation(
         &self,
         region: &str,
-        concerns: impl Fn(&str, &BTreeSet<String>) -> bool,
+        is_affected: impl Fn(&str, &BTreeSet<String>) -> bool,
     ) -> Option<&Obligation> {
         self.obligations
             .values()
-            .filter(|open| open.owed.quarantines(region))
-            .find(|open| {
-                self.confinement(open)
-                    .is_none_or(|(cluster, users)| concerns(cluster, users))
+            .filter(|obligation| obligation.owed.quarantines(region))
+            .find(|obligation| match self.confinement(obligation) {
+                Some((cluster, users)) => is_affected(cluster, users),
+                None => true,
             })
     }
 
-    fn confinement(&self, open: &Obligation) -> Option<(&String, &BTreeSet<String>)> {
-        self.users.get_key_value(&open.owed.op.database()?.cluster)
+    /// The database of an obligation and the services that use it; `None` if the obligation's
+    /// quarantine applies to all services.
+    fn confinement(&self, obligation: &Obligation) -> Option<(&String, &BTreeSet<String>)> {
+        let cluster = &obligation.owed.op.database()?.cluster;
+        self.database_users.get_key_value(cluster)
     }
 
     /// Whether an open obligation quarantines a region for all services.
     pub fn owes(&self, region: &str) -> bool {
-        self.quarantine(region, |_, _| false).is_some()
+        self.quarantining_obligation(region, |_, _| false).is_some()
     }
 
     /// Whether an open obligation quarantines a region for the users of a database.
     pub fn owes_for(&self, region: &str, cluster: &str) -> bool {
-        self.quarantine(region, |it, _| it == cluster).is_some()
+        self.quarantining_obligation(region, |fenced_cluster, _| fenced_cluster == cluster)
+            .is_some()
     }
 
     /// The obligation that keeps a service or some databases out of a region.
@@ -57,45 +60,34 @@ impl Engine {
         clusters: &[&str],
         now: Now,
     ) -> Option<ObligationView> {
-        let open = self.quarantine(region, |it, users| {
-            clusters.contains(&it) || service.is_some_and(|it| users.contains(it))
+        let obligation = self.quarantining_obligation(region, |cluster, users| {
+            clusters.contains(&cluster) || service.is_some_and(|service| users.contains(service))
         })?;
-        Some(open.view(now))
+        Some(obligation.view(now))
     }
 
     /// The database and the region of each confined quarantine.
     pub fn confined_quarantines(&self) -> impl Iterator<Item = (&str, &str)> {
-        let open = self
-            .obligations
+        self.obligations
             .values()
-            .filter(|open| open.owed.within().is_none());
-        open.filter_map(|open| {
-            Some((
-                self.confinement(open)?.0.as_str(),
-                open.owed.region.as_str(),
-            ))
-        })
+            .filter(|obligation| obligation.owed.within().is_none())
+            .filter_map(|obligation| {
+                let (cluster, _) = self.confinement(obligation)?;
+                Some((cluster.as_str(), obligation.owed.region.as_str()))
+            })
     }
 
     /// Whether this mark or a later one is stored.
     pub fn has_mark(&self, mark: &Mark) -> bool {
-        self.ran(&mark.workflow, &mark.region) >= Some(mark.generation)
-    }
-
-    fn claimant(&self, what: &Claimed) -> Option<&Execution> {
-        let Claim::Execution(id) = self.claims.get(what)? else {
-            return None;
-        };
-        self.open_execution(id)
+        self.ran(&mark.workflow, &mark.region)
+            .is_some_and(|newest| newest >= mark.generation)
     }
 
     /// The open execution of a workflow, and whether it waits for an operator.
     pub fn open_of(&self, workflow: &str) -> Option<(&ExecutionId, bool)> {
         let execution = self.claimant(&Claimed::Workflow(workflow.to_owned()))?;
-        Some((
-            &execution.id,
-            execution.held() || execution.waits_for_operator(),
-        ))
+        let needs_operator = execution.is_on_hold() || execution.waits_for_operator();
+        Some((&execution.id, needs_operator))
     }
 
     /// The workflow that holds a cluster and has yet to finish its promotion, and its plan once
@@ -105,52 +97,58 @@ impl Engine {
             Claim::Starting(workflow) => Some((workflow, None)),
             Claim::Execution(id) => {
                 let execution = self.open_execution(id)?;
-                (!execution.promotion(cluster)?.0.is_settled())
-                    .then_some((&execution.plan.workflow, Some(&execution.plan)))
+                if execution.planned_promotion(cluster)?.stage.is_settled() {
+                    return None;
+                }
+                Some((&execution.plan.workflow, Some(&execution.plan)))
             }
         }
     }
 
     /// The last execution of a workflow that has ended.
     pub fn last_ended(&self, workflow: &str) -> Option<&ExecutionView> {
-        self.settled.get(
-            self.last_ended
-                .get(&Claimed::Workflow(workflow.to_owned()))?,
-        )
+        self.last_ended_with(&Claimed::Workflow(workflow.to_owned()))
+    }
+
+    fn last_ended_with(&self, claimed: &Claimed) -> Option<&ExecutionView> {
+        let number = self.last_ended.get(claimed)?;
+        self.settled.get(number)
     }
 
     /// The last execution on a cluster, if an operator has cancelled it in order to prevent its
     /// promotion.
     pub fn refused_promotion(&self, cluster: &str) -> Option<&ExecutionView> {
-        let view = self
-            .settled
-            .get(self.last_ended.get(&Claimed::Cluster(cluster.to_owned()))?)?;
-        let is_cancelled = view
-            .turns
-            .iter()
-            .any(|it| matches!(it.order, Some((OrderVerb::Cancel, _))) && it.person().is_some());
-        let mut unfinished = view
-            .stages
-            .iter()
-            .filter(|it| it.attempts > 0 && it.state != StageState::Applied);
-        (is_cancelled && unfinished.any(|it| it.agent == "database" || it.agent == "approval"))
-            .then_some(view)
+        let view = self.last_ended_with(&Claimed::Cluster(cluster.to_owned()))?;
+
+        let is_cancelled_by_operator = view.turns.iter().any(|turn| {
+            matches!(turn.order, Some((OrderVerb::Cancel, _))) && turn.person().is_some()
+        });
+        let has_interrupted_promotion = view.stages.iter().any(|stage| {
+            let is_interrupted = stage.attempts > 0 && stage.state != StageState::Applied;
+            is_interrupted && (stage.agent == "database" || stage.agent == "approval")
+        });
+
+        (is_cancelled_by_operator && has_interrupted_promotion).then_some(view)
     }
 
+    /// Records an execution as the last one that has ended, for its workflow and its clusters.
     pub(super) fn note_end(&mut self, number: u64, view: &ExecutionView) {
-        self.last_ended
-            .insert(Claimed::Workflow(view.workflow.clone()), number);
-        for each in &view.moves {
-            if let Moved::Database(cluster) = &each.what {
-                self.last_ended
-                    .insert(Claimed::Cluster(cluster.clone()), number);
+        let workflow = Claimed::Workflow(view.workflow.clone());
+        self.last_ended.insert(workflow, number);
+
+        for movement in &view.moves {
+            if let Moved::Database(cluster) = &movement.what {
+                let cluster = Claimed::Cluster(cluster.clone());
+                self.last_ended.insert(cluster, number);
             }
         }
     }
 }
 
 impl Plan {
+    /// Whether the plan changes roles in a database, or dials one of the services that use it.
     pub(super) fn uses_database(&self, cluster: &str, users: &BTreeSet<String>) -> bool {
-        self.clusters().any(|it| it == cluster) || self.dialled().any(|it| users.contains(it))
+        self.clusters().any(|changed| changed == cluster)
+            || self.dialled().any(|service| users.contains(service))
     }
 }

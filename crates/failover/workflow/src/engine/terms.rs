@@ -10,14 +10,10 @@ use crate::cause::{By, Cause};
 use crate::record::{Record, Started};
 use crate::subject::Thread;
 use crate::trigger_mark::Mark;
-use crate::{Call, ExecutionId, Outcome};
+use crate::{Call, ExecutionId};
 
 /// The maximum number of open executions.
 pub const EXECUTIONS_MAX: usize = 20_000;
-
-/// The maximum length in bytes of an agent's text, which is stored in the journal.
-const TEXT_BYTES_MAX: usize = 4096;
-const OUTPUTS_MAX: usize = 64;
 
 /// Whether new work is allowed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -85,9 +81,32 @@ pub struct Entry {
     pub mark: Option<Mark>,
 }
 
+impl Entry {
+    pub(super) fn new(at: Timestamp, record: &Record) -> Self {
+        let mark = match record {
+            Record::Started(started) => mark_of(started),
+            _ => None,
+        };
+
+        Self {
+            at,
+            kind: record.kind(),
+            body: record.body(),
+            threads: record.threads(),
+            mark,
+        }
+    }
+}
+
 /// Identifies a request that was accepted and is not durable yet.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Receipt(pub u64);
+
+impl fmt::Display for Receipt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
 
 /// A request that was accepted and is durable now.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -196,77 +215,22 @@ pub struct Implausible {
     pub why: String,
 }
 
+/// The mark that is stored with a start, so that the same event never starts the workflow again.
 pub(super) fn mark_of(started: &Started) -> Option<Mark> {
+    let plan = &started.plan;
     if let Some(returned) = &started.returned {
-        return Some(returned.mark(&started.plan.workflow));
+        return Some(returned.mark(&plan.workflow));
     }
 
     let (region, generation) = match &started.cause {
         Cause::Flip {
             region, generation, ..
-        } => (started.plan.health_key(region), *generation),
-        Cause::Person(_) => started.plan.ties.once.clone()?,
+        } => (plan.health_key(region), *generation),
+        Cause::Person(_) => plan.ties.once.clone()?,
     };
     Some(Mark {
-        workflow: started.plan.workflow.clone(),
+        workflow: plan.workflow.clone(),
         region,
         generation,
     })
-}
-
-pub(super) fn entry(at: Timestamp, record: &Record) -> Entry {
-    let mark = match record {
-        Record::Started(started) => mark_of(started),
-        _ => None,
-    };
-    Entry {
-        at,
-        kind: record.kind(),
-        body: record.body(),
-        threads: record.threads(),
-        mark,
-    }
-}
-
-/// Truncates an agent's texts and outputs, because they are stored in the journal.
-pub(super) fn clipped(mut outcome: Outcome) -> Outcome {
-    let clip = |text: &mut String| {
-        if text.len() > TEXT_BYTES_MAX {
-            let cut = (0..=TEXT_BYTES_MAX)
-                .rev()
-                .find(|at| text.is_char_boundary(*at))
-                .unwrap_or_default();
-            text.truncate(cut);
-            text.push('…');
-        }
-    };
-
-    match &mut outcome {
-        Outcome::Applied {
-            detail,
-            outputs,
-            owed,
-            ..
-        } => {
-            clip(detail);
-            while outputs.len() > OUTPUTS_MAX {
-                outputs.pop_last();
-            }
-            outputs.values_mut().for_each(clip);
-            owed.iter_mut().for_each(|owed| clip(&mut owed.what));
-        }
-        Outcome::NotApplied { reason, .. }
-        | Outcome::Unreachable { reason, .. }
-        | Outcome::Unknown { reason, .. }
-        | Outcome::Stale { reason } => clip(reason),
-        Outcome::Ask { question, .. } => clip(question),
-    }
-
-    outcome
-}
-
-impl fmt::Display for Receipt {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
 }
