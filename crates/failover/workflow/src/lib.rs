@@ -94,7 +94,8 @@ pub use departures::Departures;
 pub use direction::{Direction, RequestedDirection, Side};
 pub use engine::{
     Approach, Claimed, DialStep, Done, EXECUTIONS_MAX, Engine, EngineAction, Entry, Gate, Holder,
-    Implausible, LateOutcome, OutcomeReceipt, Receipt, Refusal, SETTLED_MAX, WaitId,
+    Implausible, LateOutcome, OpenExecution, OutcomeReceipt, QuarantiningFence, Receipt, Refusal,
+    SETTLED_MAX, WaitId,
 };
 pub use fence_record::{Fence, NodeMemory};
 pub use file::{parse, schema};

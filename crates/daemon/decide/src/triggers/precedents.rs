@@ -57,7 +57,7 @@ impl Triggers {
         let awaited = || Some(Awaited(format!("the workflow starts after {name}")));
         let stuck = |how: &str| Some(Stuck(format!("it comes after {name}, which {how}")));
         if engine.runs(name) {
-            let plan = engine.open_of(name).and_then(|(id, _)| engine.plan(id));
+            let plan = engine.open_of(name).and_then(|open| engine.plan(open.id));
             return if plan.is_none_or(|it| situation.is_source(from, &it.deactivate)) {
                 awaited()
             } else {

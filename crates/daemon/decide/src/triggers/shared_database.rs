@@ -301,9 +301,10 @@ impl Situation<'_> {
         let asking = |other: usize| {
             self.engine
                 .open_of(&self.setup.workflows[other].name)
-                .filter(|(_, asks)| *asks)
+                .filter(|open| open.needs_operator)
+                .map(|open| open.id)
         };
-        let (id, _) = self.setup.fleet.dependencies(workflow, asking).pop()?;
+        let id = self.setup.fleet.dependencies(workflow, asking).pop()?;
         Some(format!("{id} must end first, and needs an operator"))
     }
 

@@ -7,6 +7,17 @@ use crate::engine::Engine;
 use crate::trigger_mark::Mark;
 use crate::{DatabaseRole, ExecutionId, ObligationId, Op, Plan};
 
+/// An owed fence that quarantines a region.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct QuarantiningFence {
+    /// The obligation.
+    pub id: ObligationId,
+    /// The database.
+    pub cluster: String,
+    /// The quarantined region.
+    pub region: String,
+}
+
 impl Engine {
     /// Sets the reason why no database may be changed; `None` arms the engine again.
     pub fn disarm(&mut self, why: Option<String>) {
@@ -68,15 +79,19 @@ impl Engine {
             .collect()
     }
 
-    /// Fences that quarantine a region, each with its database cluster and region.
-    pub fn owed_fences(&self) -> Vec<(ObligationId, String, String)> {
+    /// The owed fences that quarantine a region.
+    pub fn owed_fences(&self) -> Vec<QuarantiningFence> {
         let mut fences = Vec::new();
         for obligation in self.obligations.values() {
             if let Op::Database(op) = &obligation.owed.op
                 && op.role == DatabaseRole::Reader
                 && obligation.owed.within().is_none()
             {
-                fences.push((obligation.id, op.cluster.clone(), op.region.clone()));
+                fences.push(QuarantiningFence {
+                    id: obligation.id,
+                    cluster: op.cluster.clone(),
+                    region: op.region.clone(),
+                });
             }
         }
 

@@ -58,6 +58,8 @@ pub use self::terms::{
 };
 pub use approach::Approach;
 pub use databases::Holder;
+pub use disarm::QuarantiningFence;
+pub use sharing::OpenExecution;
 pub use waits::{DialStep, WaitId};
 
 /// The number of finished executions that the engine and the store keep.

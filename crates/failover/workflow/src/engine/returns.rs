@@ -84,7 +84,8 @@ impl Engine {
     pub fn order_for_return(
         &mut self,
         plan: Plan,
-        (by, returned): (By, Return),
+        by: By,
+        returned: Return,
         gate: &Gate,
         rng: &mut fastrand::Rng,
     ) -> Result<Receipt, Refusal> {

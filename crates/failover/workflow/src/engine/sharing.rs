@@ -12,6 +12,15 @@ use crate::{
     DatabaseUsers, ExecutionId, ExecutionView, Moved, ObligationView, OrderVerb, Plan, StageState,
 };
 
+/// The open execution of a workflow.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct OpenExecution<'a> {
+    /// The id of the execution.
+    pub id: &'a ExecutionId,
+    /// Whether the execution waits for an operator.
+    pub needs_operator: bool,
+}
+
 impl Engine {
     /// Confines the quarantine for the fences of these databases to their users.
     pub fn confine_quarantines(&mut self, users: &Arc<DatabaseUsers>) {
@@ -83,11 +92,14 @@ impl Engine {
             .is_some_and(|newest| newest >= mark.generation)
     }
 
-    /// The open execution of a workflow, and whether it waits for an operator.
-    pub fn open_of(&self, workflow: &str) -> Option<(&ExecutionId, bool)> {
+    /// The open execution of a workflow.
+    pub fn open_of(&self, workflow: &str) -> Option<OpenExecution<'_>> {
         let execution = self.claimant(&Claimed::Workflow(workflow.to_owned()))?;
         let needs_operator = execution.is_on_hold() || execution.waits_for_operator();
-        Some((&execution.id, needs_operator))
+        Some(OpenExecution {
+            id: &execution.id,
+            needs_operator,
+        })
     }
 
     /// The workflow that holds a cluster and has yet to finish its promotion, and its plan once

@@ -38,9 +38,9 @@ impl Daemon {
 
         // The operator may be starting what a trigger would start for a returned writer.
         if let Some(returned) = self.oversight.return_of(&self.setup, &self.engine, &plan) {
-            let receipt =
-                self.engine
-                    .order_for_return(plan, (by, returned), &gate, &mut self.rng)?;
+            let receipt = self
+                .engine
+                .order_for_return(plan, by, returned, &gate, &mut self.rng)?;
             return Ok(Pending::Engine(receipt));
         }
 

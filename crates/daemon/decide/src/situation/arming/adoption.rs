@@ -98,7 +98,10 @@ impl Arming {
             }
         }
 
-        for (id, cluster, region) in engine.owed_fences() {
+        for fence in engine.owed_fences() {
+            let id = fence.id;
+            let cluster = fence.cluster;
+            let region = fence.region;
             if recorded_writer(found, &cluster) == Some(region.as_str()) {
                 lines.push(format!(
                     "obligation {id} is dropped: {region} has become the writer of `{cluster}` \

@@ -99,10 +99,10 @@ impl Planner<'_> {
     /// has started.
     fn observe_workflow_step(&self, evacuation: &Evacuation, step: &EvacuationStep) -> StepState {
         let Situation { setup, engine, .. } = self.situation;
-        if let Some((id, needs_operator)) = engine.open_of(&step.name)
-            && needs_operator
+        if let Some(open) = engine.open_of(&step.name)
+            && open.needs_operator
         {
-            return StepState::Waiting(id.to_string());
+            return StepState::Waiting(open.id.to_string());
         }
         if engine.runs(&step.name) {
             return StepState::Running;
