@@ -108,10 +108,10 @@ fn report_fault(view: &mut NodeView, position: usize, fault: ReportedFault) {
             });
         }
         NodeView::Answered(Facts::Raft(facts)) => {
-            facts.refuses_writes = fault == ReportedFault::ReadOnly
+            facts.refuses_writes = fault == ReportedFault::ReadOnly;
         }
         NodeView::Answered(Facts::Component(facts)) => {
-            facts.read_only = fault == ReportedFault::ReadOnly
+            facts.read_only = fault == ReportedFault::ReadOnly;
         }
         _ => {}
     }
