@@ -1,4 +1,4 @@
-//! Members that reported no facts: how many, and why.
+//! Members that reported no facts: how many, why, and what their absence proves.
 
 use pointsman_config::SilentMeans;
 
@@ -34,17 +34,17 @@ impl Absent {
 
     /// The number of members that are alive but do not report their state (denied, invalid
     /// response), or could not be probed at all, for instance because a name does not resolve.
-    pub(super) fn hidden(&self) -> usize {
+    pub(super) fn unobservable(&self) -> usize {
         self.denied + self.malformed + self.unmeasured
     }
 
     /// Whether the voters that do not refuse connections are too few for a majority. Of four
     /// voters, for example, two refusals are enough.
-    pub(super) fn leaves_no(&self, majority: usize, voters: usize) -> bool {
+    pub(super) fn rules_out_majority(&self, majority: usize, voters: usize) -> bool {
         voters.saturating_sub(self.refused) < majority
     }
 
-    /// "2 silent, 1 refused", or an empty text.
+    /// The counts as text, such as "1 refused, 2 silent"; empty if no member is absent.
     pub(super) fn describe(&self) -> String {
         let counts = [
             (self.refused, "refused"),
@@ -55,101 +55,99 @@ impl Absent {
         ];
         let parts: Vec<_> = counts
             .iter()
-            .filter(|(n, _)| *n > 0)
-            .map(|(n, what)| format!("{n} {what}"))
+            .filter(|(count, _)| *count > 0)
+            .map(|(count, failure)| format!("{count} {failure}"))
             .collect();
         parts.join(", ")
     }
 
-    /// Standing of a group that can commit. `description` is the reason.
+    /// The counts in brackets, to append to another text; empty if no member is absent.
+    pub(super) fn bracketed(&self) -> String {
+        let description = self.describe();
+        if description.is_empty() {
+            description
+        } else {
+            format!(" ({description})")
+        }
+    }
+
+    /// The counts after a semicolon, to append to another text; empty if no member is absent.
+    pub(super) fn after_semicolon(&self) -> String {
+        let description = self.describe();
+        if description.is_empty() {
+            description
+        } else {
+            format!("; {description}")
+        }
+    }
+
+    /// The standing of a group that can commit: `quorum` if the group [`is_intact`], and otherwise
+    /// `degraded`, with the absent members added to the description.
     pub(super) fn standing_with_margin(
         &self,
         is_intact: bool,
         description: String,
     ) -> (Standing, String) {
         if is_intact {
-            (Standing::Quorum, description)
-        } else {
-            (
-                Standing::Degraded,
-                format!("{description}; none can be spared{}", self.bracketed()),
-            )
+            return (Standing::Quorum, description);
         }
-    }
 
-    /// The counts in brackets, to append to another text; empty if no member is absent.
-    pub(super) fn bracketed(&self) -> String {
-        match self.describe() {
-            description if description.is_empty() => description,
-            description => format!(" ({description})"),
-        }
+        let reason = format!("{description}; none can be spared{}", self.bracketed());
+        (Standing::Degraded, reason)
     }
 }
 
-/// Whether a group that can commit can also lose a voter, or is too small for that and complete. A
-/// group of one or two voters would otherwise always be degraded, and its region would never get
-/// clients back.
+/// Whether a group that can commit could also survive the loss of a voter.
+///
+/// A group of one or two voters never could, so it counts as intact while it is complete. It would
+/// otherwise always be degraded, and its region would never get clients back.
 pub(super) fn is_intact(case: &Case<'_>, evidence: &Evidence) -> bool {
-    let all_answer = case
-        .round
-        .views
-        .iter()
-        .all(|view| matches!(view, NodeView::Answered(_)));
-    evidence.margin > 0
-        || (evidence.voters <= 2 && evidence.agreeing == evidence.voters && all_answer)
+    let is_complete =
+        evidence.agreeing == evidence.voters && case.round.views.iter().all(NodeView::is_answered);
+    evidence.margin > 0 || (evidence.voters <= 2 && is_complete)
 }
 
-/// Standing of a region whose members reported no facts, while the group has a quorum. If all of
-/// them refuse connections, their processes are dead. That is not a partition: clients in the
-/// region still reach the other members.
-pub(super) fn standing_without_reports<'a>(
-    local: impl IntoIterator<Item = &'a NodeView>,
-) -> (Standing, String) {
-    let local: Vec<_> = local.into_iter().collect();
-    let absent = Absent::count(local.iter().copied());
+/// The standing of a region whose members reported no facts, while the group has a quorum.
+///
+/// If all members of the region refuse connections, their processes are dead. That is not a
+/// partition, so clients in the region still reach the other members.
+pub(super) fn standing_without_reports(case: &Case<'_>, local: &[usize]) -> (Standing, String) {
+    let absent = Absent::count(case.views_of(local));
     if absent.refused == local.len() {
-        (
-            Standing::Degraded,
-            "its members refuse connections; the group is still working".to_owned(),
-        )
-    } else {
-        (
-            Standing::Unknown,
-            format!(
-                "its members: {}; the group is still working",
-                absent.describe()
-            ),
-        )
+        let reason = "its members refuse connections; the group is still working";
+        return (Standing::Degraded, reason.to_owned());
     }
+
+    let reason = format!(
+        "its members: {}; the group is still working",
+        absent.describe()
+    );
+    (Standing::Unknown, reason)
 }
 
-/// Standing of a group none of whose members answered. It cannot be reached from here, which says
-/// nothing about its quorum. `they` is what the members are called, such as "voter".
+/// The standing of a group in which no member answered. This site cannot reach the group, which
+/// says nothing about its quorum. `noun` is what the members are called, such as "voter".
 pub(super) fn standing_without_answers(
-    they: &str,
+    noun: &str,
     absent: &Absent,
     views: &[NodeView],
 ) -> (Standing, String) {
     let description = absent.describe();
 
     // A rejected password is why the group cannot be judged, even if another member is down.
-    let denied = views
-        .iter()
-        .filter(|view| matches!(view, NodeView::Denied(_)));
-    let error = first_error(denied.chain(views)).map_or(String::new(), |why| format!(": {why}"));
-    match absent.hidden() {
-        0 => (
-            Standing::Unreachable,
-            format!("no {they} answers ({description}){error}"),
-        ),
-        _ => (
-            Standing::Unknown,
-            format!("no {they} could be judged ({description}){error}"),
-        ),
+    let denied = views.iter().filter(|view| view.is_denied());
+    let error = error_suffix(denied.chain(views));
+
+    if absent.unobservable() == 0 {
+        let reason = format!("no {noun} answers ({description}){error}");
+        (Standing::Unreachable, reason)
+    } else {
+        let reason = format!("no {noun} could be judged ({description}){error}");
+        (Standing::Unknown, reason)
     }
 }
 
-/// Number of voters in a group, how many of them make a majority, and how many answered.
+/// The number of voters in a group, how many of them make a majority, and how many answered.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Turnout {
     pub(super) voters: usize,
@@ -158,8 +156,8 @@ pub(super) struct Turnout {
 }
 
 impl Turnout {
-    /// The turnout of a group where more than half of the voters are a majority.
-    pub(super) fn of(voters: usize, answered: usize) -> Self {
+    /// The turnout of a group in which more than half of the voters are a majority.
+    pub(super) fn simple_majority(voters: usize, answered: usize) -> Self {
         Self {
             voters,
             majority: voters / 2 + 1,
@@ -168,49 +166,52 @@ impl Turnout {
     }
 }
 
-/// Whether the group may have a quorum that only we cannot see: the voters that neither answered
-/// nor refused could be a majority.
-///
-/// Inside one region, a silent voter counts as lost if another voter there reports that it is cut
-/// off, because two observers (that voter and this site) cannot reach the silent one. This does not
-/// apply if an absent voter is known to be alive without reporting its state: the cut-off voter
-/// cannot reach that one either, so its report proves nothing. Nor does it apply if we could not
-/// send a probe, which leaves only one observer.
+/// Whether the group may have a quorum that only this site cannot see, because the voters that
+/// neither answered nor refused could be a majority.
 pub(super) fn may_have_hidden_quorum(case: &Case<'_>, absent: &Absent, turnout: Turnout) -> bool {
-    let unheard = turnout
+    let unaccounted = turnout
         .voters
         .saturating_sub(turnout.answered + absent.refused);
-    let others = match case.cluster.silent_means.unwrap_or_default() {
-        SilentMeans::NoQuorum => unheard.min(absent.hidden()),
-        SilentMeans::Unknown if case.group.inside.is_some() && absent.hidden() == 0 => 0,
-        SilentMeans::Unknown => unheard,
+
+    let possibly_working = match case.cluster.silent_means.unwrap_or_default() {
+        SilentMeans::NoQuorum => unaccounted.min(absent.unobservable()),
+
+        // Inside one region, a silent voter counts as lost if another voter reports that it is cut
+        // off: two observers, that voter and this site, then fail to reach the silent one.
+        //
+        // This does not apply if an absent voter is known to be alive. The cut-off voter cannot
+        // reach the live one either, so its report proves nothing. Nor does it apply if a probe
+        // could not be sent, which leaves only one observer.
+        SilentMeans::Unknown if !case.spans_regions() && absent.unobservable() == 0 => 0,
+        SilentMeans::Unknown => unaccounted,
     };
-    others >= turnout.majority
+
+    possibly_working >= turnout.majority
 }
 
-/// Standing of a region whose answering members are out of the group: lost, unless another member
-/// there is alive without reporting its state, since that one may still be in the group.
-pub(super) fn lost_unless_hidden(there: &Absent, description: String) -> (Standing, String) {
-    match there.hidden() {
-        0 => (Standing::NoQuorum, description),
-        _ => (
-            Standing::Unknown,
-            format!(
-                "{description}; other members there do not report their state{}",
-                there.bracketed()
-            ),
-        ),
+/// The standing of a region whose answering members are out of the group. The region is lost,
+/// unless it has another member whose state cannot be read, since that member may be in the group.
+pub(super) fn lost_unless_unobservable(
+    case: &Case<'_>,
+    local: &[usize],
+    description: String,
+) -> (Standing, String) {
+    let absent = Absent::count(case.views_of(local));
+    if absent.unobservable() == 0 {
+        return (Standing::NoQuorum, description);
     }
+
+    let reason = format!(
+        "{description}; other members there do not report their state{}",
+        absent.bracketed()
+    );
+    (Standing::Unknown, reason)
 }
 
-/// The reason given by the first view that brought no facts.
-pub(super) fn first_error<'a>(views: impl IntoIterator<Item = &'a NodeView>) -> Option<&'a str> {
-    views.into_iter().find_map(|view| match view {
-        NodeView::Answered(_) => None,
-        NodeView::Refused(why)
-        | NodeView::Silent(why)
-        | NodeView::Denied(why)
-        | NodeView::Malformed(why)
-        | NodeView::Unmeasured(why) => Some(why.as_str()),
-    })
+/// The first error among `views` after a colon, to append to another text; empty if there is none.
+pub(super) fn error_suffix<'a>(views: impl IntoIterator<Item = &'a NodeView>) -> String {
+    match views.into_iter().find_map(NodeView::error) {
+        Some(error) => format!(": {error}"),
+        None => String::new(),
+    }
 }

@@ -1,159 +1,151 @@
-//! Judging a system by a canary alone: a small write and a read back, through each member.
+//! Judges a system by a canary alone: a small write and a read back, through each member.
 //!
-//! For systems that report nothing about their quorum. Each member is an entry point, mostly the
-//! endpoint of one region.
+//! This is for systems that report nothing about their quorum. Each member is an entry point,
+//! usually the endpoint of one region.
 //! 1. A canary that passes proves that writes work through this entry point, whatever other members
 //!    report.
-//! 2. A definite refusal (standing `read_only` if the member says that it takes no writes at all),
-//!    or no reply from a member that accepted the request, is a failure once it has lasted for the
-//!    time to truth. Until then it proves nothing: a write that timed out may have been done all
-//!    the same, and a single failed write is not worth a failover.
-//! 3. A refused connection counts as a failure only if the group was ever seen to work; otherwise
+//! 2. A definite refusal, or no reply from a member that accepted the request, is a failure once it
+//!    has lasted for `time_to_truth`. Until then it proves nothing: a write that timed out may
+//!    still have succeeded, and a single failed write is not worth a failover. The standing is
+//!    `read_only` if the member says that it takes no writes at all.
+//! 3. A refused connection counts as a failure only if the group was ever seen to work. Otherwise
 //!    the address may be wrong.
-//! 4. A member that denies us, throttles us, sends an invalid response or cannot be reached:
-//!    unknown.
+//! 4. The state of a member is unknown if the member denies us, throttles us, sends an invalid
+//!    response or cannot be reached.
 //!
-//! Each region has the standing of its own entry points; the group has that of its best region.
-
-use std::collections::BTreeMap;
+//! Each region has the standing of its own entry points. The group has that of its best region.
 
 use pointsman_base::RegionId;
 
-use super::absent::{Absent, first_error};
+use super::absent::Absent;
 use super::case::Case;
 use super::past::Past;
+use super::standing::{RegionStandings, best_measured};
 use super::{CanaryFacts, Evidence, Facts, Judgement, NodeView, Standing};
 
 pub(super) fn judge(case: &Case<'_>, past: &mut Past) -> Judgement {
-    let views = &case.round.views;
-    let regions: BTreeMap<RegionId, (Standing, String)> = case
-        .group
-        .by_region()
-        .into_iter()
-        .map(|(region, members_there)| {
-            (region, region_standing(case, past, region, &members_there))
-        })
-        .collect();
+    let mut regions = RegionStandings::new();
+    for (region, local) in case.group.by_region() {
+        regions.insert(region, region_standing(case, past, region, &local));
+    }
 
-    let passed = views.iter().filter(|view| passes(view)).count();
+    let views = &case.round.views;
     let members = case.group.members.len();
+    let passed = views.iter().filter(|view| has_passed(view)).count();
     let evidence = Evidence {
         voters: members,
-        reached: views
-            .iter()
-            .filter(|view| matches!(view, NodeView::Answered(_)))
-            .count(),
+        reached: views.iter().filter(|view| view.is_answered()).count(),
         agreeing: passed,
         margin: passed as i64 - 1,
         ..Evidence::default()
     };
 
-    // Standings are ordered from good to bad, except for the two that mean that nothing was
-    // measured.
-    let best = regions
-        .values()
-        .filter(|(standing, _)| standing.is_measured())
-        .min();
-    let worst = regions.values().max();
-    let (verdict, reason) = match (best, worst) {
-        (Some((Standing::Quorum, _)), _) if passed == members => (
-            Standing::Quorum,
-            format!("a write and its read pass through all {members} members"),
-        ),
-        (Some((Standing::Quorum, _)), Some((_, why))) => (
-            Standing::Degraded,
-            format!("a write and its read pass through {passed} of {members}; {why}"),
-        ),
-        // Where it was measured it fails; where it could not be measured it may pass.
-        (Some(_), Some(unknown)) if !unknown.0.is_measured() => unknown.clone(),
-        (Some(best), _) => best.clone(),
-        (None, Some(worst)) => worst.clone(),
-        (None, None) => (Standing::Unknown, "no members".to_owned()),
+    let (verdict, reason) = group_standing(&regions, passed, members);
+    let mut judgement = Judgement::of_group(verdict, reason, evidence);
+    if case.spans_regions() {
+        judgement.regions = regions;
+    }
+
+    judgement
+}
+
+/// The standing of the group, given that the canary has passed through `passed` of its `members`.
+fn group_standing(regions: &RegionStandings, passed: usize, members: usize) -> (Standing, String) {
+    let Some(worst @ (worst_standing, worst_reason)) = regions.values().max() else {
+        return (Standing::Unknown, "no members".to_owned());
     };
 
-    let regions = if case.group.inside.is_none() {
-        regions
-    } else {
-        BTreeMap::new()
-    };
-    Judgement {
-        verdict,
-        reason,
-        evidence,
-        regions,
+    match best_measured(regions) {
+        Some((Standing::Quorum, _)) if passed == members => {
+            let reason = format!("a write and its read pass through all {members} members");
+            (Standing::Quorum, reason)
+        }
+        Some((Standing::Quorum, _)) => {
+            let reason =
+                format!("a write and its read pass through {passed} of {members}; {worst_reason}");
+            (Standing::Degraded, reason)
+        }
+        Some(best) if worst_standing.is_measured() => best.clone(),
+        // The canary may pass in a region that could not be measured, so no loss is proven.
+        _ => worst.clone(),
     }
 }
 
-fn passes(view: &NodeView) -> bool {
-    matches!(view, NodeView::Answered(Facts::Canary(CanaryFacts::Passed)))
-}
-
-/// Standing of one region, whose members are at the positions `members_there`.
+/// The standing of one region, whose members are at the positions `local`.
 fn region_standing(
     case: &Case<'_>,
     past: &mut Past,
     region: RegionId,
-    members_there: &[usize],
+    local: &[usize],
 ) -> (Standing, String) {
-    if let Some(position) = members_there
+    if let Some(&position) = local
         .iter()
-        .find(|position| passes(&case.round.views[**position]))
+        .find(|position| has_passed(case.view(**position)))
     {
         past.cut_off.remove(&region);
-        return (
-            Standing::Quorum,
-            format!(
-                "a write and its read pass through {}",
-                case.place(*position)
-            ),
+        let reason = format!(
+            "a write and its read pass through {}",
+            case.endpoint(position)
         );
+        return (Standing::Quorum, reason);
     }
 
-    let failures: Vec<String> = members_there
+    // The region fails only if every member fails. A member that denies us or is silent may be
+    // healthy.
+    let failures: Vec<String> = local
         .iter()
-        .filter_map(|position| match &case.round.views[*position] {
-            NodeView::Answered(Facts::Canary(
-                CanaryFacts::Failed(why) | CanaryFacts::ReadOnly(why),
-            )) => Some(why.clone()),
-            NodeView::Answered(Facts::Canary(CanaryFacts::Hung)) => Some(format!(
-                "a write or its read hangs at {}",
-                case.place(*position)
-            )),
-            NodeView::Refused(why) if past.seen_well => Some(why.clone()),
-            _ => None,
-        })
+        .filter_map(|position| describe_failure(case, past, *position))
         .collect();
-    match failures.first() {
-        // Only if every member fails: one that denies us or is silent may be healthy.
-        Some(why) if failures.len() == members_there.len() => {
-            let read_only = |view: &NodeView| {
-                matches!(
-                    view,
-                    NodeView::Answered(Facts::Canary(CanaryFacts::ReadOnly(_)))
-                )
-            };
-
-            // Read-only only if all members say so; otherwise one that should take writes does not.
-            let then = if case.views_of(members_there).all(read_only) {
-                Standing::ReadOnly
-            } else {
-                Standing::NoQuorum
-            };
-            let since = *past.cut_off.entry(region).or_insert(case.now);
-            case.in_time(case.now.since(since), why.clone(), then)
-        }
-        _ => {
-            past.cut_off.remove(&region);
-            let absent = Absent::count(case.views_of(members_there));
-            let error = first_error(case.views_of(members_there)).unwrap_or("no answer");
-            let description = format!("{error}{}", absent.bracketed());
-            if absent.silent == members_there.len() {
-                (Standing::Unreachable, description)
-            } else {
-                (Standing::Unknown, description)
-            }
-        }
+    if failures.len() == local.len()
+        && let Some(first_failure) = failures.first()
+    {
+        // Unless all members say that they are read-only, one that should take writes does not.
+        let afterwards = if case.views_of(local).all(is_read_only) {
+            Standing::ReadOnly
+        } else {
+            Standing::NoQuorum
+        };
+        let failing_for = case.now.since(past.mark_cut_off(region, case.now));
+        return case.electing_then(failing_for, first_failure.clone(), afterwards);
     }
+
+    past.cut_off.remove(&region);
+    let absent = Absent::count(case.views_of(local));
+    let error = case
+        .views_of(local)
+        .find_map(NodeView::error)
+        .unwrap_or("no answer");
+    let reason = format!("{error}{}", absent.bracketed());
+    if absent.silent == local.len() {
+        (Standing::Unreachable, reason)
+    } else {
+        (Standing::Unknown, reason)
+    }
+}
+
+/// Why the canary has failed at a member; `None` if it has passed, or the result proves nothing.
+fn describe_failure(case: &Case<'_>, past: &Past, position: usize) -> Option<String> {
+    match case.view(position) {
+        NodeView::Answered(Facts::Canary(canary)) => match canary {
+            CanaryFacts::Passed => None,
+            CanaryFacts::Failed(error) | CanaryFacts::ReadOnly(error) => Some(error.clone()),
+            CanaryFacts::Hung => Some(format!(
+                "a write or its read hangs at {}",
+                case.endpoint(position)
+            )),
+        },
+        // If the group has never worked, the address may be wrong.
+        NodeView::Refused(error) if past.seen_well => Some(error.clone()),
+        _ => None,
+    }
+}
+
+fn has_passed(view: &NodeView) -> bool {
+    matches!(view.facts(), Some(Facts::Canary(CanaryFacts::Passed)))
+}
+
+fn is_read_only(view: &NodeView) -> bool {
+    matches!(view.facts(), Some(Facts::Canary(CanaryFacts::ReadOnly(_))))
 }
 
 #[cfg(test)]

@@ -2,57 +2,16 @@
 
 use pointsman_base::legible;
 
-use super::{CanaryFacts, Facts, NodeView, PeerFacts, Shards};
+use super::{
+    CanaryFacts, ComponentFacts, DatabaseFacts, Facts, NodeView, PatroniFacts, PeerFacts,
+    RaftFacts, RedisFacts, ReplicaFacts, SentinelFacts,
+};
 
 impl NodeView {
     /// A short label for what the voter reported, or for why there is no report.
     pub fn as_str(&self) -> &'static str {
         match self {
-            Self::Answered(Facts::Raft(facts)) if facts.learner => "learner",
-            Self::Answered(Facts::Raft(facts)) => match &facts.leader {
-                Some(leader) if *leader == facts.member => "leads",
-                Some(_) => "follows",
-                None => "no leader",
-            },
-            Self::Answered(Facts::Database(facts)) => match (facts.standby, facts.fenced) {
-                (true, _) => "standby",
-                (false, true) => "fenced",
-                (false, false) => "writer",
-            },
-            Self::Answered(Facts::Peer(PeerFacts { live: Some(0), .. })) => "not live",
-            Self::Answered(Facts::Peer(PeerFacts { live: Some(_), .. })) => "live",
-            Self::Answered(Facts::Peer(facts)) if facts.sees.len() > 1 => "among others",
-            Self::Answered(Facts::Peer(_)) => "alone",
-            Self::Answered(Facts::Canary(CanaryFacts::Passed)) => "passes",
-            Self::Answered(Facts::Canary(CanaryFacts::Failed(_))) => "fails",
-            Self::Answered(Facts::Canary(CanaryFacts::ReadOnly(_))) => "read-only",
-            Self::Answered(Facts::Canary(CanaryFacts::Hung)) => "hangs",
-            Self::Answered(Facts::Component(facts)) => match (&facts.view, facts.ready) {
-                (None, _) => "outside",
-                (Some(_), false) => "joining",
-                (Some(_), true) => "inside",
-            },
-            Self::Answered(Facts::Sentinel(facts)) => {
-                if facts.reaches {
-                    "reaches a majority"
-                } else {
-                    "cut off"
-                }
-            }
-            Self::Answered(Facts::Redis(facts)) => match (facts.loading, facts.master) {
-                (true, _) => "loading",
-                (false, true) => "master",
-                (false, false) => "replica",
-            },
-            Self::Answered(Facts::Patroni(facts)) => match (facts.running, facts.primary) {
-                (false, _) => "not running",
-                (true, true) => "primary",
-                (true, false) => "replica",
-            },
-            Self::Answered(Facts::Replica(facts)) => match &facts.locked_out {
-                Some(_) => "lets nobody in",
-                None => "answers",
-            },
+            Self::Answered(facts) => facts.label(),
             Self::Refused(_) => "refused",
             Self::Silent(_) => "silent",
             Self::Denied(_) => "denied",
@@ -61,142 +20,234 @@ impl NodeView {
         }
     }
 
-    /// Everything that it reported, on one line for operators.
+    /// Everything that the voter reported, on one line for operators.
     pub fn describe(&self) -> String {
         match self {
             Self::Answered(facts) => legible(&facts.describe()).into_owned(),
-            Self::Refused(description)
-            | Self::Silent(description)
-            | Self::Denied(description)
-            | Self::Malformed(description)
-            | Self::Unmeasured(description) => legible(description).into_owned(),
+            Self::Refused(error)
+            | Self::Silent(error)
+            | Self::Denied(error)
+            | Self::Malformed(error)
+            | Self::Unmeasured(error) => legible(error).into_owned(),
         }
     }
 }
 
 impl Facts {
-    /// All facts on one line for operators; what a system does not tell is left out.
-    pub fn describe(&self) -> String {
-        let some = |name: &str, value: u64| (value > 0).then(|| format!("{name} {value}"));
-        let parts: Vec<Option<String>> = match self {
-            Self::Raft(facts) => vec![
-                (!facts.member.is_empty()).then(|| format!("is {}", facts.member)),
-                Some(match &facts.leader {
-                    Some(leader) => format!("leader {leader}"),
-                    None => "no leader".to_owned(),
-                }),
-                some("term", facts.term),
-                some("index", facts.index),
-                some("applied", facts.applied),
-                facts
-                    .committed
-                    .map(|committed| format!("a majority has {committed}")),
-                facts.arbiter.then(|| "arbiter".to_owned()),
-                facts
-                    .syncing
-                    .then(|| "is being brought up to date".to_owned()),
-                facts.refuses_writes.then(|| "takes no writes".to_owned()),
-                (!facts.errors.is_empty()).then(|| format!("errors: {}", facts.errors.join("; "))),
-            ],
-            Self::Database(facts) => vec![
-                some("timeline", facts.timeline.into()),
-                some("received", facts.received),
-                some("replayed", facts.replayed),
-                facts.read_only.then(|| "read only".to_owned()),
-                Some(
-                    if facts.streaming {
-                        "streaming"
-                    } else {
-                        "not streaming"
-                    }
-                    .to_owned(),
-                ),
-                some("system", facts.system),
-                facts.trouble.clone(),
-            ],
-            Self::Canary(CanaryFacts::Passed) => vec![Some("a write was read back".to_owned())],
-            Self::Canary(CanaryFacts::Failed(why) | CanaryFacts::ReadOnly(why)) => {
-                vec![Some(why.clone())]
-            }
-            Self::Canary(CanaryFacts::Hung) => vec![Some("a write or its read hangs".to_owned())],
-            Self::Peer(facts) => vec![
-                Some(format!("is {}", facts.member)),
-                Some(match facts.live {
-                    Some(0) => "is not live".to_owned(),
-                    Some(live) => format!("knows of {live} that are live"),
-                    None => {
-                        format!(
-                            "sees {}",
-                            facts.sees.iter().cloned().collect::<Vec<_>>().join(", ")
-                        )
-                    }
-                }),
-                (!facts.errors.is_empty()).then(|| format!("errors: {}", facts.errors.join("; "))),
-            ],
-            Self::Component(facts) => vec![
-                Some(match &facts.view {
-                    Some(view) => format!("membership {} of {}", view.number, view.size),
-                    None => "in no membership that may commit".to_owned(),
-                }),
-                Some(facts.state.clone()).filter(|state| !state.is_empty()),
-                (!facts.ready).then(|| "accepts no statements".to_owned()),
-                facts
-                    .primary
-                    .as_ref()
-                    .map(|primary| format!("primary {primary}")),
-                facts.read_only.then(|| "read only".to_owned()),
-                facts.stalled.then(|| "held up by flow control".to_owned()),
-                some("committed", facts.committed),
-                some("queue", facts.queue),
-            ],
-            Self::Sentinel(facts) => vec![
-                Some(facts.description.clone()),
-                Some(format!("master {}", facts.master)),
-                Some(format!("epoch {}", facts.epoch)),
-                facts.down.then(|| "considers the master down".to_owned()),
-            ],
-            Self::Redis(facts) => vec![
-                facts
-                    .master
-                    .then(|| format!("{} replicas heard from", facts.good_replicas)),
-                (!facts.master)
-                    .then(|| if facts.linked { "linked" } else { "not linked" }.to_owned()),
-                facts.refuses_writes.then(|| "refuses writes".to_owned()),
-                facts.loading.then(|| "loading".to_owned()),
-                some("offset", facts.offset),
-            ],
-            Self::Patroni(facts) => vec![
-                Some(facts.state.clone()),
-                facts.unlocked.then(|| "no lease".to_owned()),
-                facts.failsafe.then(|| "failsafe mode".to_owned()),
-                facts.paused.then(|| "paused".to_owned()),
-                some("timeline", facts.timeline),
-                some("position", facts.position),
-                facts
-                    .primary
-                    .then(|| format!("{} replicas stream", facts.streaming)),
-                facts
-                    .commits_wait
-                    .then(|| "commits wait for a synchronous standby".to_owned()),
-            ],
-            Self::Replica(facts) => vec![
-                (!facts.datacenter.is_empty()).then(|| format!("in {}", facts.datacenter)),
-                facts
-                    .locked_out
-                    .as_ref()
-                    .map(|why| format!("accepts no logins: {why}")),
-                facts
-                    .ring
-                    .as_ref()
-                    .map(|ring| format!("knows {} hosts", ring.hosts.len())),
-                some("hint files for other nodes", facts.hints.values().sum()),
-                (!facts.errors.is_empty()).then(|| format!("errors: {}", facts.errors.join("; "))),
-            ],
-        };
+    /// A short label for the member's role or state.
+    fn label(&self) -> &'static str {
+        match self {
+            Self::Raft(facts) if facts.learner => "learner",
+            Self::Raft(facts) if facts.leads() => "leads",
+            Self::Raft(facts) if facts.leader.is_some() => "follows",
+            Self::Raft(_) => "no leader",
 
-        let parts = parts
-            .into_iter()
-            .chain([self.shards().map(Shards::describe)]);
-        parts.flatten().collect::<Vec<_>>().join(", ")
+            Self::Database(facts) if facts.standby => "standby",
+            Self::Database(facts) if facts.fenced => "fenced",
+            Self::Database(_) => "writer",
+
+            Self::Peer(facts) if facts.live == Some(0) => "not live",
+            Self::Peer(facts) if facts.live.is_some() => "live",
+            Self::Peer(facts) if facts.sees.len() > 1 => "among others",
+            Self::Peer(_) => "alone",
+
+            Self::Canary(CanaryFacts::Passed) => "passes",
+            Self::Canary(CanaryFacts::Failed(_)) => "fails",
+            Self::Canary(CanaryFacts::ReadOnly(_)) => "read-only",
+            Self::Canary(CanaryFacts::Hung) => "hangs",
+
+            Self::Component(facts) if facts.view.is_none() => "outside",
+            Self::Component(facts) if facts.ready => "inside",
+            Self::Component(_) => "joining",
+
+            Self::Sentinel(facts) if facts.reaches => "reaches a majority",
+            Self::Sentinel(_) => "cut off",
+
+            Self::Redis(facts) if facts.loading => "loading",
+            Self::Redis(facts) if facts.master => "master",
+            Self::Redis(_) => "replica",
+
+            Self::Patroni(facts) if !facts.running => "not running",
+            Self::Patroni(facts) if facts.primary => "primary",
+            Self::Patroni(_) => "replica",
+
+            Self::Replica(facts) if facts.locked_out.is_some() => "lets nobody in",
+            Self::Replica(_) => "answers",
+        }
     }
+
+    /// All facts on one line for operators. Facts that the system does not report are left out.
+    pub fn describe(&self) -> String {
+        let mut phrases = Phrases::default();
+        match self {
+            Self::Raft(facts) => describe_raft(facts, &mut phrases),
+            Self::Database(facts) => describe_database(facts, &mut phrases),
+            Self::Canary(facts) => describe_canary(facts, &mut phrases),
+            Self::Peer(facts) => describe_peer(facts, &mut phrases),
+            Self::Component(facts) => describe_component(facts, &mut phrases),
+            Self::Sentinel(facts) => describe_sentinel(facts, &mut phrases),
+            Self::Redis(facts) => describe_redis(facts, &mut phrases),
+            Self::Patroni(facts) => describe_patroni(facts, &mut phrases),
+            Self::Replica(facts) => describe_replica(facts, &mut phrases),
+        }
+
+        if let Some(shards) = self.shards() {
+            phrases.add(shards.describe());
+        }
+
+        phrases.0.join(", ")
+    }
+}
+
+/// The phrases of a description, in order.
+#[derive(Default)]
+struct Phrases(Vec<String>);
+
+impl Phrases {
+    fn add(&mut self, phrase: impl Into<String>) {
+        self.0.push(phrase.into());
+    }
+
+    fn add_if(&mut self, applies: bool, phrase: &str) {
+        if applies {
+            self.add(phrase);
+        }
+    }
+
+    /// Adds a named number unless it is 0, which is also the value of an unreported number.
+    fn add_number(&mut self, name: &str, value: u64) {
+        if value > 0 {
+            self.add(format!("{name} {value}"));
+        }
+    }
+
+    fn add_errors(&mut self, errors: &[String]) {
+        if !errors.is_empty() {
+            self.add(format!("errors: {}", errors.join("; ")));
+        }
+    }
+}
+
+fn describe_raft(facts: &RaftFacts, phrases: &mut Phrases) {
+    if !facts.member.is_empty() {
+        phrases.add(format!("is {}", facts.member));
+    }
+    match &facts.leader {
+        Some(leader) => phrases.add(format!("leader {leader}")),
+        None => phrases.add("no leader"),
+    }
+
+    phrases.add_number("term", facts.term);
+    phrases.add_number("index", facts.index);
+    phrases.add_number("applied", facts.applied);
+    if let Some(committed) = facts.committed {
+        phrases.add(format!("a majority has {committed}"));
+    }
+
+    phrases.add_if(facts.arbiter, "arbiter");
+    phrases.add_if(facts.syncing, "is being brought up to date");
+    phrases.add_if(facts.refuses_writes, "takes no writes");
+    phrases.add_errors(&facts.errors);
+}
+
+fn describe_database(facts: &DatabaseFacts, phrases: &mut Phrases) {
+    phrases.add_number("timeline", facts.timeline.into());
+    phrases.add_number("received", facts.received);
+    phrases.add_number("replayed", facts.replayed);
+    phrases.add_if(facts.read_only, "read only");
+    phrases.add(if facts.streaming {
+        "streaming"
+    } else {
+        "not streaming"
+    });
+    phrases.add_number("system", facts.system);
+    if let Some(trouble) = &facts.trouble {
+        phrases.add(trouble);
+    }
+}
+
+fn describe_canary(facts: &CanaryFacts, phrases: &mut Phrases) {
+    match facts {
+        CanaryFacts::Passed => phrases.add("a write was read back"),
+        CanaryFacts::Failed(error) | CanaryFacts::ReadOnly(error) => phrases.add(error),
+        CanaryFacts::Hung => phrases.add("a write or its read hangs"),
+    }
+}
+
+fn describe_peer(facts: &PeerFacts, phrases: &mut Phrases) {
+    phrases.add(format!("is {}", facts.member));
+    match facts.live {
+        Some(0) => phrases.add("is not live"),
+        Some(live) => phrases.add(format!("knows of {live} that are live")),
+        None => {
+            let names: Vec<&str> = facts.sees.iter().map(String::as_str).collect();
+            phrases.add(format!("sees {}", names.join(", ")));
+        }
+    }
+    phrases.add_errors(&facts.errors);
+}
+
+fn describe_component(facts: &ComponentFacts, phrases: &mut Phrases) {
+    match &facts.view {
+        Some(view) => phrases.add(format!("membership {} of {}", view.number, view.size)),
+        None => phrases.add("in no membership that may commit"),
+    }
+    phrases.add_if(!facts.state.is_empty(), &facts.state);
+    phrases.add_if(!facts.ready, "accepts no statements");
+    if let Some(primary) = &facts.primary {
+        phrases.add(format!("primary {primary}"));
+    }
+
+    phrases.add_if(facts.read_only, "read only");
+    phrases.add_if(facts.stalled, "held up by flow control");
+    phrases.add_number("committed", facts.committed);
+    phrases.add_number("queue", facts.queue);
+}
+
+fn describe_sentinel(facts: &SentinelFacts, phrases: &mut Phrases) {
+    phrases.add(&facts.description);
+    phrases.add(format!("master {}", facts.master));
+    phrases.add(format!("epoch {}", facts.epoch));
+    phrases.add_if(facts.down, "considers the master down");
+}
+
+fn describe_redis(facts: &RedisFacts, phrases: &mut Phrases) {
+    if facts.master {
+        phrases.add(format!("{} replicas heard from", facts.good_replicas));
+    } else {
+        phrases.add(if facts.linked { "linked" } else { "not linked" });
+    }
+
+    phrases.add_if(facts.refuses_writes, "refuses writes");
+    phrases.add_if(facts.loading, "loading");
+    phrases.add_number("offset", facts.offset);
+}
+
+fn describe_patroni(facts: &PatroniFacts, phrases: &mut Phrases) {
+    phrases.add(&facts.state);
+    phrases.add_if(facts.unlocked, "no lease");
+    phrases.add_if(facts.failsafe, "failsafe mode");
+    phrases.add_if(facts.paused, "paused");
+
+    phrases.add_number("timeline", facts.timeline);
+    phrases.add_number("position", facts.position);
+    if facts.primary {
+        phrases.add(format!("{} replicas stream", facts.streaming));
+    }
+    phrases.add_if(facts.commits_wait, "commits wait for a synchronous standby");
+}
+
+fn describe_replica(facts: &ReplicaFacts, phrases: &mut Phrases) {
+    if !facts.datacenter.is_empty() {
+        phrases.add(format!("in {}", facts.datacenter));
+    }
+    if let Some(error) = &facts.locked_out {
+        phrases.add(format!("accepts no logins: {error}"));
+    }
+    if let Some(ring) = &facts.ring {
+        phrases.add(format!("knows {} hosts", ring.hosts.len()));
+    }
+
+    phrases.add_number("hint files for other nodes", facts.hints.values().sum());
+    phrases.add_errors(&facts.errors);
 }

@@ -1,9 +1,9 @@
 //! Members that are one server under several names.
 //!
-//! Causes are a virtual address beside the member that holds it, an alias, or a name that was
-//! pointed at the new writer. One server then answers for two members, which looks like two leaders
-//! or two votes. The server is judged once, by a name that answers, and the group has that many
-//! voters fewer.
+//! This happens if a virtual address is listed next to the member that holds it, with an alias, or
+//! with a name that was pointed at the new writer. One server then answers for two members, which
+//! looks like two leaders or two votes. The server is judged once, under a name that answers, and
+//! its other names do not count as voters.
 //!
 //! Names that once led to the same server stay grouped until one of them answers for another
 //! server, because all of them fall silent together when the server dies. A silent name still
@@ -15,73 +15,77 @@ use pointsman_config::Group;
 
 use super::absent::standing_without_reports;
 use super::case::Case;
-use super::{Judgement, NodeView, Round, Standing};
+use super::{Judgement, Linearizable, Round};
 
-/// By server: the positions of the members that it answered for, first the one that is judged.
+/// The servers that have answered for more than one member.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct DuplicateEndpoints(BTreeMap<String, Vec<usize>>);
+pub(super) struct DuplicateEndpoints {
+    /// The positions of each server's members. Only the first of them is judged.
+    members_by_server: BTreeMap<String, Vec<usize>>,
+}
 
 impl DuplicateEndpoints {
-    /// Records a round; returns whether the set of judged members has changed.
-    pub(super) fn note(&mut self, round: &Round) -> bool {
-        let answers = |position: usize| matches!(round.views[position], NodeView::Answered(_));
+    /// Records a round, and returns whether the set of judged members has changed.
+    pub(super) fn record(&mut self, round: &Round) -> bool {
+        let skipped_before = self.skipped_members();
         let servers: Vec<Option<String>> = round
             .views
             .iter()
-            .map(|view| match view {
-                NodeView::Answered(facts) => facts.server(),
-                _ => None,
-            })
+            .map(|view| view.facts()?.server())
             .collect();
-        let mut names = std::mem::take(&mut self.0);
-        let before: BTreeSet<usize> = extra(&names).collect();
-        for (server, places) in &mut names {
-            places.retain(|place| servers[*place].as_ref().is_none_or(|other| other == server));
+
+        // A member leaves its server only by answering for another one.
+        for (server, members) in &mut self.members_by_server {
+            members.retain(|member| {
+                servers[*member]
+                    .as_ref()
+                    .is_none_or(|current| current == server)
+            });
         }
 
-        for (place, server) in servers.into_iter().enumerate() {
+        for (member, server) in servers.into_iter().enumerate() {
             let Some(server) = server else { continue };
-            let places = names.entry(server).or_default();
-            if !places.contains(&place) {
-                places.push(place);
+            let members = self.members_by_server.entry(server).or_default();
+            if !members.contains(&member) {
+                members.push(member);
             }
         }
+        self.members_by_server
+            .retain(|_, members| members.len() > 1);
 
-        names.retain(|_, places| places.len() > 1);
-        names
-            .values_mut()
-            .for_each(|places| places.sort_by_key(|place| !answers(*place)));
-        self.0 = names;
-        before != extra(&self.0).collect()
+        // Members that answer come first. The sort is stable, so the judged member stays the same
+        // for as long as it answers.
+        for members in self.members_by_server.values_mut() {
+            members.sort_by_key(|member| !round.views[*member].is_answered());
+        }
+
+        self.skipped_members() != skipped_before
     }
 
     /// The group and the round with every server listed once; `None` if there are no duplicates.
-    pub(super) fn once(&self, group: &Group, round: &Round) -> Option<(Group, Round)> {
-        if self.0.is_empty() {
+    pub(super) fn deduplicate(&self, group: &Group, round: &Round) -> Option<(Group, Round)> {
+        if self.members_by_server.is_empty() {
             return None;
         }
 
-        let extra: BTreeSet<usize> = extra(&self.0).collect();
-        let kept: Vec<usize> = (0..group.members.len())
-            .filter(|place| !extra.contains(place))
+        let skipped = self.skipped_members();
+        let judged: Vec<usize> = (0..group.members.len())
+            .filter(|member| !skipped.contains(member))
             .collect();
-        let linearizable = round.linearizable.clone().and_then(|mut proof| {
-            let named = self
-                .0
-                .values()
-                .find(|places| places.contains(&proof.member));
-            let counts = named.map_or(proof.member, |places| places[0]);
-            proof.member = kept.iter().position(|place| *place == counts)?;
-            Some(proof)
-        });
-        let members = kept
+
+        let members = judged
             .iter()
-            .map(|place| group.members[*place].clone())
+            .map(|member| group.members[*member].clone())
             .collect();
-        let views = kept
+        let views = judged
             .iter()
-            .map(|place| round.views[*place].clone())
+            .map(|member| round.views[*member].clone())
             .collect();
+        let linearizable = round
+            .linearizable
+            .as_ref()
+            .and_then(|probe| self.reassign_probe(probe, &judged));
+
         Some((
             Group { members, ..*group },
             Round {
@@ -92,68 +96,91 @@ impl DuplicateEndpoints {
         ))
     }
 
-    /// Adds the regions that only have duplicates of servers elsewhere, and a hint to list each
-    /// server once.
-    pub(super) fn add_to(&self, judgement: &mut Judgement, case: &Case<'_>, once: &Group) {
-        let commits = matches!(
-            judgement.verdict,
-            Standing::Quorum | Standing::Degraded | Standing::Recovering
-        );
-        for places in self.0.values() {
-            let region = |place: usize| case.group.members[place].region;
-            let whole = (judgement.verdict, judgement.reason.clone());
-            let server = judgement
-                .regions
-                .get(&region(places[0]))
-                .cloned()
-                .unwrap_or(whole);
-            for place in places.iter().copied() {
-                if once
-                    .members
-                    .iter()
-                    .any(|member| member.region == region(place))
-                {
-                    continue;
-                }
+    /// Attributes a quorum probe to the judged member of its server, by its position in `judged`.
+    fn reassign_probe(&self, probe: &Linearizable, judged: &[usize]) -> Option<Linearizable> {
+        let judged_member = self
+            .members_by_server
+            .values()
+            .find(|members| members.contains(&probe.member))
+            .map_or(probe.member, |members| members[0]);
+        let member = judged.iter().position(|member| *member == judged_member)?;
 
-                let view = &case.round.views[place];
-                let standing = match view {
-                    NodeView::Answered(_) => server.clone(),
-                    _ if commits => standing_without_reports([view]),
-                    _ => (judgement.verdict, judgement.reason.clone()),
-                };
-                judgement.regions.insert(region(place), standing);
-            }
+        Some(Linearizable {
+            member,
+            ..probe.clone()
+        })
+    }
+
+    /// Completes the judgement of the deduplicated group `judged`, so that it covers the configured
+    /// group in `case`.
+    pub(super) fn complete_judgement(
+        &self,
+        judgement: &mut Judgement,
+        case: &Case<'_>,
+        judged: &Group,
+    ) {
+        for members in self.members_by_server.values() {
+            add_skipped_regions(judgement, case, judged, members);
         }
 
-        for places in self.0.values() {
-            let names: Vec<String> = places
-                .iter()
-                .map(|place| case.place(*place).to_string())
-                .collect();
-            let description = format!(
-                "; {} are the same server: list it once",
-                names.join(" and ")
-            );
-            judgement.reason.push_str(&description);
-            let regions: BTreeSet<_> = places
-                .iter()
-                .map(|place| case.group.members[*place].region)
-                .collect();
-            for region in regions {
-                if let Some((_, reason)) = judgement.regions.get_mut(&region) {
-                    reason.push_str(&description);
-                }
-            }
+        for members in self.members_by_server.values() {
+            add_duplicate_hint(judgement, case, members);
         }
+    }
+
+    /// The positions of the members whose server is judged under another name.
+    fn skipped_members(&self) -> BTreeSet<usize> {
+        self.members_by_server
+            .values()
+            .flat_map(|members| members.iter().skip(1).copied())
+            .collect()
     }
 }
 
-/// Positions of members whose server is already judged under another name.
-fn extra(names: &BTreeMap<String, Vec<usize>>) -> impl Iterator<Item = usize> {
-    names
-        .values()
-        .flat_map(|places| places.iter().skip(1).copied())
+/// Adds a standing for each region that has one of a server's `members`, but no judged member.
+fn add_skipped_regions(
+    judgement: &mut Judgement,
+    case: &Case<'_>,
+    judged: &Group,
+    members: &[usize],
+) {
+    let server_standing = match judgement.regions.get(&case.region_of(members[0])) {
+        Some(standing) => standing.clone(),
+        None => judgement.group_standing(),
+    };
+
+    for &position in members {
+        let region = case.region_of(position);
+        if judged.members.iter().any(|member| member.region == region) {
+            continue;
+        }
+
+        let standing = if case.view(position).is_answered() {
+            server_standing.clone()
+        } else if judgement.verdict.commits() {
+            standing_without_reports(case, &[position])
+        } else {
+            judgement.group_standing()
+        };
+        judgement.regions.insert(region, standing);
+    }
+}
+
+/// Tells the operator that `members` are one server, in the reasons of the group and their regions.
+fn add_duplicate_hint(judgement: &mut Judgement, case: &Case<'_>, members: &[usize]) {
+    let endpoints = case.list_endpoints(members.iter().copied());
+    let hint = format!("; {endpoints} are the same server: list it once");
+    judgement.reason.push_str(&hint);
+
+    let regions: BTreeSet<_> = members
+        .iter()
+        .map(|member| case.region_of(*member))
+        .collect();
+    for region in regions {
+        if let Some((_, reason)) = judgement.regions.get_mut(&region) {
+            reason.push_str(&hint);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -166,7 +193,10 @@ mod tests {
 
     use super::*;
     use crate::bench::{self, SECOND};
-    use crate::{DatabaseFacts, Facts, Memory, PatroniFacts, RaftFacts, RedisFacts, judge};
+    use crate::{
+        DatabaseFacts, Facts, Memory, NodeView, PatroniFacts, RaftFacts, RedisFacts, Standing,
+        judge,
+    };
 
     /// Members in regions of their own, what is remembered of them, and a clock.
     struct Bench {

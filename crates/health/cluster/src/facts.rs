@@ -33,7 +33,63 @@ pub enum Facts {
 }
 
 impl Facts {
-    /// What it reports about the parts of a sharded system; `None` if it reports none.
+    pub(crate) fn as_raft(&self) -> Option<&RaftFacts> {
+        match self {
+            Self::Raft(facts) => Some(facts),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn as_database(&self) -> Option<&DatabaseFacts> {
+        match self {
+            Self::Database(facts) => Some(facts),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn as_peer(&self) -> Option<&PeerFacts> {
+        match self {
+            Self::Peer(facts) => Some(facts),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn as_component(&self) -> Option<&ComponentFacts> {
+        match self {
+            Self::Component(facts) => Some(facts),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn as_sentinel(&self) -> Option<&SentinelFacts> {
+        match self {
+            Self::Sentinel(facts) => Some(facts),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn as_redis(&self) -> Option<&RedisFacts> {
+        match self {
+            Self::Redis(facts) => Some(facts),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn as_patroni(&self) -> Option<&PatroniFacts> {
+        match self {
+            Self::Patroni(facts) => Some(facts),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn as_replica(&self) -> Option<&ReplicaFacts> {
+        match self {
+            Self::Replica(facts) => Some(facts),
+            _ => None,
+        }
+    }
+
+    /// What the member reports about the parts of a sharded system; `None` if it reports no parts.
     pub fn shards(&self) -> Option<&Shards> {
         match self {
             Self::Raft(facts) => facts.shards.as_ref(),
@@ -45,7 +101,8 @@ impl Facts {
         }
     }
 
-    /// Identifies the server, whatever name it was reached by; `None` if it does not report it.
+    /// An ID of the server that is the same under all of its addresses; `None` if the server
+    /// reports no such ID.
     pub(super) fn server(&self) -> Option<String> {
         match self {
             Self::Raft(RaftFacts {
@@ -65,7 +122,7 @@ impl Facts {
         }
     }
 
-    /// Cluster that the member belongs to; empty if it does not report it.
+    /// The cluster that the member belongs to; empty if the member does not report its cluster.
     pub(super) fn cluster(&self) -> &str {
         match self {
             Self::Raft(facts) => &facts.cluster,
@@ -85,86 +142,90 @@ impl Facts {
         }
     }
 
-    /// The member's position in the log that all members share.
-    pub(super) fn log(&self) -> LogPlace<'_> {
-        let place = |term: u64, position: u64, has: u64| LogPlace {
-            term,
-            position,
-            has,
-            ..LogPlace::default()
-        };
+    /// The member's progress in the log that all members share.
+    pub(super) fn log(&self) -> LogProgress<'_> {
         match self {
-            Self::Raft(facts) => LogPlace {
+            Self::Raft(facts) => LogProgress {
                 leader: facts.leader.as_deref(),
+                term: facts.term,
+                received: facts.index.max(facts.applied),
+                applied: facts.applied,
                 // A member without a vote may have been cut off with entries that the others never
                 // saw.
-                ends: !facts.learner,
-                counts: facts.reports_log(),
-                ..place(facts.term, facts.index.max(facts.applied), facts.applied)
+                defines_end: !facts.learner,
+                counts_for_lag: facts.reports_log(),
             },
-            Self::Database(facts) => LogPlace {
-                ends: !facts.standby,
+            Self::Database(facts) => LogProgress {
+                leader: None,
+                term: facts.timeline.into(),
+                received: facts.received,
+                applied: facts.replayed,
+                defines_end: !facts.standby,
                 // A fenced writer may have writes that the others never received.
-                counts: facts.standby || !facts.fenced,
-                ..place(facts.timeline.into(), facts.received, facts.replayed)
+                counts_for_lag: facts.standby || !facts.fenced,
             },
-            Self::Component(facts) => LogPlace {
+            Self::Component(facts) => LogProgress {
                 leader: facts.primary.as_deref(),
-                ends: true,
-                counts: true,
-                ..place(
-                    facts.view.as_ref().map_or(0, |view| view.number),
-                    facts.committed,
-                    facts.committed.saturating_sub(facts.queue),
-                )
+                term: facts.view.as_ref().map_or(0, |view| view.number),
+                received: facts.committed,
+                applied: facts.committed.saturating_sub(facts.queue),
+                defines_end: true,
+                counts_for_lag: true,
             },
-            Self::Sentinel(facts) => LogPlace {
+            Self::Sentinel(facts) => LogProgress {
                 leader: Some(&facts.master),
-                ..place(facts.epoch, 0, 0)
+                term: facts.epoch,
+                ..LogProgress::default()
             },
-            Self::Redis(facts) => LogPlace {
-                ends: facts.master,
-                counts: !facts.loading,
-                ..place(0, facts.offset, facts.offset)
+            Self::Redis(facts) => LogProgress {
+                leader: None,
+                term: 0,
+                received: facts.offset,
+                applied: facts.offset,
+                defines_end: facts.master,
+                counts_for_lag: !facts.loading,
             },
-            Self::Patroni(facts) => LogPlace {
-                ends: facts.primary,
-                counts: facts.running,
-                ..place(facts.timeline, facts.position, facts.position)
+            Self::Patroni(facts) => LogProgress {
+                leader: None,
+                term: facts.timeline,
+                received: facts.position,
+                applied: facts.position,
+                defines_end: facts.primary,
+                counts_for_lag: facts.running,
             },
-            Self::Peer(_) | Self::Canary(_) | Self::Replica(_) => LogPlace::default(),
+            Self::Peer(_) | Self::Canary(_) | Self::Replica(_) => LogProgress::default(),
         }
     }
 }
 
-/// A member's position in the log that all members share; 0 for what its system does not report it.
+/// A member's progress in the log that all members share. A number that the member's system does
+/// not report is 0.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct LogPlace<'a> {
-    /// The member that writes the log, as this one names it.
+pub(super) struct LogProgress<'a> {
+    /// The member that writes the log, according to this member.
     pub(super) leader: Option<&'a str>,
     /// The term, epoch, view or timeline.
     pub(super) term: u64,
-    /// How far it has received the log.
-    pub(super) position: u64,
-    /// How far it has applied the log.
-    pub(super) has: u64,
-    /// Whether this member knows where the log ends; of several the highest `position` is the end.
-    pub(super) ends: bool,
-    /// Whether its position may be used to compute lag, its own or that of others.
-    pub(super) counts: bool,
+    /// How far the member has received the log.
+    pub(super) received: u64,
+    /// How far the member has applied the log.
+    pub(super) applied: u64,
+    /// Whether `received` may be the end of the log. The highest of these positions is the end.
+    pub(super) defines_end: bool,
+    /// Whether the positions may be used to compute the lag of this member or of others.
+    pub(super) counts_for_lag: bool,
 }
 
 /// Outcome of a small write and of reading it back.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CanaryFacts {
-    /// What was written came back.
+    /// The read returned the written value.
     Passed,
     /// A definite answer: the write failed, or the read returned an old value.
     Failed(String),
     /// A definite answer: the member says that it takes no writes.
     ReadOnly(String),
-    /// The member accepted the request and did not answer; the write may have been done all the
-    /// same.
+    /// The member accepted the request and did not answer. The write may still have succeeded.
     Hung,
 }
 
@@ -172,38 +233,40 @@ pub enum CanaryFacts {
 /// that the system itself uses for its members.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RaftFacts {
-    /// Cluster that it belongs to; empty where the system does not report it.
+    /// The cluster that the member belongs to; empty where the system does not report it.
     pub cluster: String,
-    /// Its own name; empty where it does not report it.
+    /// The member's name; empty where the member does not report it.
     pub member: String,
-    /// The leader that it follows in `term`. Empty: it follows one without naming it. `None`: it
-    /// knows of no leader.
+    /// The leader that the member follows in `term`. The name is empty if the member follows a
+    /// leader without naming it. `None` if the member knows of no leader.
     pub leader: Option<String>,
-    /// Its term, epoch or view: grows with every election; 0 where the system does not report it.
+    /// The term, epoch or view, which grows with every election; 0 where the system does not report
+    /// it.
     pub term: u64,
-    /// Index where its log ends; 0 where the system does not report it.
+    /// The last index of the member's log; 0 where the system does not report it.
     pub index: u64,
-    /// How far it has applied the log; 0 where the system does not report it.
+    /// How far the member has applied the log; 0 where the system does not report it.
     pub applied: u64,
-    /// It has no vote.
+    /// The member has no vote.
     pub learner: bool,
-    /// In its present state it does not report whether it has a vote, so its earlier report holds.
+    /// In its present state the member does not report whether it has a vote, so its earlier
+    /// report still applies.
     pub vote_unknown: bool,
     /// Names of the voters, as the system last decided. The list counts only once a majority of it
     /// confirms it. Empty where the system does not report it.
     pub electorate: BTreeSet<String>,
-    /// It belongs to no group: it was removed, or has not joined yet.
+    /// The member belongs to no group: it was removed, or has not joined yet.
     pub outside: bool,
     /// Names of the members that may lead, in an order that all members share, where a member has
     /// several names and reports the one that fits the asking client. Empty where each member has
     /// one name.
     pub electable: Vec<String>,
-    /// Errors that it reports.
+    /// Errors that the member reports.
     pub errors: Vec<String>,
     /// The leader itself answered through this member, so that the answer counts as the leader's
     /// own.
     pub relayed: bool,
-    /// `term` is that of its last log entry; its leader's may be later.
+    /// `term` is the term of the member's last log entry. The leader's term may be later.
     pub term_of_log: bool,
     /// The last index that a majority has, as reported by a leader that may lead without a majority
     /// of copies.
@@ -213,39 +276,40 @@ pub struct RaftFacts {
     /// The group takes no writes, though it may have a leader; `errors` name the alarm or the
     /// block.
     pub refuses_writes: bool,
-    /// The key of this server in `heard` of other members.
+    /// The ID under which other members count the messages from this server.
     pub server: String,
     /// Number of messages received from each other server, for systems where a follower may keep
     /// naming a leader that it has lost.
     pub heard: BTreeMap<String, u64>,
     /// The probe that needs a quorum works only at the leader, and this member is not the leader.
     pub cannot_prove: bool,
-    /// How many members its own configuration has, apart from hidden ones; 0 where the system does
-    /// not report it.
+    /// The number of members in this member's configuration, apart from hidden ones; 0 where the
+    /// system does not report it.
     pub listed: usize,
-    /// The other members do not list it.
+    /// The other members do not list this member.
     pub hidden: bool,
-    /// It votes, and never holds data.
+    /// The member votes, and never holds data.
     pub arbiter: bool,
-    /// It votes, but its data does not count for now: it is being brought up to date.
+    /// The member votes, but its data does not count while it is being brought up to date.
     pub syncing: bool,
-    /// What it reports about the parts of a sharded system; `None` if it reports none.
+    /// The state of the parts of a sharded system; `None` if the member reports no parts.
     pub shards: Option<Shards>,
 }
 
 impl RaftFacts {
-    /// Whether its data counts towards a majority of copies.
+    /// Whether the member's data counts towards a majority of copies.
     pub fn has_data(&self) -> bool {
         !self.arbiter && !self.syncing
     }
 
-    /// Whether it has a log and reports its position. A member that reports not even a term may
-    /// have a log all the same.
+    /// Whether the member has a log and reports its position. A member that does not even report a
+    /// term may still have a log.
     pub(crate) fn reports_log(&self) -> bool {
-        !self.arbiter && (self.syncing || (self.term, self.index, self.applied) != (0, 0, 0))
+        let reports_position = self.term > 0 || self.index > 0 || self.applied > 0;
+        !self.arbiter && (self.syncing || reports_position)
     }
 
-    /// Whether it reports itself as the leader.
+    /// Whether the member reports itself as the leader.
     pub fn leads(&self) -> bool {
         self.leader.as_ref() == Some(&self.member)
     }
@@ -254,19 +318,35 @@ impl RaftFacts {
 /// What a member of a group without a leader reports about itself and the others.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PeerFacts {
-    /// Cluster that it belongs to.
+    /// The cluster that the member belongs to.
     pub cluster: String,
-    /// Its own name.
+    /// The member's name.
     pub member: String,
-    /// Names of the members that it considers alive and reachable, itself included.
+    /// Names of the members that this member considers alive and reachable, itself included.
     pub sees: BTreeSet<String>,
     /// Number of live members, where being alive is proved by something that needs a majority; 0 if
     /// this member is not live itself. `None` for other systems.
     pub live: Option<u64>,
-    /// Errors that it reports.
+    /// Errors that the member reports.
     pub errors: Vec<String>,
-    /// What it reports about the parts of a sharded system; `None` if it reports none.
+    /// The state of the parts of a sharded system; `None` if the member reports no parts.
     pub shards: Option<Shards>,
+}
+
+impl PeerFacts {
+    /// Whether the member has proved that it is live.
+    pub(crate) fn is_live(&self) -> bool {
+        self.live.is_some_and(|live| live > 0)
+    }
+
+    /// Whether the member claims to be in a quorum: it is live or, in a system without such proof,
+    /// sees at least `majority` members.
+    pub(crate) fn claims_quorum(&self, majority: usize) -> bool {
+        match self.live {
+            Some(live) => live > 0,
+            None => self.sees.len() >= majority,
+        }
+    }
 }
 
 /// What a server of a database with one writer reports about itself: PostgreSQL, MySQL, MariaDB,
@@ -276,26 +356,26 @@ pub struct DatabaseFacts {
     /// The database system identifier: equal on a primary and its standbys; 0 where the system has
     /// none.
     pub system: u64,
-    /// When this server was started, in microseconds since 1970, which tells it from other servers
-    /// of its system; 0 if unknown.
+    /// When this server was started, in microseconds since 1970, which distinguishes it from
+    /// other servers of its system; 0 if unknown.
     pub started: u64,
-    /// What its standbys call it; empty where the system has no such names.
+    /// The name by which standbys refer to this server; empty where the system has no such names.
     pub name: String,
-    /// The host and port that it gives itself, or the run ID of a Redis server; empty if it does
-    /// not report it.
+    /// The host and port that the server reports for itself, or the run ID of a Redis server; empty
+    /// if unknown.
     pub host: String,
     /// A standby, or still in recovery after a crash.
     pub standby: bool,
     /// `default_transaction_read_only` is on.
     pub read_only: bool,
-    /// It is no standby, and lets no application write: a promotion elsewhere has fenced it, or a
-    /// restart has.
+    /// The server is not a standby, but lets no application write. A promotion elsewhere or a
+    /// restart has fenced it.
     pub fenced: bool,
-    /// Its commits wait for synchronous standbys, too few of which are connected.
+    /// The server's commits wait for synchronous standbys, too few of which are connected.
     pub commits_wait: bool,
-    /// The recent result of a commit by this site.
+    /// The recent result of this site's test commit.
     pub heartbeat: Option<LinearizableResult>,
-    /// The timeline it is on: grows with every promotion.
+    /// The server's timeline, which grows with every promotion.
     pub timeline: u32,
     /// Writer: the end of its log. Standby: how far it has received the log. In bytes or
     /// transactions.
@@ -347,27 +427,27 @@ pub struct LogEnd {
 /// Replication.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ComponentFacts {
-    /// Cluster that it belongs to; empty while it belongs to none.
+    /// The cluster that the member belongs to; empty while it belongs to none.
     pub cluster: String,
-    /// Its own name.
+    /// The member's name.
     pub member: String,
-    /// The membership that it is part of, if it reports that this membership may commit.
+    /// The membership that the member is part of, if it reports that this membership may commit.
     pub view: Option<ComponentView>,
-    /// It takes statements.
+    /// The member accepts statements.
     pub ready: bool,
-    /// It reports that it has everything that the others have.
+    /// The member reports that it has everything that the others have.
     pub synced: bool,
-    /// Its state, as the system names it.
+    /// The member's state, as the system names it.
     pub state: String,
-    /// The member that takes writes, as this one names it; `None` where all members do.
+    /// The member that takes writes, according to this member; `None` where all members do.
     pub primary: Option<String>,
-    /// It takes writes in general, and refuses them for now.
+    /// The member normally takes writes, but currently refuses them.
     pub read_only: bool,
     /// Flow control holds up commits: the others wait for this member, or it for them.
     pub stalled: bool,
-    /// Number of transactions that it has.
+    /// Number of transactions that the member has.
     pub committed: u64,
-    /// Number of transactions that it has received and not applied.
+    /// Number of transactions that the member has received and not applied.
     pub queue: u64,
 }
 
@@ -385,17 +465,17 @@ pub struct ComponentView {
 /// What a Redis Sentinel reports.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SentinelFacts {
-    /// It reaches both the quorum and the majority that a failover takes (`CKQUORUM`).
+    /// The Sentinel reaches both the quorum and the majority that a failover needs (`CKQUORUM`).
     pub reaches: bool,
     /// Sentinel's own text about `reaches`.
     pub description: String,
-    /// The address of the master, as it knows it.
+    /// The address of the master, according to this Sentinel.
     pub master: String,
     /// Run id of the master.
     pub run_id: String,
     /// Epoch of the configuration that names this master: grows with every failover.
     pub epoch: u64,
-    /// It considers the master down.
+    /// The Sentinel considers the master down.
     pub down: bool,
 }
 
@@ -404,15 +484,15 @@ pub struct SentinelFacts {
 pub struct RedisFacts {
     /// Run id of this server process.
     pub run_id: String,
-    /// It reports that it is a master.
+    /// The server reports that it is a master.
     pub master: bool,
-    /// Number of replicas that it has recently heard from.
+    /// Number of replicas that the server has recently heard from.
     pub good_replicas: usize,
-    /// It is a master that refuses writes for lack of replicas (`min-replicas-to-write`).
+    /// The server is a master that refuses writes for lack of replicas (`min-replicas-to-write`).
     pub refuses_writes: bool,
-    /// It is a replica that follows its master.
+    /// The server is a replica that follows its master.
     pub linked: bool,
-    /// It is still loading its data.
+    /// The server is still loading its data.
     pub loading: bool,
     /// End of its replication log, in bytes.
     pub offset: u64,
@@ -421,35 +501,36 @@ pub struct RedisFacts {
 /// What Patroni reports about its PostgreSQL server.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PatroniFacts {
-    /// It is the primary, or the leader of a standby cluster.
+    /// The server is the primary, or the leader of a standby cluster.
     pub primary: bool,
-    /// PostgreSQL runs: it neither starts nor stops nor has crashed.
+    /// PostgreSQL is running: it is not starting, stopping or crashed.
     pub running: bool,
     /// The state of PostgreSQL, as Patroni names it.
     pub state: String,
-    /// It reports that nobody holds the leader's lease.
+    /// The member reports that nobody holds the leader's lease.
     pub unlocked: bool,
     /// REST API address, as `host:port`, of the member that holds the leader's lease according to
     /// the store. A member that is cut off from the store keeps reporting the last holder it knew.
     pub holder: Option<String>,
-    /// Failsafe mode: it continues without its store, because every member still reaches the
+    /// Failsafe mode: Patroni continues without its store, because every member still reaches the
     /// primary.
     pub failsafe: bool,
     /// Patroni is paused: it leaves PostgreSQL alone.
     pub paused: bool,
     /// The database system identifier.
     pub system: String,
-    /// When PostgreSQL was started, to the microsecond, which tells this server from the others;
-    /// empty while it does not run.
+    /// When PostgreSQL was started, to the microsecond, which distinguishes this server from the
+    /// others; empty while it does not run.
     pub started: String,
-    /// The timeline it is on.
+    /// The server's timeline.
     pub timeline: u64,
-    /// Number of replicas that stream from it.
+    /// Number of replicas that stream from this server.
     pub streaming: usize,
-    /// It is a primary whose commits wait for a synchronous standby while there is none
+    /// The server is a primary whose commits wait for a synchronous standby while there is none
     /// (`synchronous_mode_strict`).
     pub commits_wait: bool,
-    /// It is a primary without a synchronous standby, and its configuration could not be read.
+    /// The server is a primary without a synchronous standby, and its configuration could not be
+    /// read.
     pub commits_may_wait: bool,
     /// Primary: the end of its log, in bytes. Replica: how far it has replayed the log.
     pub position: u64,
@@ -462,38 +543,41 @@ pub struct PatroniFacts {
 pub struct PatroniMember {
     /// REST API address, as `host:port`.
     pub place: String,
-    /// Its PostgreSQL runs.
+    /// The member's PostgreSQL is running.
     pub running: bool,
 }
 
 /// What a Cassandra node reports about itself, and what has reached it from the others.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ReplicaFacts {
-    /// Cluster that it belongs to.
+    /// The cluster that the member belongs to.
     pub cluster: String,
-    /// Its own id in the ring; `None` where the node lets nobody log in.
+    /// The node's ID in the ring; `None` where the node lets nobody log in.
     pub host: Option<HostId>,
-    /// Its datacenter.
+    /// The node's datacenter.
     pub datacenter: String,
-    /// The ring as it knows it.
+    /// The ring, according to this node.
     pub ring: Option<Ring>,
     /// Address of each host of the ring, as this node reports it.
     pub places: BTreeMap<HostId, String>,
-    /// The newest heartbeat that has reached it from each host, as generation and number. Only the
-    /// host itself can produce one, so this is evidence and no opinion. `None`: the node does not
-    /// report it.
+    /// The newest heartbeat that the node has received from each host, as generation and number.
+    /// Only the host itself can produce a heartbeat, so a new one proves that the host was alive.
+    /// `None` if the node does not report heartbeats.
     pub beats: Option<BTreeMap<HostId, (i64, i64)>>,
-    /// Number of hint files that it keeps for each other host: writes that the host has missed.
+    /// Number of hint files that the node keeps for each other host: writes that the host has
+    /// missed.
     pub hints: BTreeMap<HostId, u64>,
     /// The node answers, but cannot authenticate us because replicas of the roles are missing; the
     /// error text.
     pub locked_out: Option<String>,
-    /// Errors that it reports.
+    /// Errors that the member reports.
     pub errors: Vec<String>,
 }
 
-/// Whether applications can write there. Timelines are no help: while the new writer does not
-/// answer, a fenced old one would be on the newest known timeline, and would hide the loss.
+/// Whether applications can write to this server.
+///
+/// Timelines must not decide this. While a new writer does not answer, the fenced old writer is on
+/// the newest known timeline. Taking it for the writer would hide the loss of the new one.
 pub(super) fn accepts_writes(facts: &DatabaseFacts) -> bool {
     !facts.standby && !facts.fenced
 }
@@ -501,13 +585,14 @@ pub(super) fn accepts_writes(facts: &DatabaseFacts) -> bool {
 /// How a read or write that needs a quorum ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LinearizableResult {
-    /// It succeeded: there is a quorum, whatever else is reported.
+    /// The probe succeeded, so there is a quorum, whatever else is reported.
     Passed,
     /// A definite answer: no leader, or the system's own timeout for lack of a quorum.
     NoQuorum(String),
-    /// No answer within its budget.
+    /// No answer within the probe's time limit.
     Hung,
-    /// Denied, invalid or unreachable: says nothing about the quorum.
+    /// The probe was denied, got an invalid answer, or did not reach the member. That says nothing
+    /// about the quorum.
     Unmeasured(String),
 }
 

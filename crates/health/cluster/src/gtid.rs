@@ -2,12 +2,13 @@
 //!
 //! The two products number transactions differently:
 //!
-//! * MySQL numbers those of each server separately, and lists intervals: `UUID:1-100:105`. Since
-//!   8.3 a server may have several series, told apart by a tag: `UUID:tag:1-7`.
-//! * MariaDB numbers those of a whole domain, whichever server commits them, and lists the last one
-//!   of each server: `0-1-100,0-2-120` are domain, server and number. Up to the last transaction
-//!   that two servers have in common they have the same ones; everything after it only one of them
-//!   has.
+//! * MySQL numbers the transactions of each server separately, and lists intervals:
+//!   `UUID:1-100:105`. Since 8.3 a server may have several series, which differ in a tag:
+//!   `UUID:tag:1-7`.
+//! * MariaDB numbers the transactions of a whole domain, whichever server commits them, and lists
+//!   the last one of each server: `0-1-100,0-2-120` are domain, server and number. Two servers have
+//!   the same transactions up to the last one that they have in common, and none in common after
+//!   it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,22 +29,22 @@ type Interval = (u64, u64);
 const UUID_CHARS: usize = 36;
 
 impl GtidSet {
-    /// Reads what MySQL has in `gtid_executed`.
+    /// Parses MySQL's `gtid_executed`.
     pub fn mysql(text: &str) -> Option<Self> {
         let mut series: BTreeMap<String, Vec<Interval>> = BTreeMap::new();
-        for part in parts(text) {
-            let mut fields = part.split(':').map(str::trim);
-            let uuid = fields
-                .next()
-                .filter(|uuid| uuid.len() == UUID_CHARS)?
-                .to_ascii_lowercase();
+        for entry in split_entries(text) {
+            let mut fields = entry.split(':').map(str::trim);
+            let uuid = fields.next()?.to_ascii_lowercase();
+            if uuid.len() != UUID_CHARS {
+                return None;
+            }
+
+            // A field is either an interval, or a tag that applies to the intervals after it.
             let mut name = uuid.clone();
             for field in fields {
-                if field.starts_with(|c: char| c.is_ascii_digit()) {
-                    let (first, last) = field.split_once('-').unwrap_or((field, field));
-                    let interval = (first.parse().ok()?, last.parse().ok()?);
-                    (0 < interval.0 && interval.0 <= interval.1)
-                        .then(|| series.entry(name.clone()).or_default().push(interval))?;
+                if field.starts_with(|first: char| first.is_ascii_digit()) {
+                    let interval = parse_interval(field)?;
+                    series.entry(name.clone()).or_default().push(interval);
                 } else {
                     name = format!("{uuid}:{field}");
                 }
@@ -51,20 +52,21 @@ impl GtidSet {
         }
 
         for intervals in series.values_mut() {
-            join(intervals);
+            normalize(intervals);
         }
 
         Some(Self::Mysql(series))
     }
 
-    /// Reads what MariaDB has in `gtid_binlog_state`, `gtid_slave_pos` and other positions.
+    /// Parses MariaDB's `gtid_binlog_state`, `gtid_slave_pos` and other positions.
     pub fn mariadb(text: &str) -> Option<Self> {
         let mut domains: BTreeMap<u32, BTreeMap<u32, u64>> = BTreeMap::new();
-        for part in parts(text) {
-            let mut fields = part.splitn(3, '-');
+        for entry in split_entries(text) {
+            let mut fields = entry.splitn(3, '-');
             let domain = fields.next()?.parse().ok()?;
             let server = fields.next()?.parse().ok()?;
             let number: u64 = fields.next()?.parse().ok()?;
+
             let last = domains
                 .entry(domain)
                 .or_default()
@@ -81,19 +83,19 @@ impl GtidSet {
         std::mem::discriminant(self) == std::mem::discriminant(other)
     }
 
-    /// The transactions of both.
+    /// The union of both sets.
     #[must_use]
     pub fn and(mut self, other: Self) -> Self {
         match (&mut self, other) {
-            (Self::Mysql(series), Self::Mysql(more)) => {
-                for (name, intervals) in more {
+            (Self::Mysql(series), Self::Mysql(other_series)) => {
+                for (name, intervals) in other_series {
                     let known = series.entry(name).or_default();
                     known.extend(intervals);
-                    join(known);
+                    normalize(known);
                 }
             }
-            (Self::Mariadb(domains), Self::Mariadb(more)) => {
-                for (domain, servers) in more {
+            (Self::Mariadb(domains), Self::Mariadb(other_domains)) => {
+                for (domain, servers) in other_domains {
                     let known = domains.entry(domain).or_default();
                     for (server, number) in servers {
                         let last = known.entry(server).or_default();
@@ -104,33 +106,43 @@ impl GtidSet {
             // Servers of different products do not replicate by GTID.
             _ => {}
         }
+
         self
     }
 
-    /// How many GTIDs of `other` the server with this set and this ID would give to new
-    /// transactions.
+    /// How many GTIDs of `other` would be assigned again to new transactions, by the server that
+    /// has this set and the ID `server`.
     pub fn would_reuse(&self, server: &str, other: &Self) -> u64 {
         match (self, other) {
-            (Self::Mysql(own), Self::Mysql(others)) => {
-                let [own, others] =
-                    [own, others].map(|it| it.get(server).map_or(0, |it| length(it)));
-                others.saturating_sub(own)
+            (Self::Mysql(series), Self::Mysql(other_series)) => {
+                let ours = series.get(server).map_or(0, |intervals| length(intervals));
+                let theirs = other_series
+                    .get(server)
+                    .map_or(0, |intervals| length(intervals));
+                theirs.saturating_sub(ours)
             }
-            (Self::Mariadb(own), Self::Mariadb(others)) => {
-                sum(others.iter().filter_map(|(domain, last)| {
-                    last.get(&server.parse().ok()?)?
-                        .checked_sub(end(own.get(domain)?))
-                }))
+            (Self::Mariadb(domains), Self::Mariadb(other_domains)) => {
+                let Ok(server_id) = server.parse::<u32>() else {
+                    return 0;
+                };
+
+                let reused = other_domains.iter().filter_map(|(domain, theirs)| {
+                    let our_end = domain_end(domains.get(domain)?);
+                    theirs.get(&server_id)?.checked_sub(our_end)
+                });
+                saturating_sum(reused)
             }
             _ => 0,
         }
     }
 
-    /// How many transactions there are: the position in the log that all servers share.
+    /// The number of transactions, which serves as the position in the log that all servers share.
     pub fn count(&self) -> u64 {
         match self {
-            Self::Mysql(series) => sum(series.values().map(|intervals| length(intervals))),
-            Self::Mariadb(domains) => sum(domains.values().map(end)),
+            Self::Mysql(series) => {
+                saturating_sum(series.values().map(|intervals| length(intervals)))
+            }
+            Self::Mariadb(domains) => saturating_sum(domains.values().map(domain_end)),
         }
     }
 
@@ -138,125 +150,155 @@ impl GtidSet {
     /// that it committed itself, as after a restore. A replica skips those without an error, and
     /// its position then hides the gap.
     pub fn lacks_own(&self, server_id: &str, other: &Self) -> bool {
-        let (Self::Mariadb(own), Self::Mariadb(others), Ok(id)) =
-            (self, other, server_id.parse::<u32>())
-        else {
+        let (Self::Mariadb(domains), Self::Mariadb(other_domains)) = (self, other) else {
             return false;
         };
-        others.iter().any(|(domain, theirs)| {
-            // A server that was rebuilt from a copy has only a position.
-            let has = own.get(domain).map_or(0, |ours| {
-                ours.get(&id).copied().unwrap_or_else(|| end(ours))
-            });
-            theirs.get(&id).is_some_and(|number| *number > has)
+        let Ok(server_id) = server_id.parse::<u32>() else {
+            return false;
+        };
+
+        other_domains.iter().any(|(domain, theirs)| {
+            let our_last = match domains.get(domain) {
+                // A server that was rebuilt from a copy has only a position, and no entry for
+                // itself.
+                Some(ours) => ours
+                    .get(&server_id)
+                    .copied()
+                    .unwrap_or_else(|| domain_end(ours)),
+                None => 0,
+            };
+            theirs
+                .get(&server_id)
+                .is_some_and(|their_last| *their_last > our_last)
         })
     }
 
-    /// How many transactions of `other` are missing here.
+    /// How many transactions of `other` are missing from this set.
     pub fn lacks(&self, other: &Self) -> u64 {
         match (self, other) {
-            (Self::Mysql(own), Self::Mysql(others)) => {
-                let missing = others.iter().map(|(name, theirs)| {
-                    let common = own.get(name).map_or(0, |ours| common(ours, theirs));
+            (Self::Mysql(series), Self::Mysql(other_series)) => {
+                let missing = other_series.iter().map(|(name, theirs)| {
+                    let common = series.get(name).map_or(0, |ours| overlap(ours, theirs));
                     length(theirs) - common
                 });
-                sum(missing)
+                saturating_sum(missing)
             }
-            (Self::Mariadb(own), Self::Mariadb(others)) => {
-                let missing = others.iter().map(|(domain, theirs)| {
-                    let ours = own.get(domain);
-                    let shared = theirs
-                        .iter()
-                        .filter_map(|(server, number)| Some((*number).min(*ours?.get(server)?)));
-                    end(theirs) - shared.max().unwrap_or_default()
+            (Self::Mariadb(domains), Self::Mariadb(other_domains)) => {
+                let missing = other_domains.iter().map(|(domain, theirs)| {
+                    let common = domains
+                        .get(domain)
+                        .map_or(0, |ours| last_common(ours, theirs));
+                    domain_end(theirs) - common
                 });
-                sum(missing)
+                saturating_sum(missing)
             }
             _ => other.count(),
         }
     }
 }
 
-/// The parts between commas; MySQL breaks the line after each of them.
-fn parts(text: &str) -> impl Iterator<Item = &str> {
+/// The entries between commas. MySQL breaks the line after each comma.
+fn split_entries(text: &str) -> impl Iterator<Item = &str> {
     text.split(',')
         .map(str::trim)
-        .filter(|part| !part.is_empty())
+        .filter(|entry| !entry.is_empty())
 }
 
-/// The number of the last transaction of a domain.
-fn end(servers: &BTreeMap<u32, u64>) -> u64 {
+/// Parses `first-last`, or a single number. Numbers start at 1.
+fn parse_interval(text: &str) -> Option<Interval> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    let first: u64 = first.parse().ok()?;
+    let last: u64 = last.parse().ok()?;
+    (0 < first && first <= last).then_some((first, last))
+}
+
+/// The number of the last transaction of a MariaDB domain.
+fn domain_end(servers: &BTreeMap<u32, u64>) -> u64 {
     servers.values().copied().max().unwrap_or_default()
 }
 
-fn length(intervals: &[Interval]) -> u64 {
-    sum(intervals.iter().map(|(first, last)| last - first + 1))
+/// The number of the last transaction of a MariaDB domain that both sets have; 0 if there is none.
+fn last_common(ours: &BTreeMap<u32, u64>, theirs: &BTreeMap<u32, u64>) -> u64 {
+    theirs
+        .iter()
+        .filter_map(|(server, their_last)| Some(*their_last.min(ours.get(server)?)))
+        .max()
+        .unwrap_or_default()
 }
 
-fn sum(counts: impl Iterator<Item = u64>) -> u64 {
+/// How many numbers the intervals contain.
+fn length(intervals: &[Interval]) -> u64 {
+    saturating_sum(intervals.iter().map(|(first, last)| last - first + 1))
+}
+
+fn saturating_sum(counts: impl Iterator<Item = u64>) -> u64 {
     counts.fold(0, u64::saturating_add)
 }
 
-/// Sorts intervals, and joins those that touch.
-fn join(intervals: &mut Vec<Interval>) {
+/// Sorts intervals, and merges those that overlap or touch.
+fn normalize(intervals: &mut Vec<Interval>) {
     intervals.sort_unstable();
-    intervals.dedup_by(|next, known| {
-        let touches = next.0 <= known.1.saturating_add(1);
+    intervals.dedup_by(|(next_first, next_last), (_, last)| {
+        let touches = *next_first <= last.saturating_add(1);
         if touches {
-            known.1 = known.1.max(next.1);
+            *last = (*last).max(*next_last);
         }
         touches
     });
 }
 
-/// How many numbers lie in both.
-fn common(one: &[Interval], other: &[Interval]) -> u64 {
-    let mut one = one.iter().peekable();
-    let mut other = other.iter().peekable();
-    let mut both = 0;
-    while let (Some((first, last)), Some((others_first, others_last))) = (one.peek(), other.peek())
+/// How many numbers lie in both lists of intervals. The lists must be normalized.
+fn overlap(ours: &[Interval], theirs: &[Interval]) -> u64 {
+    let mut ours = ours.iter().copied().peekable();
+    let mut theirs = theirs.iter().copied().peekable();
+    let mut count = 0;
+    while let Some(&(our_first, our_last)) = ours.peek()
+        && let Some(&(their_first, their_last)) = theirs.peek()
     {
-        let from = first.max(others_first);
-        let to = last.min(others_last);
-        both += to.saturating_add(1).saturating_sub(*from);
+        let first = our_first.max(their_first);
+        let last = our_last.min(their_last);
+        count += last.saturating_add(1).saturating_sub(first);
 
-        // The one that ends first has nothing more in common with the rest of the other.
-        let _ = if last < others_last {
-            one.next()
+        // The interval that ends first cannot overlap any later interval of the other list.
+        if our_last < their_last {
+            ours.next();
         } else {
-            other.next()
-        };
+            theirs.next();
+        }
     }
 
-    both
+    count
 }
 
-/// As the product writes it.
+/// Formats the set as MySQL or MariaDB does.
 impl fmt::Display for GtidSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let each: Vec<String> = match self {
+        let mut entries = Vec::new();
+        match self {
             Self::Mysql(series) => {
-                let each = series.iter().map(|(name, intervals)| {
-                    let intervals = intervals.iter().map(|(first, last)| {
-                        if first == last {
-                            format!(":{first}")
-                        } else {
-                            format!(":{first}-{last}")
-                        }
-                    });
-                    format!("{name}{}", intervals.collect::<String>())
-                });
-                each.collect()
+                for (name, intervals) in series {
+                    let intervals: String = intervals.iter().map(format_interval).collect();
+                    entries.push(format!("{name}{intervals}"));
+                }
             }
             Self::Mariadb(domains) => {
-                let all = domains
-                    .iter()
-                    .flat_map(|(domain, servers)| servers.iter().map(move |last| (domain, last)));
-                all.map(|(domain, (server, number))| format!("{domain}-{server}-{number}"))
-                    .collect()
+                for (domain, servers) in domains {
+                    for (server, number) in servers {
+                        entries.push(format!("{domain}-{server}-{number}"));
+                    }
+                }
             }
-        };
-        f.write_str(&each.join(","))
+        }
+
+        f.write_str(&entries.join(","))
+    }
+}
+
+fn format_interval((first, last): &Interval) -> String {
+    if first == last {
+        format!(":{first}")
+    } else {
+        format!(":{first}-{last}")
     }
 }
 

@@ -1,33 +1,32 @@
 //! MongoDB members that report different names to different networks.
 //!
-//! MongoDB tells a client the names that lead to the members from the client's own network: its
-//! horizon, chosen by the host name that the client asked for over TLS. If the members of a group
-//! are asked from several horizons, each reports another name for the same primary. All members
-//! list one another in the same order, so a name is identified by its position in that list.
+//! MongoDB tells a client the names that lead to the members from the client's own network. Such a
+//! set of names is a horizon, and the host name that the client asks for over TLS selects it. If
+//! the members of a group are asked from several horizons, each reports another name for the same
+//! primary. All members list one another in the same order, so a name is identified by its position
+//! in that list.
 
-use super::{Facts, NodeView, RaftFacts, Round};
+use super::{RaftFacts, Round};
 
-/// The round with one name for each member; `None` if all members were asked from one horizon.
-pub(super) fn unified(round: &Round) -> Option<Round> {
-    let elsewhere =
-        |facts: &RaftFacts| common(round, facts).filter(|common| differs(common, &facts.electable));
-    if !reported(round).any(|facts| elsewhere(facts).is_some()) {
+/// A copy of the round in which all members use the same names; `None` if they already do.
+pub(super) fn unify_names(round: &Round) -> Option<Round> {
+    if round
+        .raft_facts()
+        .all(|facts| replacement_names(round, facts).is_none())
+    {
         return None;
     }
 
     let mut unified = round.clone();
-    for view in &mut unified.views {
-        let NodeView::Answered(Facts::Raft(facts)) = view else {
-            continue;
-        };
-        let Some(common) = elsewhere(facts) else {
+    for facts in unified.raft_facts_mut() {
+        let Some(new_names) = replacement_names(round, facts) else {
             continue;
         };
 
-        let names = std::mem::replace(&mut facts.electable, common.to_vec());
+        let old_names = std::mem::replace(&mut facts.electable, new_names.to_vec());
         for name in std::iter::once(&mut facts.member).chain(&mut facts.leader) {
-            if let Some(place) = names.iter().position(|known| known == name) {
-                name.clone_from(&common[place]);
+            if let Some(index) = old_names.iter().position(|old_name| old_name == name) {
+                name.clone_from(&new_names[index]);
             }
         }
     }
@@ -35,26 +34,23 @@ pub(super) fn unified(round: &Round) -> Option<Round> {
     Some(unified)
 }
 
-/// The list of names that is used for this whole cluster: the alphabetically first one, which stays
-/// the same for as long as any member reports it.
-fn common<'a>(round: &'a Round, of: &RaftFacts) -> Option<&'a [String]> {
-    let lists = reported(round)
-        .filter(|facts| facts.cluster == of.cluster)
-        .map(|facts| &*facts.electable);
-    lists.filter(|list| !list.is_empty()).min()
+/// The names that replace those in the report of `member`; `None` if the report needs no change.
+///
+/// The whole cluster uses the alphabetically first list of names, because that choice stays the
+/// same for as long as any member reports the list.
+fn replacement_names<'a>(round: &'a Round, member: &RaftFacts) -> Option<&'a [String]> {
+    let common = round
+        .raft_facts()
+        .filter(|facts| facts.cluster == member.cluster && !facts.electable.is_empty())
+        .map(|facts| facts.electable.as_slice())
+        .min()?;
+    is_other_horizon(common, &member.electable).then_some(common)
 }
 
-/// Whether `names` are other names for the same members. Two horizons have no name in common; if
-/// some names match, the configuration is being changed.
-fn differs(common: &[String], names: &[String]) -> bool {
+/// Whether `names` are other names for the members in `common`. Two horizons share no name. If some
+/// names match, the lists differ because the configuration is being changed.
+fn is_other_horizon(common: &[String], names: &[String]) -> bool {
     names.len() == common.len() && !names.iter().any(|name| common.contains(name))
-}
-
-fn reported(round: &Round) -> impl Iterator<Item = &RaftFacts> {
-    round.views.iter().filter_map(|view| match view {
-        NodeView::Answered(Facts::Raft(facts)) => Some(facts),
-        _ => None,
-    })
 }
 
 #[cfg(test)]
@@ -64,7 +60,7 @@ mod tests {
 
     use super::*;
     use crate::bench::{self, SECOND};
-    use crate::{Judgement, Memory, Standing, judge};
+    use crate::{Facts, Judgement, Memory, NodeView, Standing, judge};
 
     /// Judges members, given by the horizon that they are asked from and their number there; number
     /// 0 leads.
@@ -140,8 +136,17 @@ mod tests {
     #[test]
     fn a_list_that_is_being_changed_is_no_other_horizon() {
         let names = |names: [&str; 3]| names.map(str::to_owned);
-        assert!(!differs(&names(["a", "b", "c"]), &names(["a", "b", "d"])));
-        assert!(!differs(&names(["a", "b", "c"]), &["d".to_owned()]));
-        assert!(differs(&names(["a", "b", "c"]), &names(["d", "e", "f"])));
+        assert!(!is_other_horizon(
+            &names(["a", "b", "c"]),
+            &names(["a", "b", "d"])
+        ));
+        assert!(!is_other_horizon(
+            &names(["a", "b", "c"]),
+            &["d".to_owned()]
+        ));
+        assert!(is_other_horizon(
+            &names(["a", "b", "c"]),
+            &names(["d", "e", "f"])
+        ));
     }
 }

@@ -1,4 +1,5 @@
-//! One judgement per round.
+//! Judges one round: calls the judge of the system's family, and applies the rules for all
+//! families.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -10,8 +11,8 @@ use super::case::Case;
 use super::memory::{Family, Memory};
 use super::past::CatchUp;
 use super::{
-    Judgement, Round, Standing, canary, component, database, horizons, member_report, patroni,
-    peers, raft, replicas, sentinel, shards,
+    Judgement, Round, canary, component, database, horizons, member_report, patroni, peers, raft,
+    replicas, sentinel, shards,
 };
 
 /// Judges a group by the results of one round. The evidence omits the report of each voter: see
@@ -30,29 +31,35 @@ pub fn judge(
         duplicates,
         clues,
     } = memory;
-    let unified = horizons::unified(round);
-    let round = unified.as_ref().unwrap_or(round);
-    if duplicates.note(round) {
-        // The family's history is keyed by position among the judged members, which has changed.
-        *family = Family::default();
-    }
 
+    let unified = horizons::unify_names(round);
+    let round = unified.as_ref().unwrap_or(round);
+
+    // The round is dated by its last answer. Otherwise the timeout of a frozen member would delay
+    // the start of `time_to_truth`.
     let decides_at = Cell::new(None);
-    let all = Case {
+    let configured = Case {
         cluster,
         group,
         round,
         now: now - round.waited,
         decides_at: &decides_at,
     };
-    let once = duplicates.once(group, round);
-    let case = match &once {
+
+    // A server that is configured under several names is judged only once.
+    let have_members_changed = duplicates.record(round);
+    if have_members_changed {
+        // The family's history is keyed by position among the judged members.
+        *family = Family::default();
+    }
+    let deduplicated = duplicates.deduplicate(group, round);
+    let case = match &deduplicated {
         Some((group, round)) => Case {
             group,
             round,
-            ..all
+            ..configured
         },
-        None => all,
+        None => configured,
     };
 
     let mut judgement = match cluster.kind.profile().family {
@@ -60,53 +67,53 @@ pub fn judge(
         SystemFamily::Peers => peers::judge(&case, past, family.peers()),
         SystemFamily::Component => component::judge(&case, past, family.component()),
         SystemFamily::Patroni => patroni::judge(&case, past, family.patroni()),
-        SystemFamily::Database => database::judge(
-            &case,
-            past,
-            family.writer(),
-            &clues.among(group, case.group),
-        ),
+        SystemFamily::Database => {
+            let clues = clues.with_positions_in(group, case.group);
+            database::judge(&case, past, family.writer(), &clues)
+        }
         SystemFamily::Sentinel => sentinel::judge(&case, past, family.sentinel()),
         SystemFamily::Replicas(options) => replicas::judge(options, &case, past, family.replicas()),
         SystemFamily::Canary => canary::judge(&case, past),
     };
+    shards::judge_parts(&case, parts, &mut past.losses, &mut judgement);
 
-    shards::weigh(&case, parts, &mut past.losses, &mut judgement);
-    member_report::record_round(&Case { now, ..all }, &mut past.members);
-    match judgement.verdict {
-        Standing::Quorum | Standing::Degraded => past.seen_well = true,
-        Standing::NoQuorum | Standing::ReadOnly | Standing::SplitBrain => {
-            past.catching_up = Some(CatchUp::ToBeSeen);
-        }
-        _ => {}
+    member_report::record_round(&Case { now, ..configured }, &mut past.members);
+    if judgement.verdict.serves() {
+        past.seen_well = true;
+    } else if judgement.verdict.is_lost() {
+        past.catching_up = Some(CatchUp::Undetermined);
     }
-
     past.decides_at = decides_at.get();
-    duplicates.add_to(&mut judgement, &all, case.group);
 
-    // A region that lies outside the judged ones has the group's own standing.
+    duplicates.complete_judgement(&mut judgement, &configured, case.group);
+    fill_in_missing_regions(&mut judgement, group);
+    past.losses.apply_round(&configured, &mut judgement);
+    escape_member_text(&mut judgement);
+    judgement
+}
+
+/// Gives the group's standing to each region that the judge has not judged separately.
+fn fill_in_missing_regions(judgement: &mut Judgement, group: &Group) {
     for member in &group.members {
         judgement
             .regions
             .entry(member.region)
             .or_insert_with(|| (judgement.verdict, judgement.reason.clone()));
     }
-
-    past.losses.settle(&all, &mut judgement);
-    legible_judgement(judgement)
 }
 
 /// Escapes text that comes from the members: leader names, states and errors.
-fn legible_judgement(mut judgement: Judgement) -> Judgement {
-    let regions = judgement.regions.values_mut().map(|(_, reason)| reason);
-    for description in regions
+fn escape_member_text(judgement: &mut Judgement) {
+    let texts = judgement
+        .regions
+        .values_mut()
+        .map(|(_, reason)| reason)
         .chain([&mut judgement.reason])
-        .chain(&mut judgement.evidence.leader)
-    {
-        if let Cow::Owned(fit) = legible(description) {
-            *description = fit;
+        .chain(&mut judgement.evidence.leader);
+
+    for text in texts {
+        if let Cow::Owned(escaped) = legible(text) {
+            *text = escaped;
         }
     }
-
-    judgement
 }

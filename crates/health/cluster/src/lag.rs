@@ -1,8 +1,8 @@
 //! Whether the data of a region is kept up to date.
 //!
-//! A judgement tells which members belong to a group that can commit. A member that belongs to it
-//! may still be hours of writes behind, and a failover would lose them. So for a cluster in a
-//! `replication` layer the lag is held against a bound of its own.
+//! A judgement tells which members belong to a group that can commit. Such a member may still be
+//! hours of writes behind, and a failover to it would lose those writes. For a cluster in a
+//! `replication` layer, the lag is therefore compared with a separate bound.
 //!
 //! ```text
 //!              further behind than `max`, or the group was lost
@@ -20,16 +20,16 @@ use pointsman_base::{Mono, RegionId, rounded_span};
 use pointsman_check::Finding;
 use pointsman_config::{Cluster, Group, Lag, LagBound};
 
-use super::facts::LogPlace;
-use super::same_cluster::of_one_cluster;
-use super::{Facts, NodeView, Round, sentinel};
+use super::facts::LogProgress;
+use super::same_cluster::retain_largest_cluster;
+use super::{Facts, Round, sentinel};
 
 /// Whether one region has kept up so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LagHistory {
-    /// It exceeded the bound, and has not been within it for long enough since.
+    /// The lag exceeded the bound, and has not been within the bound for long enough since.
     behind: bool,
-    /// Since when it has been within the bound again.
+    /// Since when the lag has been within the bound again.
     within_since: Option<Mono>,
 }
 
@@ -58,97 +58,107 @@ impl LagHistory {
             }
             Finding::Pass(description) | Finding::Hold(description) => description,
         };
-        match lag {
-            Some(lag) if lag.exceeds(bound.max) => {
-                *self = Self::behind();
-                Finding::Fail(format!("{lag} behind, more than {}", bound.max))
-            }
-            _ if !self.behind => standing,
-            None => Finding::Hold(format!("{description}; its lag is unknown")),
-            Some(lag) => {
-                let lasting = now.since(*self.within_since.get_or_insert(now));
-                if lasting >= bound.lasting {
-                    *self = Self::default();
-                    return standing;
-                }
 
-                let lasting = rounded_span(lasting);
-                let needed = rounded_span(bound.lasting);
-                Finding::Hold(format!(
-                    "{lag} behind, within {} for {lasting} of {needed}",
-                    bound.max
-                ))
-            }
+        if let Some(lag) = lag
+            && lag.exceeds(bound.max)
+        {
+            *self = Self::behind();
+            return Finding::Fail(format!("{lag} behind, more than {}", bound.max));
         }
+        if !self.behind {
+            return standing;
+        }
+
+        // A region that was behind must stay within the bound for `bound.lasting`.
+        let Some(lag) = lag else {
+            return Finding::Hold(format!("{description}; its lag is unknown"));
+        };
+        let lasting = now.since(*self.within_since.get_or_insert(now));
+        if lasting >= bound.lasting {
+            *self = Self::default();
+            return standing;
+        }
+
+        let lasting = rounded_span(lasting);
+        let needed = rounded_span(bound.lasting);
+        Finding::Hold(format!(
+            "{lag} behind, within {} for {lasting} of {needed}",
+            bound.max
+        ))
     }
 }
 
 /// Whether a lag bound applies to a region. It does not if all answering members are of a kind that
 /// never reports lag, such as arbiters.
 pub fn reports_lag(group: &Group, round: &Round, region: RegionId) -> bool {
-    let local = group
-        .members
-        .iter()
-        .zip(&round.views)
-        .filter(|(member, _)| member.region == region);
-    let mut answers = local.filter_map(|(_, view)| match view {
-        NodeView::Answered(facts) => Some(facts.reports_log()),
-        _ => None,
-    });
+    let mut local_answers = answers_with_region(group, round)
+        .filter(|(member_region, _)| *member_region == region)
+        .peekable();
 
-    // That no member answers is a passing state: the bound stays.
-    answers
-        .next()
-        .is_none_or(|first| first || answers.any(|tells| tells))
+    // Silence is temporary, so the bound still applies while no member answers.
+    local_answers.peek().is_none() || local_answers.any(|(_, facts)| facts.reports_log())
 }
 
-/// Lag of each region, as far as its members report it. The best member counts, as it does for the
-/// region's standing.
+/// The lag of each region whose members report it. The best member of a region counts, as it does
+/// for the region's standing.
 pub fn lags(cluster: &Cluster, group: &Group, round: &Round) -> BTreeMap<RegionId, Lag> {
     let Some(unit) = cluster.kind.lag() else {
         return BTreeMap::new();
     };
 
-    let mut answers: Vec<(RegionId, &Facts)> = group
-        .members
+    let logs = comparable_logs(group, round);
+    let end = logs
         .iter()
-        .zip(&round.views)
-        .filter_map(|(member, view)| match view {
-            NodeView::Answered(facts) => Some((member.region, facts)),
-            _ => None,
-        })
-        .collect();
-
-    // Lag is not measured against another cluster, nor against a master that was left behind and
-    // keeps writing.
-    of_one_cluster(&mut answers, |(_, facts)| facts.cluster());
-    let master = sentinel::master_named(round);
-    let left_behind = |facts: &Facts| match facts {
-        Facts::Redis(server) => server.master && master.is_some_and(|named| named != server.run_id),
-        _ => false,
-    };
-    let reported: Vec<(RegionId, LogPlace<'_>)> = answers
-        .into_iter()
-        .filter(|(_, facts)| !left_behind(facts))
-        .map(|(region, facts)| (region, facts.log()))
-        .filter(|(_, log)| log.counts)
-        .collect();
-    let ends = reported.iter().filter(|(_, log)| log.ends);
-    let Some(end) = ends.map(|(_, log)| log.position).max() else {
+        .filter(|(_, log)| log.defines_end)
+        .map(|(_, log)| log.received)
+        .max();
+    let Some(end) = end else {
         return BTreeMap::new();
     };
 
-    let mut lags: BTreeMap<RegionId, u64> = BTreeMap::new();
-    for (region, log) in reported {
-        let lag = end.saturating_sub(log.has);
-        lags.entry(region)
-            .and_modify(|least| *least = lag.min(*least))
-            .or_insert(lag);
+    let mut smallest_lags: BTreeMap<RegionId, u64> = BTreeMap::new();
+    for (region, log) in logs {
+        let lag = end.saturating_sub(log.applied);
+        let smallest = smallest_lags.entry(region).or_insert(lag);
+        *smallest = lag.min(*smallest);
     }
 
-    lags.into_iter()
+    smallest_lags
+        .into_iter()
         .map(|(region, lag)| (region, unit.of(lag)))
         .collect()
+}
+
+/// The logs from which lag may be computed, each with the region of its member. Lag is not measured
+/// against another cluster, nor against a replaced Redis master that keeps writing.
+fn comparable_logs<'a>(group: &Group, round: &'a Round) -> Vec<(RegionId, LogProgress<'a>)> {
+    let mut answers: Vec<_> = answers_with_region(group, round).collect();
+    retain_largest_cluster(&mut answers, |(_, facts)| facts.cluster());
+
+    if let Some(master_run_id) = sentinel::master_run_id(round) {
+        answers.retain(|(_, facts)| match facts {
+            Facts::Redis(server) if server.master => server.run_id == master_run_id,
+            _ => true,
+        });
+    }
+
+    answers
+        .into_iter()
+        .map(|(region, facts)| (region, facts.log()))
+        .filter(|(_, log)| log.counts_for_lag)
+        .collect()
+}
+
+/// The region and the facts of each member that answered.
+fn answers_with_region<'a>(
+    group: &Group,
+    round: &'a Round,
+) -> impl Iterator<Item = (RegionId, &'a Facts)> {
+    group
+        .members
+        .iter()
+        .zip(&round.views)
+        .filter_map(|(member, view)| Some((member.region, view.facts()?)))
 }
 
 #[cfg(test)]
@@ -163,7 +173,7 @@ mod tests {
 
     use super::*;
     use crate::bench::{cluster, group};
-    use crate::{DatabaseFacts, RaftFacts, RedisFacts, SentinelFacts};
+    use crate::{DatabaseFacts, NodeView, RaftFacts, RedisFacts, SentinelFacts};
 
     fn finds(keeping: &mut LagHistory, standing: char, lag: Option<u64>, second: u64) -> char {
         let description = || "standing".to_owned();

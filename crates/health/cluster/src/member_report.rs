@@ -7,74 +7,86 @@ use pointsman_base::{Mono, legible};
 use super::case::Case;
 use super::{MemberReport, NodeView};
 
-/// Most characters kept of one voter's text: it goes into the journal with each verdict.
+/// The maximum length of one voter's description, which goes into the journal with each verdict.
 const DESCRIPTION_CHARS_MAX: usize = 300;
 
-/// What is remembered of one voter between rounds: when it last answered, and its place in the log
-/// as far as its system reports it.
+/// What is remembered of one voter between rounds: when it last answered, and its position in the
+/// log as far as its system reports it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct MemberHistory {
-    answered: Option<Mono>,
+    answered_at: Option<Mono>,
     leader: Option<String>,
     term: Option<u64>,
     position: Option<u64>,
-    grew: Option<Mono>,
+    /// When `position` was last seen to grow.
+    grew_at: Option<Mono>,
 }
 
-/// Updates what is remembered of each voter by the answers of a round.
+/// Updates the history of each voter that answered in this round.
 pub(super) fn record_round(case: &Case<'_>, members: &mut Vec<MemberHistory>) {
-    let known = |value: u64| Some(value).filter(|value| *value > 0);
     members.resize_with(case.group.members.len(), MemberHistory::default);
+
     for (history, view) in members.iter_mut().zip(&case.round.views) {
         let NodeView::Answered(facts) = view else {
             continue;
         };
-
         let log = facts.log();
-        let leader = log.leader.filter(|leader| !leader.is_empty());
-        let position = known(log.position);
+
+        let position = if_reported(log.received);
         if history.position.is_some() && position > history.position {
-            history.grew = Some(case.now);
+            history.grew_at = Some(case.now);
         }
+
+        let leader = log.leader.filter(|leader| !leader.is_empty());
         if history.leader.as_deref() != leader {
             history.leader = leader.map(str::to_owned);
         }
 
-        history.answered = Some(case.now);
-        history.term = known(log.term);
+        history.answered_at = Some(case.now);
+        history.term = if_reported(log.term);
         history.position = position;
     }
 }
 
+/// A number that a system does not report is 0 in its facts.
+fn if_reported(value: u64) -> Option<u64> {
+    (value > 0).then_some(value)
+}
+
 /// Builds the report of each voter. [`record_round`] must have recorded this round first.
 pub(super) fn reports(case: &Case<'_>, members: &[MemberHistory]) -> Vec<MemberReport> {
-    let end = members.iter().filter_map(|history| history.position).max();
-    let ago = |then: Option<Mono>| then.map(|then| case.now.since(then).as_secs());
-    let report = |((history, view), position): ((&MemberHistory, &NodeView), usize)| MemberReport {
-        voter: case.place(position).to_string(),
-        says: view.as_str().to_owned(),
-        description: view
+    let log_end = members.iter().filter_map(|history| history.position).max();
+    let seconds_since = |moment: Mono| case.now.since(moment).as_secs();
+
+    let mut reports = Vec::with_capacity(members.len());
+    for (member, (history, view)) in members.iter().zip(&case.round.views).enumerate() {
+        let description = view
             .describe()
             .chars()
             .take(DESCRIPTION_CHARS_MAX)
-            .collect(),
-        answered_ago: ago(history.answered),
-        leader: history
+            .collect();
+        let leader = history
             .leader
             .as_deref()
-            .map(|leader| legible(leader).into_owned()),
-        term: history.term,
-        position: history.position,
-        behind: end.zip(history.position).map(|(end, own)| end - own),
-        grew_ago: ago(history.grew),
-    };
+            .map(|leader| legible(leader).into_owned());
+        let behind = log_end
+            .zip(history.position)
+            .map(|(end, position)| end - position);
 
-    members
-        .iter()
-        .zip(&case.round.views)
-        .zip(0..)
-        .map(report)
-        .collect()
+        reports.push(MemberReport {
+            voter: case.endpoint(member).to_string(),
+            says: view.as_str().to_owned(),
+            description,
+            answered_ago: history.answered_at.map(seconds_since),
+            leader,
+            term: history.term,
+            position: history.position,
+            behind,
+            grew_ago: history.grew_at.map(seconds_since),
+        });
+    }
+
+    reports
 }
 
 #[cfg(test)]

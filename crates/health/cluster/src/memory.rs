@@ -16,10 +16,10 @@ use super::{
     MemberReport, Round, component, member_report, patroni, peers, raft, replicas, sentinel,
 };
 
-/// What judging the next round of a group depends on.
+/// The state that the judges keep for one group from round to round.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Memory {
-    /// Kept for every group, whatever its family.
+    /// The history that every group has, whatever its family.
     pub(super) past: Past,
     /// Servers that answer under several names.
     pub(super) duplicates: DuplicateEndpoints,
@@ -27,21 +27,22 @@ pub struct Memory {
     pub(super) parts: PartsHistory,
     /// Used only by the judges of the group's own family.
     pub(super) family: Family,
+    /// What the caller knows about the writer of a database.
     pub(super) clues: WriterClues,
 }
 
-/// What the judges of one family remember beside [`Past`]. A cluster is of one family, and is never
-/// judged by the notes of another.
+/// What the judge of one family remembers in addition to [`Past`]. A cluster belongs to one family,
+/// and is never judged by the history of another.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) enum Family {
-    /// No notes yet.
+    /// No history yet.
     #[default]
-    Any,
+    Empty,
     Raft(raft::RaftHistory),
     Component(component::ComponentHistory),
     Peers(peers::PeersHistory),
     Sentinel(sentinel::SentinelHistory),
-    Replicas(Box<replicas::Notes>),
+    Replicas(Box<replicas::ReplicasHistory>),
     Patroni(patroni::PatroniHistory),
     Writer(WriterHistory),
 }
@@ -63,12 +64,12 @@ impl Memory {
         self.past.seen_well
     }
 
-    /// What has proven the loss of a region, and is not refuted yet.
+    /// The proofs of a region's loss that have not been refuted yet.
     pub fn loss_proofs(&self, region: RegionId) -> BTreeSet<LossProof> {
         self.past.losses.proofs(region)
     }
 
-    /// Continues with the loss of a region that an earlier process or configuration has proven.
+    /// Restores the loss of a region that an earlier process or configuration has proven.
     pub fn resume_loss(&mut self, region: RegionId, proofs: &BTreeSet<LossProof>) {
         self.past.losses.resume(region, proofs);
     }
@@ -86,12 +87,15 @@ impl Memory {
 
     /// Whether the writer of a database is in a crash loop.
     pub fn has_crashing_writer(&self) -> bool {
-        matches!(&self.family, Family::Writer(history) if history.crashes.looping().is_some())
+        match &self.family {
+            Family::Writer(history) => history.crashes.looping_writer().is_some(),
+            _ => false,
+        }
     }
 
     /// Whether the writer of a database could not commit, and no heartbeat has passed since.
     pub fn has_stuck_writer(&self) -> bool {
-        matches!(&self.family, Family::Writer(history) if history.stuck.is_some())
+        matches!(&self.family, Family::Writer(history) if history.stuck_writer.is_some())
     }
 
     /// What each voter reported in this round, which was judged at `now`.
@@ -102,16 +106,14 @@ impl Memory {
         round: &Round,
         now: Mono,
     ) -> Vec<MemberReport> {
-        member_report::reports(
-            &Case {
-                cluster,
-                group,
-                round,
-                now,
-                decides_at: &Cell::new(None),
-            },
-            &self.past.members,
-        )
+        let case = Case {
+            cluster,
+            group,
+            round,
+            now,
+            decides_at: &Cell::new(None),
+        };
+        member_report::reports(&case, &self.past.members)
     }
 
     /// When the facts of the newest round would be judged differently; `None` if time alone changes
@@ -120,20 +122,21 @@ impl Memory {
         self.past.decides_at
     }
 
-    /// The same memory under another configuration, where regions may have other ids.
-    pub fn renumbered(&self, id: impl Fn(RegionId) -> Option<RegionId>) -> Self {
+    /// A copy for a new configuration, in which regions may have other IDs.
+    pub fn renumbered(&self, new_id: impl Fn(RegionId) -> Option<RegionId>) -> Self {
         Self {
-            past: self.past.renumbered(id),
+            past: self.past.renumbered(new_id),
             ..self.clone()
         }
     }
 }
 
-/// Each method starts with empty notes if those of another family are stored.
+/// Each method returns the history of one family. If another family's history is stored, the method
+/// replaces it with an empty one.
 impl Family {
     pub(super) fn raft(&mut self) -> &mut raft::RaftHistory {
         match self {
-            Self::Raft(notes) => notes,
+            Self::Raft(history) => history,
             other => {
                 *other = Self::Raft(raft::RaftHistory::default());
                 other.raft()
@@ -143,7 +146,7 @@ impl Family {
 
     pub(super) fn component(&mut self) -> &mut component::ComponentHistory {
         match self {
-            Self::Component(notes) => notes,
+            Self::Component(history) => history,
             other => {
                 *other = Self::Component(component::ComponentHistory::default());
                 other.component()
@@ -153,7 +156,7 @@ impl Family {
 
     pub(super) fn peers(&mut self) -> &mut peers::PeersHistory {
         match self {
-            Self::Peers(notes) => notes,
+            Self::Peers(history) => history,
             other => {
                 *other = Self::Peers(peers::PeersHistory::default());
                 other.peers()
@@ -163,7 +166,7 @@ impl Family {
 
     pub(super) fn sentinel(&mut self) -> &mut sentinel::SentinelHistory {
         match self {
-            Self::Sentinel(notes) => notes,
+            Self::Sentinel(history) => history,
             other => {
                 *other = Self::Sentinel(sentinel::SentinelHistory::default());
                 other.sentinel()
@@ -171,9 +174,9 @@ impl Family {
         }
     }
 
-    pub(super) fn replicas(&mut self) -> &mut replicas::Notes {
+    pub(super) fn replicas(&mut self) -> &mut replicas::ReplicasHistory {
         match self {
-            Self::Replicas(notes) => notes,
+            Self::Replicas(history) => history,
             other => {
                 *other = Self::Replicas(Box::default());
                 other.replicas()
@@ -183,7 +186,7 @@ impl Family {
 
     pub(super) fn patroni(&mut self) -> &mut patroni::PatroniHistory {
         match self {
-            Self::Patroni(notes) => notes,
+            Self::Patroni(history) => history,
             other => {
                 *other = Self::Patroni(patroni::PatroniHistory::default());
                 other.patroni()
@@ -193,7 +196,7 @@ impl Family {
 
     pub(super) fn writer(&mut self) -> &mut WriterHistory {
         match self {
-            Self::Writer(writer) => writer,
+            Self::Writer(history) => history,
             other => {
                 *other = Self::Writer(WriterHistory::default());
                 other.writer()

@@ -15,12 +15,23 @@ pub struct StreamOffset {
     pub offset: u64,
 }
 
+impl StreamOffset {
+    /// Parses `id:offset`.
+    fn parse(text: &str) -> Option<Self> {
+        let (id, offset) = text.split_once(':')?;
+        Some(Self {
+            id: id.to_owned(),
+            offset: offset.parse().ok()?,
+        })
+    }
+}
+
 /// The parts of replication streams that a server has.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Offsets {
-    /// Where its history ends.
+    /// Where the server's history ends.
     pub current: StreamOffset,
-    /// Where it left the stream before that, if it remembers one.
+    /// Where the server left the previous stream, if it remembers one.
     pub previous: Option<StreamOffset>,
 }
 
@@ -32,35 +43,28 @@ impl Offsets {
 
     /// How many bytes of `other` this history lacks; `None` if the two share no stream.
     pub fn lacks(&self, other: &Self) -> Option<u64> {
-        let shared = self.streams().flat_map(|own| {
-            other
-                .streams()
-                .filter(|its| its.id == own.id)
-                .map(|its| its.offset.min(own.offset))
-        });
-        shared
-            .max()
-            .map(|shared| other.current.offset.saturating_sub(shared))
+        let mut shared_until = None;
+        for ours in self.streams() {
+            for theirs in other.streams().filter(|theirs| theirs.id == ours.id) {
+                shared_until = shared_until.max(Some(ours.offset.min(theirs.offset)));
+            }
+        }
+
+        Some(other.current.offset.saturating_sub(shared_until?))
     }
 
-    /// Reads the text that `Display` writes.
+    /// Parses the text that `Display` writes.
     pub fn parse(text: &str) -> Option<Self> {
-        let stream = |text: &str| {
-            let (id, offset) = text.split_once(':')?;
-            Some(StreamOffset {
-                id: id.to_owned(),
-                offset: offset.parse().ok()?,
-            })
-        };
-        Some(match text.split_once(',') {
-            Some((current, previous)) => Self {
-                current: stream(current)?,
-                previous: Some(stream(previous)?),
-            },
-            None => Self {
-                current: stream(text)?,
+        let Some((current, previous)) = text.split_once(',') else {
+            return Some(Self {
+                current: StreamOffset::parse(text)?,
                 previous: None,
-            },
+            });
+        };
+
+        Some(Self {
+            current: StreamOffset::parse(current)?,
+            previous: Some(StreamOffset::parse(previous)?),
         })
     }
 }
@@ -68,9 +72,11 @@ impl Offsets {
 impl fmt::Display for Offsets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.current.id, self.current.offset)?;
-        self.previous
-            .iter()
-            .try_for_each(|previous| write!(f, ",{}:{}", previous.id, previous.offset))
+        if let Some(previous) = &self.previous {
+            write!(f, ",{}:{}", previous.id, previous.offset)?;
+        }
+
+        Ok(())
     }
 }
 

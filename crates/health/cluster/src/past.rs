@@ -6,21 +6,21 @@ use std::time::Duration;
 use pointsman_base::{Mono, RegionId};
 
 use super::Standing;
-use super::absent::{Absent, lost_unless_hidden};
+use super::absent::lost_unless_unobservable;
 use super::case::Case;
 use super::losses::Losses;
 use super::member_report::MemberHistory;
 
-/// What judging the next round of any group depends on.
+/// The history that the judges of all families share.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Past {
-    /// It was seen with a quorum. If a group never was, its address is more likely wrong than the
-    /// group lost.
+    /// The group has been seen with a quorum. If it never was, a wrong address is more likely than
+    /// a lost group.
     pub(super) seen_well: bool,
-    /// Since when no member names a leader, or none is the writer.
+    /// Since when the group has had no working leader or writer.
     pub(super) leaderless_since: Option<Mono>,
-    /// Set while the last certain finding is that the group cannot commit: it must catch up before
-    /// it counts as back.
+    /// Set when the group is found unable to commit. The group must then catch up before it counts
+    /// as recovered.
     pub(super) catching_up: Option<CatchUp>,
     /// Regions whose voters have fallen out of the group, and since when.
     pub(super) cut_off: BTreeMap<RegionId, Mono>,
@@ -34,119 +34,140 @@ pub(super) struct Past {
     pub(super) decides_at: Option<Mono>,
 }
 
-/// How far the log must be applied before a group or region counts as back.
+/// How far the log must be applied before a group or region counts as recovered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum CatchUp {
-    /// Up to where the leader's log ends when the quorum is seen again.
-    ToBeSeen,
+    /// The target is not known yet. It is the end of the log when the quorum is seen again.
+    Undetermined,
     /// Up to this index.
     To(u64),
 }
 
 impl CatchUp {
-    /// The index to reach, now that the log is seen to end at `end`.
-    pub(super) fn target(self, end: u64) -> u64 {
+    /// The index to reach, given that the log currently ends at `log_end`.
+    pub(super) fn target(self, log_end: u64) -> u64 {
         match self {
             Self::To(index) => index,
-            Self::ToBeSeen => end,
+            Self::Undetermined => log_end,
         }
     }
 }
 
 impl Past {
-    /// The same under another configuration, where regions may have other ids.
-    pub(super) fn renumbered(&self, id: impl Fn(RegionId) -> Option<RegionId>) -> Self {
+    /// A copy for a new configuration, in which regions may have other IDs.
+    pub(super) fn renumbered(&self, new_id: impl Fn(RegionId) -> Option<RegionId>) -> Self {
         Self {
-            cut_off: self
-                .cut_off
-                .iter()
-                .filter_map(|(region, since)| Some((id(*region)?, *since)))
-                .collect(),
-            rejoining: self
-                .rejoining
-                .iter()
-                .filter_map(|(region, to)| Some((id(*region)?, *to)))
-                .collect(),
-            losses: self.losses.renumbered(&id),
+            cut_off: renumber_keys(&self.cut_off, &new_id),
+            rejoining: renumber_keys(&self.rejoining, &new_id),
+            losses: self.losses.renumbered(&new_id),
             members: self.members.clone(),
             ..*self
         }
     }
 
-    /// How long there has been no leader, counting from the first round that said so.
+    /// How long there has been no leader. The first call starts the timer.
     pub(super) fn leaderless_for(&mut self, now: Mono) -> Duration {
         now.since(*self.leaderless_since.get_or_insert(now))
     }
 
-    /// Standing of a group in which too many members refuse connections for a quorum. It is lost,
-    /// or unknown if it was never seen with a quorum, since its address may be wrong.
-    pub(super) fn refused(&self, description: String) -> (Standing, String) {
-        if self.seen_well {
-            (Standing::NoQuorum, description)
-        } else {
-            (
-                Standing::Unknown,
-                format!("{description}; it was never seen working: is the address right?"),
-            )
-        }
+    /// Records that a region is cut off, and returns since when it has been.
+    pub(super) fn mark_cut_off(&mut self, region: RegionId, now: Mono) -> Mono {
+        *self.cut_off.entry(region).or_insert(now)
     }
 
-    /// Standing of a region whose members are out of a working group: lost, unless they are back
-    /// within the time to truth.
-    pub(super) fn out_of_group(
+    /// The standing of a group without a working leader or writer. It is `electing` until
+    /// `time_to_truth` has passed, and `afterwards` from then on.
+    pub(super) fn standing_without_leader(
         &mut self,
         case: &Case<'_>,
-        (region, local): (RegionId, &[usize]),
+        description: String,
+        afterwards: Standing,
+    ) -> (Standing, String) {
+        case.electing_then(self.leaderless_for(case.now), description, afterwards)
+    }
+
+    /// The standing of a group in which too many members refuse connections for a quorum. The group
+    /// is lost, unless it was never seen with a quorum: its address may then be wrong.
+    pub(super) fn standing_with_refusals(&self, description: String) -> (Standing, String) {
+        if self.seen_well {
+            return (Standing::NoQuorum, description);
+        }
+
+        let reason = format!("{description}; it was never seen working: is the address right?");
+        (Standing::Unknown, reason)
+    }
+
+    /// The standing of a region whose members `local` are out of a working group. The region is
+    /// lost unless they return within `time_to_truth`.
+    pub(super) fn standing_out_of_group(
+        &mut self,
+        case: &Case<'_>,
+        region: RegionId,
+        local: &[usize],
         description: &str,
     ) -> (Standing, String) {
-        let since = *self.cut_off.entry(region).or_insert(case.now);
-        let (standing, description) = case.in_time(
-            case.now.since(since),
-            description.to_owned(),
-            Standing::NoQuorum,
-        );
-        match standing {
-            Standing::NoQuorum => lost_alone(case, local, &description),
-            _ => (standing, description),
+        let cut_off_for = case.now.since(self.mark_cut_off(region, case.now));
+        let (standing, description) =
+            case.electing_then(cut_off_for, description.to_owned(), Standing::NoQuorum);
+
+        if standing == Standing::NoQuorum {
+            standing_of_isolated_region(case, local, &description)
+        } else {
+            (standing, description)
         }
     }
 
-    /// Standing of a region whose voters all claim to be in a working group, while operations that
-    /// need a quorum have failed through them for `span`: they are cut off, and have not noticed
-    /// yet.
-    pub(super) fn failing_alone(
+    /// The standing of a region through whose voters `local` the quorum probes have failed for
+    /// `span`. The voters may claim to be in the working group, but they are cut off and have not
+    /// noticed yet.
+    pub(super) fn standing_with_failing_probes(
         &mut self,
         case: &Case<'_>,
-        (region, local): (RegionId, &[usize]),
+        region: RegionId,
+        local: &[usize],
         span: &str,
     ) -> (Standing, String) {
-        self.cut_off.entry(region).or_insert(case.now);
-        lost_alone(
-            case,
-            local,
-            &format!("requests that need a quorum have failed through its voters for {span}"),
-        )
+        self.mark_cut_off(region, case.now);
+
+        let description =
+            format!("requests that need a quorum have failed through its voters for {span}");
+        standing_of_isolated_region(case, local, &description)
     }
 
-    /// Notes that a region is in the group again. If it was out for longer than an election takes,
-    /// it must first catch up with `end`, where the group's log ends now.
-    pub(super) fn back_in_group(&mut self, case: &Case<'_>, region: RegionId, end: Option<u64>) {
-        if self
-            .cut_off
-            .remove(&region)
-            .is_some_and(|since| case.has_lasted(since))
+    /// Records that a region is in the group. If the region was out for longer than
+    /// `time_to_truth`, it must first catch up with `log_end`, the current end of the group's log.
+    pub(super) fn mark_in_group(
+        &mut self,
+        case: &Case<'_>,
+        region: RegionId,
+        log_end: Option<u64>,
+    ) {
+        if let Some(cut_off_since) = self.cut_off.remove(&region)
+            && case.has_lasted(cut_off_since)
         {
-            self.rejoining
-                .insert(region, end.map_or(CatchUp::ToBeSeen, CatchUp::To));
+            let catch_up = log_end.map_or(CatchUp::Undetermined, CatchUp::To);
+            self.rejoining.insert(region, catch_up);
         }
     }
 }
 
-/// Standing of a region that is out of a working group.
-fn lost_alone(case: &Case<'_>, local: &[usize], description: &str) -> (Standing, String) {
-    let there = Absent::count(case.views_of(local));
-    lost_unless_hidden(
-        &there,
-        format!("{description}; the rest of the group is working"),
-    )
+/// The standing of a region that is proven to be out of a working group.
+fn standing_of_isolated_region(
+    case: &Case<'_>,
+    local: &[usize],
+    description: &str,
+) -> (Standing, String) {
+    let description = format!("{description}; the rest of the group is working");
+    lost_unless_unobservable(case, local, description)
+}
+
+/// Copies a map with new region IDs. Regions without a new ID are dropped.
+fn renumber_keys<T: Copy>(
+    by_region: &BTreeMap<RegionId, T>,
+    new_id: impl Fn(RegionId) -> Option<RegionId>,
+) -> BTreeMap<RegionId, T> {
+    by_region
+        .iter()
+        .filter_map(|(region, value)| Some((new_id(*region)?, *value)))
+        .collect()
 }

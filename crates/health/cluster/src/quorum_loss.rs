@@ -1,73 +1,60 @@
-//! Judges a group in which the voters that we can see have no quorum.
+//! Judges a group in which the voters that this site can see have no quorum.
 
-use std::collections::BTreeMap;
-
-use pointsman_base::RegionId;
-
-use super::absent::{Absent, Turnout, lost_unless_hidden, may_have_hidden_quorum};
+use super::absent::{Absent, Turnout, lost_unless_unobservable, may_have_hidden_quorum};
 use super::case::Case;
 use super::past::Past;
-use super::{NodeView, Standing};
+use super::{Judgement, NodeView, Standing};
 
-/// Judges a group whose answering and refusing voters have no quorum. The group is lost, unless the
-/// other voters may have a quorum that we cannot see. In that case the group is unknown, and only
-/// the regions whose own members report the loss are lost.
-pub(super) fn without_quorum(
+/// Limits a `no_quorum` judgement to what this site can prove.
+///
+/// The judgement stays, unless the voters that neither answer nor refuse may have a quorum. In that
+/// case the group becomes unknown, and only the regions whose own members report the loss are lost.
+pub(super) fn limit_to_proven_loss(
     case: &Case<'_>,
     past: &mut Past,
     absent: &Absent,
     turnout: Turnout,
-    description: String,
-) -> (Standing, String, BTreeMap<RegionId, (Standing, String)>) {
-    without_quorum_among(case, past, absent, turnout, |_| true, description)
+    judgement: &mut Judgement,
+) {
+    limit_to_proven_loss_among(case, past, absent, turnout, |_| true, judgement);
 }
 
-/// Like [`without_quorum`], for groups with non-voting members, which may be cut off while the
-/// voters keep their quorum.
-pub(super) fn without_quorum_among(
+/// Like [`limit_to_proven_loss`], for groups with non-voting members. Their reports prove no loss,
+/// because they may be cut off while the voters keep their quorum.
+pub(super) fn limit_to_proven_loss_among(
     case: &Case<'_>,
     past: &mut Past,
     absent: &Absent,
     turnout: Turnout,
-    may_vote: impl Fn(usize) -> bool,
-    description: String,
-) -> (Standing, String, BTreeMap<RegionId, (Standing, String)>) {
-    let mut regions = BTreeMap::new();
+    has_vote: impl Fn(usize) -> bool,
+    judgement: &mut Judgement,
+) {
     if !may_have_hidden_quorum(case, absent, turnout) {
-        return (Standing::NoQuorum, description, regions);
+        return;
     }
 
-    let unknown = format!("{description}; the others may still have a quorum");
-    if case.group.inside.is_some() {
-        return (Standing::Unknown, unknown, regions);
-    }
+    if case.spans_regions() {
+        for (region, mut voters) in case.group.by_region() {
+            voters.retain(|position| has_vote(*position));
+            if voters.is_empty() {
+                continue;
+            }
 
-    for (region, mut local) in case.group.by_region() {
-        local.retain(|position| may_vote(*position));
-        if local.is_empty() {
-            continue;
+            let standing = if case.views_of(&voters).any(NodeView::is_answered) {
+                past.mark_cut_off(region, case.now);
+                lost_unless_unobservable(case, &voters, judgement.reason.clone())
+            } else {
+                let absent_voters = Absent::count(case.views_of(&voters)).describe();
+                let reason = format!(
+                    "its voters: {absent_voters}; the voters that answer elsewhere are too few for \
+                     a majority"
+                );
+                (Standing::Unknown, reason)
+            };
+            judgement.regions.insert(region, standing);
         }
-
-        let there = Absent::count(case.views_of(&local));
-        let standing = if case
-            .views_of(&local)
-            .any(|view| matches!(view, NodeView::Answered(_)))
-        {
-            past.cut_off.entry(region).or_insert(case.now);
-            lost_unless_hidden(&there, description.clone())
-        } else {
-            let there = there.describe();
-            (
-                Standing::Unknown,
-                format!(
-                    "its voters: {there}; the voters that answer elsewhere are too few for a \
-                     majority"
-                ),
-            )
-        };
-
-        regions.insert(region, standing);
     }
 
-    (Standing::Unknown, unknown, regions)
+    judgement.verdict = Standing::Unknown;
+    judgement.reason = format!("{}; the others may still have a quorum", judgement.reason);
 }

@@ -2,18 +2,18 @@
 //! hang.
 //!
 //! A member that answers from its own memory is alive. If a read or write that needs a quorum hangs
-//! at it, or is refused for lack of one, the member is in no quorum, whatever it reports. An active
-//! Vault node that was cut off kept calling itself active for 90 s, and isolated members of every
-//! system whose answers were recorded keep answering from memory.
+//! at that member, or is refused for lack of a quorum, the member is in no quorum, whatever it
+//! reports. For example, a Vault node that was cut off kept calling itself active for 90 s.
+//! Isolated members keep answering from memory in every system whose answers were recorded.
 //!
-//! 1. The failures must last for longer than the time to truth, from the first to the last: a
-//!    single one may be a slow moment.
-//! 2. A pass clears the failures of the member that it went through. For the group it proves a
-//!    quorum, so that earlier failures no longer count.
-//! 3. One member may fail for reasons of its own: the group has lost its quorum only if every
+//! 1. The failures must last for longer than `time_to_truth`, from the first to the last, because a
+//!    single failure may be a slow moment.
+//! 2. A pass clears the failures of the member that it went through. It also proves that the group
+//!    has a quorum, so earlier failures no longer count against the group.
+//! 3. One member may fail for reasons of its own. The group has lost its quorum only if every
 //!    member fails.
-//! 4. A probe that was denied or throttled, or did not reach the member, proves nothing, and ends a
-//!    series of failures there. A loss that the series has proven stays: see `losses`.
+//! 4. A probe that was denied or throttled, or did not reach the member, proves nothing. It ends
+//!    the member's series of failures, but a loss that the series has proven stays: see `losses`.
 //! 5. A failure at a member that does not answer local queries proves nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,39 +26,48 @@ use super::case::Case;
 /// Results of the reads and writes that need a quorum, by the member that they went through.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct QuorumProbes {
-    /// By member: the first and the last failure since a probe last passed there.
-    failing: BTreeMap<usize, (Mono, Mono)>,
+    /// The current series of failures of each member.
+    failures: BTreeMap<usize, FailureSeries>,
     /// When a probe last passed at any member.
-    passed: Option<Mono>,
+    last_pass: Option<Mono>,
+}
+
+/// The times of the first and the last of a member's consecutive failures.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct FailureSeries {
+    first: Mono,
+    last: Mono,
 }
 
 impl QuorumProbes {
-    /// Records the newest result. `answers` tells whether a member answers local queries.
-    pub(super) fn note(&mut self, case: &Case<'_>, answers: impl Fn(usize) -> bool) {
-        self.failing.retain(|member, _| answers(*member));
-        let Some(proof) = &case.round.linearizable else {
+    /// Records the newest result. `is_answering` tells whether a member answers local queries.
+    pub(super) fn record(&mut self, case: &Case<'_>, is_answering: impl Fn(usize) -> bool) {
+        self.failures.retain(|member, _| is_answering(*member));
+
+        let Some(probe) = &case.round.linearizable else {
             return;
         };
-
-        match proof.result {
+        match probe.result {
             LinearizableResult::Passed => {
-                self.passed = self.passed.max(Some(proof.at));
-                self.failing.remove(&proof.member);
+                self.last_pass = self.last_pass.max(Some(probe.at));
+                self.failures.remove(&probe.member);
             }
-            LinearizableResult::Unmeasured(_) => drop(self.failing.remove(&proof.member)),
+            LinearizableResult::Unmeasured(_) => {
+                self.failures.remove(&probe.member);
+            }
             LinearizableResult::Hung | LinearizableResult::NoQuorum(_) => {
-                if answers(proof.member) {
-                    self.failing
-                        .entry(proof.member)
-                        .or_insert((proof.at, proof.at))
-                        .1 = proof.at;
+                if is_answering(probe.member) {
+                    let new_series = FailureSeries {
+                        first: probe.at,
+                        last: probe.at,
+                    };
+                    self.failures.entry(probe.member).or_insert(new_series).last = probe.at;
                 }
             }
         }
     }
 
-    /// `members` without those that are cut off: probes have failed there for longer than the time
-    /// to truth.
+    /// `members` without those through which probes have failed for longer than `time_to_truth`.
     pub(super) fn not_cut_off(
         &self,
         case: &Case<'_>,
@@ -67,55 +76,62 @@ impl QuorumProbes {
         members
             .iter()
             .copied()
-            .filter(|member| self.fail_among(case, [*member]).is_none())
+            .filter(|member| self.members_failing_for(case, [*member]).is_none())
             .collect()
     }
 
     /// Whether the last probe through this member failed.
     pub(super) fn fails_at(&self, member: usize) -> bool {
-        self.failing.contains_key(&member)
+        self.failures.contains_key(&member)
     }
 
-    /// Describes how long probes have failed through each of these members without passing
-    /// anywhere; `None` unless that is longer than the time to truth.
-    pub(super) fn fail_throughout(
+    /// How long probes have failed through all `members` without passing anywhere in the group, as
+    /// text. `None` unless that is longer than `time_to_truth`.
+    pub(super) fn group_failing_for(
         &self,
         case: &Case<'_>,
         members: impl IntoIterator<Item = usize>,
     ) -> Option<String> {
-        self.lasting(case, members, self.passed)
+        self.failing_for(case, members, self.last_pass)
     }
 
-    /// Like [`Self::fail_throughout`], but passes elsewhere do not count: these members are cut off
-    /// from there.
-    pub(super) fn fail_among(
+    /// Like [`Self::group_failing_for`], but ignores passes through other members, because
+    /// `members` may be cut off from those.
+    pub(super) fn members_failing_for(
         &self,
         case: &Case<'_>,
         members: impl IntoIterator<Item = usize>,
     ) -> Option<String> {
-        self.lasting(case, members, None)
+        self.failing_for(case, members, None)
     }
 
-    fn lasting(
+    /// How long probes have failed through all `members`, counting only the time after `last_pass`.
+    /// If that is not longer than `time_to_truth` yet, requests a recheck and returns `None`.
+    fn failing_for(
         &self,
         case: &Case<'_>,
         members: impl IntoIterator<Item = usize>,
-        passed: Option<Mono>,
+        last_pass: Option<Mono>,
     ) -> Option<String> {
-        let failing = members.into_iter().map(|member| {
-            let (first, last) = self.failing.get(&member)?;
-            passed
-                .is_none_or(|passed| *last > passed)
-                .then_some((passed.max(Some(*first))?, *last))
-        });
-        let failing = failing.collect::<Option<Vec<_>>>()?;
-        let first = failing.iter().map(|(first, _)| *first).min()?;
-        let last = failing.iter().map(|(_, last)| *last).max()?;
-        let lasted = last.since(first) > case.cluster.time_to_truth;
-        if !lasted {
-            case.waits_for(first + case.cluster.time_to_truth);
+        let mut all_series = Vec::new();
+        for member in members {
+            let mut series = *self.failures.get(&member)?;
+            if let Some(last_pass) = last_pass {
+                if series.last <= last_pass {
+                    return None;
+                }
+                series.first = series.first.max(last_pass);
+            }
+            all_series.push(series);
         }
 
-        lasted.then(|| rounded_span(case.ended().since(first)))
+        let first = all_series.iter().map(|series| series.first).min()?;
+        let last = all_series.iter().map(|series| series.last).max()?;
+        if last.since(first) <= case.cluster.time_to_truth {
+            case.recheck_at(first + case.cluster.time_to_truth);
+            return None;
+        }
+
+        Some(rounded_span(case.round_end().since(first)))
     }
 }

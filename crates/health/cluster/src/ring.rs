@@ -18,11 +18,11 @@ pub struct Ring {
 /// A host of the ring.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct RingHost {
-    /// Its datacenter.
+    /// The host's datacenter.
     pub datacenter: String,
-    /// Its rack.
+    /// The host's rack.
     pub rack: String,
-    /// The tokens where its ranges end, in order.
+    /// The tokens where the host's ranges end, in order.
     pub tokens: Vec<i128>,
 }
 
@@ -42,38 +42,42 @@ impl Replication {
     /// Reads the replication of a keyspace from the schema: a class and its options.
     pub fn read(options: &BTreeMap<String, String>) -> Self {
         let class = options.get("class").map_or("", String::as_str);
+        let strategy = class.rsplit('.').next().unwrap_or_default();
+        Self::read_known(strategy, options).unwrap_or_else(|| Self::Unknown(class.to_owned()))
+    }
 
-        // Of `3/1` one replica is transient (CASSANDRA-14404): it counts for reads all the same.
-        let count = |text: &str| {
-            text.split('/')
-                .next()
-                .and_then(|count| count.parse::<u32>().ok())
-        };
-        let known = match class.rsplit('.').next().unwrap_or_default() {
-            "SimpleStrategy" => options
-                .get("replication_factor")
-                .and_then(|n| count(n))
-                .map(Self::Simple),
-            "NetworkTopologyStrategy" => options
-                .iter()
-                .filter(|(key, _)| *key != "class")
-                .map(|(datacenter, n)| Some((datacenter.clone(), count(n)?)))
-                .collect::<Option<_>>()
-                .map(Self::ByDatacenter),
+    /// `None` if the strategy is unknown or its options are invalid.
+    fn read_known(strategy: &str, options: &BTreeMap<String, String>) -> Option<Self> {
+        match strategy {
+            "SimpleStrategy" => {
+                let factor = parse_factor(options.get("replication_factor")?)?;
+                Some(Self::Simple(factor))
+            }
+            "NetworkTopologyStrategy" => {
+                let mut factors = BTreeMap::new();
+                for (datacenter, factor) in options.iter().filter(|(key, _)| *key != "class") {
+                    factors.insert(datacenter.clone(), parse_factor(factor)?);
+                }
+                Some(Self::ByDatacenter(factors))
+            }
             _ => None,
-        };
-
-        known.unwrap_or_else(|| Self::Unknown(class.to_owned()))
+        }
     }
 
     /// Number of replicas in all datacenters.
     pub fn total(&self) -> u32 {
         match self {
-            Self::Simple(n) => *n,
-            Self::ByDatacenter(each) => each.values().sum(),
+            Self::Simple(factor) => *factor,
+            Self::ByDatacenter(factors) => factors.values().sum(),
             Self::Unknown(_) => 0,
         }
     }
+}
+
+/// Parses a replication factor. In `3/1`, one of the three replicas is transient (CASSANDRA-14404),
+/// but it still counts for reads.
+fn parse_factor(text: &str) -> Option<u32> {
+    text.split('/').next()?.parse().ok()
 }
 
 /// Token ranges that are kept by the same hosts.
@@ -87,126 +91,157 @@ pub struct Ranges {
     pub count: u64,
 }
 
+/// The hosts of one datacenter that own tokens.
+#[derive(Default)]
+struct Datacenter<'a> {
+    host_count: u32,
+    racks: BTreeSet<&'a str>,
+}
+
+/// The replicas of one range that are still to be placed in one datacenter.
+struct Placement<'a> {
+    remaining: u32,
+    /// How many more replicas may go to a rack that already has one. A rack is used twice only if
+    /// there are fewer racks than replicas.
+    rack_repeats: i64,
+    used_racks: BTreeSet<&'a str>,
+}
+
+impl<'a> Placement<'a> {
+    fn new(factor: u32, datacenter: Option<&Datacenter<'_>>) -> Self {
+        let host_count = datacenter.map_or(0, |datacenter| datacenter.host_count);
+        let rack_count = datacenter.map_or(0, |datacenter| datacenter.racks.len());
+        Self {
+            remaining: factor.min(host_count),
+            rack_repeats: i64::from(factor) - rack_count as i64,
+            used_racks: BTreeSet::new(),
+        }
+    }
+
+    /// Places a replica in `rack` if the strategy allows it, and returns whether it did.
+    fn try_place(&mut self, rack: &'a str) -> bool {
+        if self.remaining == 0 {
+            return false;
+        }
+
+        let is_new_rack = self.used_racks.insert(rack);
+        if !is_new_rack {
+            if self.rack_repeats <= 0 {
+                return false;
+            }
+            self.rack_repeats -= 1;
+        }
+
+        self.remaining -= 1;
+        true
+    }
+}
+
 impl Ring {
     /// The ranges of a keyspace, grouped by the hosts that keep them.
     pub fn ranges(&self, replication: &Replication) -> Vec<Ranges> {
-        let mut tokens: Vec<(i128, HostId)> = self
-            .hosts
-            .iter()
-            .flat_map(|(id, host)| host.tokens.iter().map(|token| (*token, *id)))
-            .collect();
-        tokens.sort_unstable();
-        let mut racks: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-        let mut sizes: BTreeMap<&str, u32> = BTreeMap::new();
-        for host in self.hosts.values().filter(|host| !host.tokens.is_empty()) {
-            racks
-                .entry(&host.datacenter)
-                .or_default()
-                .insert(&host.rack);
-            *sizes.entry(&host.datacenter).or_default() += 1;
-        }
+        let tokens = self.sorted_tokens();
+        let datacenters = self.datacenters();
 
-        let mut found: BTreeMap<BTreeSet<HostId>, (i128, u64)> = BTreeMap::new();
+        let mut by_hosts: BTreeMap<BTreeSet<HostId>, Ranges> = BTreeMap::new();
         for (start, (token, _)) in tokens.iter().enumerate() {
+            // Replicas are chosen on one walk around the ring, from the token that ends the range.
             let walk = tokens[start..]
                 .iter()
                 .chain(&tokens[..start])
                 .map(|(_, id)| *id);
             let hosts = match replication {
-                Replication::Simple(n) => simple(walk, *n),
-                Replication::ByDatacenter(each) => self.by_datacenter(walk, each, &racks, &sizes),
+                Replication::Simple(factor) => first_distinct_hosts(walk, *factor),
+                Replication::ByDatacenter(factors) => {
+                    self.replicas_by_datacenter(walk, factors, &datacenters)
+                }
                 Replication::Unknown(_) => BTreeSet::new(),
             };
-            found.entry(hosts).or_insert((*token, 0)).1 += 1;
+
+            let ranges = by_hosts.entry(hosts).or_insert_with_key(|hosts| Ranges {
+                hosts: hosts.clone(),
+                first: *token,
+                count: 0,
+            });
+            ranges.count += 1;
         }
 
-        let mut ranges: Vec<Ranges> = found
-            .into_iter()
-            .map(|(hosts, (first, count))| Ranges {
-                hosts,
-                first,
-                count,
-            })
-            .collect();
-        ranges.sort_unstable_by_key(|range| range.first);
-        ranges
+        let mut all: Vec<Ranges> = by_hosts.into_values().collect();
+        all.sort_unstable_by_key(|ranges| ranges.first);
+        all
     }
 
-    fn by_datacenter(
-        &self,
-        walk: impl Iterator<Item = HostId>,
-        each: &BTreeMap<String, u32>,
-        racks: &BTreeMap<&str, BTreeSet<&str>>,
-        sizes: &BTreeMap<&str, u32>,
-    ) -> BTreeSet<HostId> {
-        /// Replicas that are still to be placed in one datacenter.
-        struct Wanted<'a> {
-            left: u32,
-            repeats: i64,
-            racks: BTreeSet<&'a str>,
+    /// All tokens in ring order, each with the host that owns it.
+    fn sorted_tokens(&self) -> Vec<(i128, HostId)> {
+        let mut tokens = Vec::new();
+        for (id, host) in &self.hosts {
+            tokens.extend(host.tokens.iter().map(|token| (*token, *id)));
         }
 
-        let mut wanted: BTreeMap<&str, Wanted<'_>> = BTreeMap::new();
-        for (datacenter, n) in each {
-            let size = sizes.get(datacenter.as_str()).copied().unwrap_or(0);
-            let racks = racks.get(datacenter.as_str()).map_or(0, BTreeSet::len);
+        tokens.sort_unstable();
+        tokens
+    }
 
-            // A rack is used twice only where there are fewer racks than replicas.
-            let repeats = i64::from(*n) - racks as i64;
-            wanted.insert(
-                datacenter,
-                Wanted {
-                    left: (*n).min(size),
-                    repeats,
-                    racks: BTreeSet::new(),
-                },
+    fn datacenters(&self) -> BTreeMap<&str, Datacenter<'_>> {
+        let mut datacenters: BTreeMap<&str, Datacenter<'_>> = BTreeMap::new();
+        for host in self.hosts.values().filter(|host| !host.tokens.is_empty()) {
+            let datacenter = datacenters.entry(&host.datacenter).or_default();
+            datacenter.host_count += 1;
+            datacenter.racks.insert(&host.rack);
+        }
+
+        datacenters
+    }
+
+    /// The replicas that `NetworkTopologyStrategy` chooses on a walk around the ring.
+    fn replicas_by_datacenter(
+        &self,
+        walk: impl Iterator<Item = HostId>,
+        factors: &BTreeMap<String, u32>,
+        datacenters: &BTreeMap<&str, Datacenter<'_>>,
+    ) -> BTreeSet<HostId> {
+        let mut placements: BTreeMap<&str, Placement<'_>> = BTreeMap::new();
+        for (name, factor) in factors {
+            placements.insert(
+                name,
+                Placement::new(*factor, datacenters.get(name.as_str())),
             );
         }
 
-        let mut hosts = BTreeSet::new();
-        let mut left: u32 = wanted.values().map(|wanted| wanted.left).sum();
+        let mut replicas = BTreeSet::new();
+        let mut remaining: u32 = placements
+            .values()
+            .map(|placement| placement.remaining)
+            .sum();
         for id in walk {
-            if left == 0 {
+            if remaining == 0 {
                 break;
             }
-            let Some(host) = self.hosts.get(&id) else {
-                continue;
-            };
-            if hosts.contains(&id) {
-                continue;
+
+            if !replicas.contains(&id)
+                && let Some(host) = self.hosts.get(&id)
+                && let Some(placement) = placements.get_mut(host.datacenter.as_str())
+                && placement.try_place(&host.rack)
+            {
+                replicas.insert(id);
+                remaining -= 1;
             }
-
-            let Some(wanted) = wanted
-                .get_mut(host.datacenter.as_str())
-                .filter(|wanted| wanted.left > 0)
-            else {
-                continue;
-            };
-
-            if !wanted.racks.insert(&host.rack) {
-                if wanted.repeats <= 0 {
-                    continue;
-                }
-                wanted.repeats -= 1;
-            }
-
-            wanted.left -= 1;
-            left -= 1;
-            hosts.insert(id);
         }
 
-        hosts
+        replicas
     }
 }
 
-fn simple(walk: impl Iterator<Item = HostId>, n: u32) -> BTreeSet<HostId> {
+/// The replicas that `SimpleStrategy` chooses on a walk around the ring.
+fn first_distinct_hosts(walk: impl Iterator<Item = HostId>, factor: u32) -> BTreeSet<HostId> {
     let mut hosts = BTreeSet::new();
     for id in walk {
-        if hosts.len() >= n as usize {
+        if hosts.len() >= factor as usize {
             break;
         }
         hosts.insert(id);
     }
+
     hosts
 }
 

@@ -5,28 +5,30 @@ use std::collections::BTreeMap;
 use pointsman_base::RegionId;
 
 /// The standing of a whole group, or of one region in it.
+///
+/// The variants are ordered from good to bad. The last two mean that nothing was measured.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Standing {
-    /// It can commit, and can afford to lose a voter.
+    /// The group can commit, and can afford to lose a voter.
     Quorum,
-    /// It can commit; one more loss and it cannot.
+    /// The group can commit, but would not survive the loss of another voter.
     Degraded,
-    /// Without a leader, for less than its time to truth.
+    /// The group has had no leader for less than `time_to_truth`.
     Electing,
-    /// It can commit again and has not caught up.
+    /// The group can commit again, but has not caught up yet.
     Recovering,
-    /// It answers reads and refuses writes.
+    /// The group answers reads and refuses writes.
     ReadOnly,
-    /// It cannot commit.
+    /// The group cannot commit.
     NoQuorum,
     /// Two sides commit, or think they do.
     SplitBrain,
     /// No voter can be reached.
     Unreachable,
-    /// It could not be measured.
+    /// The state of the group could not be measured.
     Unknown,
 }
 
@@ -54,7 +56,7 @@ impl Standing {
         matches!(self, Self::Quorum | Self::Degraded)
     }
 
-    /// Whether commits are possible, although it may have to catch up first.
+    /// Whether commits are possible, although members may have to catch up first.
     pub(crate) fn commits(self) -> bool {
         self.serves() || self == Self::Recovering
     }
@@ -80,6 +82,17 @@ impl Standing {
     }
 }
 
+/// The standing of each region, with the reason that is shown to operators.
+pub(crate) type RegionStandings = BTreeMap<RegionId, (Standing, String)>;
+
+/// The best standing among the regions that could be measured, with its reason.
+pub(crate) fn best_measured(regions: &RegionStandings) -> Option<&(Standing, String)> {
+    regions
+        .values()
+        .filter(|(standing, _)| standing.is_measured())
+        .min()
+}
+
 /// The verdict on a group and on each of its regions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Judgement {
@@ -91,6 +104,24 @@ pub struct Judgement {
     pub evidence: Evidence,
     /// Standing and reason of each region that has voters in the group.
     pub regions: BTreeMap<RegionId, (Standing, String)>,
+}
+
+impl Judgement {
+    /// A verdict on the group as a whole. Each region gets the same standing, unless the judge adds
+    /// another one to `regions`.
+    pub(crate) fn of_group(verdict: Standing, reason: String, evidence: Evidence) -> Self {
+        Self {
+            verdict,
+            reason,
+            evidence,
+            regions: BTreeMap::new(),
+        }
+    }
+
+    /// The standing of the group and its reason, for a region that shares them.
+    pub(crate) fn group_standing(&self) -> (Standing, String) {
+        (self.verdict, self.reason.clone())
+    }
 }
 
 /// The numbers that a judgement rests on.
@@ -136,12 +167,12 @@ pub struct Evidence {
 pub struct MemberReport {
     /// The voter, as configured.
     pub voter: String,
-    /// What it reported in this round, or how it failed to, in one word.
+    /// A short label for what the voter reported in this round, or for why there is no report.
     pub says: String,
-    /// The same in full, but cut off if it is very long.
+    /// The full report, truncated if it is very long.
     #[serde(rename = "words")]
     pub description: String,
-    /// Seconds since it last answered; `None` if it never has since this process started.
+    /// Seconds since the voter last answered; `None` if it never has since this process started.
     pub answered_ago: Option<u64>,
     /// The leader in its last answer; `None` if it knew of none, or the system does not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -152,7 +183,7 @@ pub struct MemberReport {
     /// The end of its log in its last answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<u64>,
-    /// How far it is behind the longest log that any voter reported.
+    /// How far the voter is behind the longest log that any voter reported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub behind: Option<u64>,
     /// Seconds since its log last grew; `None` if it was never seen to grow.

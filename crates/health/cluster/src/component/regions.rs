@@ -1,96 +1,103 @@
 //! The standing of each region in a working group.
 
-use std::collections::BTreeMap;
-
 use pointsman_base::RegionId;
 
 use super::history::ComponentHistory;
-use super::part::{Part, has_caught_up};
+use super::membership::{Membership, has_caught_up};
 use crate::absent::standing_without_reports;
 use crate::case::Case;
 use crate::past::Past;
-use crate::{ComponentFacts, Facts, NodeView, Standing};
+use crate::standing::RegionStandings;
+use crate::{ComponentFacts, Facts, Judgement, Standing};
 
-pub(super) fn stand(
+/// Judges each region of a group that has a quorum. `group` is the judgement of the group.
+pub(super) fn judge(
     case: &Case<'_>,
     past: &mut Past,
-    notes: &ComponentHistory,
-    part: &Part<'_>,
-    whole: (Standing, &str),
-) -> BTreeMap<RegionId, (Standing, String)> {
-    let mut regions = BTreeMap::new();
+    history: &ComponentHistory,
+    membership: &Membership<'_>,
+    group: &Judgement,
+) -> RegionStandings {
+    let mut regions = RegionStandings::new();
     for (region, local) in case.group.by_region() {
-        let inside = part
-            .members
-            .iter()
-            .filter(|(position, _)| local.contains(position));
+        let answering = case
+            .answers_of(&local, Facts::as_component)
+            .map(|answer| answer.position);
 
-        // The most advanced member represents its region.
-        let best = inside
-            .map(|(_, facts)| *facts)
-            .max_by_key(|facts| (facts.ready, facts.synced, facts.committed));
-        let facts = |position: &usize| match &case.round.views[*position] {
-            NodeView::Answered(Facts::Component(facts)) => Some(facts),
-            _ => None,
-        };
-        let answered = || {
-            local
-                .iter()
-                .copied()
-                .filter(|position| facts(position).is_some())
-        };
-        let heard: Vec<&ComponentFacts> = local.iter().filter_map(facts).collect();
-        let standing = if let Some(span) = notes.proofs.fail_among(case, answered()) {
-            past.failing_alone(case, (region, &local), &span)
-        } else if let Some(best) = best {
-            let end = part.members.iter().map(|(_, facts)| facts.committed).max();
-            past.back_in_group(case, region, end);
-            within(past, region, best, whole)
-        } else if heard.iter().any(|facts| facts.view.is_none()) {
-            let description = format!("its members are not in membership {}", part.view.number);
-            past.out_of_group(case, (region, &local), &description)
-        } else if !heard.is_empty() {
-            (
-                Standing::Unknown,
-                "its members answer for another membership; the group is still working".to_owned(),
-            )
+        let standing = if let Some(span) = history.probes.members_failing_for(case, answering) {
+            past.standing_with_failing_probes(case, region, &local, &span)
+        } else if let Some(member) = most_advanced(membership, &local) {
+            past.mark_in_group(case, region, membership.log_end());
+            standing_in_membership(past, region, member, group)
         } else {
-            standing_without_reports(case.views_of(&local))
+            standing_outside_membership(case, past, region, &local, membership)
         };
-
         regions.insert(region, standing);
     }
 
     regions
 }
 
-/// Standing of a region with a member in the membership that counts: whether that member takes
-/// statements, and has caught up.
-fn within(
+/// The member that represents a region: the most advanced of its members in `membership`.
+fn most_advanced<'a>(membership: &Membership<'a>, local: &[usize]) -> Option<&'a ComponentFacts> {
+    membership
+        .members
+        .iter()
+        .filter(|member| local.contains(&member.position))
+        .map(|member| member.facts)
+        .max_by_key(|facts| (facts.ready, facts.synced, facts.committed))
+}
+
+/// The standing of a region with a member in the authoritative membership. It is the group's
+/// standing once that member accepts statements and has caught up.
+fn standing_in_membership(
     past: &mut Past,
     region: RegionId,
-    facts: &ComponentFacts,
-    (verdict, reason): (Standing, &str),
+    member: &ComponentFacts,
+    group: &Judgement,
 ) -> (Standing, String) {
     let ComponentFacts {
         state, committed, ..
-    } = facts;
-    if !facts.ready {
-        return (
-            Standing::Recovering,
-            format!("its member accepts no statements yet ({state})"),
-        );
+    } = member;
+    if !member.ready {
+        let reason = format!("its member accepts no statements yet ({state})");
+        return (Standing::Recovering, reason);
     }
 
     if let Some(catch_up) = past.rejoining.get(&region) {
         let target = catch_up.target(*committed);
-        if !has_caught_up(facts, target) {
-            let description =
+        if !has_caught_up(member, target) {
+            let reason =
                 format!("back in the group ({state}); {committed} of {target} transactions");
-            return (Standing::Recovering, description);
+            return (Standing::Recovering, reason);
         }
         past.rejoining.remove(&region);
     }
 
-    (verdict, reason.to_owned())
+    group.group_standing()
+}
+
+/// The standing of a region in which no member reports being in the authoritative membership.
+fn standing_outside_membership(
+    case: &Case<'_>,
+    past: &mut Past,
+    region: RegionId,
+    local: &[usize],
+    membership: &Membership<'_>,
+) -> (Standing, String) {
+    let mut answers = case.answers_of(local, Facts::as_component).peekable();
+    if answers.peek().is_none() {
+        return standing_without_reports(case, local);
+    }
+
+    if answers.any(|answer| answer.facts.view.is_none()) {
+        let description = format!(
+            "its members are not in membership {}",
+            membership.view.number
+        );
+        return past.standing_out_of_group(case, region, local, &description);
+    }
+
+    let reason = "its members answer for another membership; the group is still working";
+    (Standing::Unknown, reason.to_owned())
 }

@@ -3,7 +3,7 @@ use pointsman_config::{Cluster, ClusterKind, Endpoint, GaleraOptions, Group, Hos
 
 use super::*;
 use crate::bench::{self, SECOND};
-use crate::{ComponentFacts, ComponentView, Linearizable, Memory, NodeView, Round, judge};
+use crate::{ComponentView, Linearizable, LinearizableResult, Memory, NodeView, Round, judge};
 
 struct Bench {
     cluster: Cluster,

@@ -6,25 +6,35 @@ use std::time::Duration;
 
 use pointsman_base::Mono;
 
+/// An outage is forgotten this long after it was last seen.
 const WINDOW: Duration = Duration::from_secs(300);
+/// A crash loop has at least this many outages within [`WINDOW`].
 const OUTAGES_MIN: usize = 3;
-/// Three quick restarts by an operator take less.
+/// The outages of a crash loop add up to at least this time. Three quick restarts by an operator
+/// take less.
 const DOWNTIME_MIN: Duration = Duration::from_secs(20);
-/// A loop is over once the writer has not been down for this long.
+/// A crash loop is over once the writer has not been down for this long.
 const STABLE_AFTER: Duration = Duration::from_secs(60);
 
 /// The recent outages of one server, while it was the writer.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Crashes {
     writer: Option<usize>,
-    /// When each was first and last seen.
-    outages: VecDeque<(Mono, Mono)>,
+    outages: VecDeque<Outage>,
     is_down: bool,
     is_looping: bool,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Outage {
+    first_seen: Mono,
+    /// The last round that showed the outage, or the round that showed its end.
+    last_seen: Mono,
+}
+
 impl Crashes {
-    /// `is_down`: `None` if the round shows neither an outage nor its end.
+    /// Records whether the writer is down. `is_down` is `None` if the round shows neither an outage
+    /// nor its end. A new writer starts without outages.
     pub(super) fn record(&mut self, writer: Option<usize>, is_down: Option<bool>, now: Mono) {
         if writer != self.writer {
             *self = Self {
@@ -34,32 +44,41 @@ impl Crashes {
         }
 
         if let Some(is_down) = is_down {
-            match (
-                std::mem::replace(&mut self.is_down, is_down),
-                self.outages.back_mut(),
-            ) {
-                (true, Some((_, last))) => *last = now,
-                _ if is_down => self.outages.push_back((now, now)),
-                _ => {}
+            if self.is_down
+                && let Some(outage) = self.outages.back_mut()
+            {
+                outage.last_seen = now;
+            } else if is_down {
+                self.outages.push_back(Outage {
+                    first_seen: now,
+                    last_seen: now,
+                });
             }
+            self.is_down = is_down;
         }
 
-        self.outages.retain(|(_, last)| now.since(*last) < WINDOW);
+        self.outages
+            .retain(|outage| now.since(outage.last_seen) < WINDOW);
+        self.is_looping = self.do_outages_form_loop(now);
+    }
+
+    fn do_outages_form_loop(&self, now: Mono) -> bool {
+        let Some(newest) = self.outages.back() else {
+            return false;
+        };
+
         let downtime: Duration = self
             .outages
             .iter()
-            .map(|(first, last)| last.since(*first))
+            .map(|outage| outage.last_seen.since(outage.first_seen))
             .sum();
-        self.is_looping = self.outages.len() >= OUTAGES_MIN
+        self.outages.len() >= OUTAGES_MIN
             && downtime >= DOWNTIME_MIN
-            && self
-                .outages
-                .back()
-                .is_some_and(|(_, last)| now.since(*last) < STABLE_AFTER);
+            && now.since(newest.last_seen) < STABLE_AFTER
     }
 
     /// The writer, if it is in a crash loop.
-    pub(crate) fn looping(&self) -> Option<usize> {
+    pub(crate) fn looping_writer(&self) -> Option<usize> {
         if self.is_looping { self.writer } else { None }
     }
 }
@@ -81,7 +100,7 @@ mod tests {
             );
         }
 
-        crashes.looping().is_some()
+        crashes.looping_writer().is_some()
     }
 
     #[test]

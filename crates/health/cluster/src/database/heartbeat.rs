@@ -13,7 +13,7 @@ use crate::past::Past;
 use crate::{DatabaseFacts, Facts, LinearizableResult, NodeView, Round, Standing};
 
 impl DatabaseFacts {
-    /// Whether its heartbeat fails or hangs.
+    /// Whether the server's heartbeat fails or hangs.
     pub fn cannot_commit(&self) -> bool {
         matches!(
             self.heartbeat,
@@ -24,29 +24,41 @@ impl DatabaseFacts {
 
 impl Round {
     /// Adds the last heartbeat to the facts of its server, or drops it if it is out of date.
-    /// Returns the server for the next one, which must be the only writer.
+    ///
+    /// Returns the server that gets the next heartbeat. That is the only writer, unless it is
+    /// read-only.
     pub fn apply_heartbeat(&mut self, cluster: &Cluster, now: Mono) -> Option<usize> {
         cluster.kind.heartbeat()?;
-        let last = self.linearizable.take();
-        let mut writers =
-            self.views
-                .iter_mut()
-                .enumerate()
-                .filter_map(|(position, view)| match view {
-                    NodeView::Answered(Facts::Database(facts)) if accepts_writes(facts) => {
-                        Some((position, facts))
-                    }
-                    _ => None,
-                });
-        let (Some((writer, facts)), None) = (writers.next(), writers.next()) else {
-            return None;
-        };
 
-        let lifetime = 2 * (cluster.schedule.interval + cluster.schedule.timeout);
-        self.linearizable = last.filter(|it| it.member == writer && now.since(it.at) <= lifetime);
-        facts.heartbeat = self.linearizable.as_ref().map(|it| it.result.clone());
-        (!facts.read_only).then_some(writer)
+        let last_heartbeat = self.linearizable.take();
+        let (writer, facts) = only_writer(&mut self.views)?;
+
+        let age_max = 2 * (cluster.schedule.interval + cluster.schedule.timeout);
+        self.linearizable = last_heartbeat
+            .filter(|heartbeat| heartbeat.member == writer && now.since(heartbeat.at) <= age_max);
+        facts.heartbeat = self
+            .linearizable
+            .as_ref()
+            .map(|heartbeat| heartbeat.result.clone());
+
+        if facts.read_only { None } else { Some(writer) }
     }
+}
+
+/// The position and the facts of the server that accepts writes, if exactly one does.
+fn only_writer(views: &mut [NodeView]) -> Option<(usize, &mut DatabaseFacts)> {
+    let mut writers = views
+        .iter_mut()
+        .enumerate()
+        .filter_map(|(position, view)| match view {
+            NodeView::Answered(Facts::Database(facts)) if accepts_writes(facts) => {
+                Some((position, facts))
+            }
+            _ => None,
+        });
+
+    let first = writers.next()?;
+    writers.next().is_none().then_some(first)
 }
 
 /// The standing of a group whose only writer may be unable to commit; `None` if nothing suggests
@@ -58,38 +70,39 @@ pub(super) fn judge(
     case: &Case<'_>,
     past: &mut Past,
     history: &mut WriterHistory,
-    (position, writer): Server<'_>,
+    writer: Server<'_>,
 ) -> Option<(Standing, String)> {
-    let has_failed = history.stuck.take() == Some(position);
-    if case.cluster.kind.heartbeat().is_none() || writer.read_only {
+    let was_stuck = history.stuck_writer.take() == Some(writer.position);
+    if case.cluster.kind.heartbeat().is_none() || writer.facts.read_only {
         return None;
     }
 
-    let place = case.place(position);
-    let standing = match &writer.heartbeat {
+    let endpoint = case.endpoint(writer.position);
+    let standing = match &writer.facts.heartbeat {
         Some(LinearizableResult::Passed) => return None,
-        Some(LinearizableResult::Unmeasured(_)) | None if !has_failed => return None,
-        Some(LinearizableResult::Unmeasured(_)) | None => (
-            Standing::Unknown,
-            format!("the writer {place} could not commit, and no heartbeat has passed since"),
-        ),
-        Some(LinearizableResult::NoQuorum(why)) => {
-            let description = format!("the writer {place} cannot commit: {why}");
-            case.in_time(
-                past.leaderless_for(case.now),
-                description,
-                Standing::NoQuorum,
-            )
+        Some(LinearizableResult::Unmeasured(_)) | None => {
+            if !was_stuck {
+                return None;
+            }
+            let reason = format!(
+                "the writer {endpoint} could not commit, and no heartbeat has passed since"
+            );
+            (Standing::Unknown, reason)
         }
+        Some(LinearizableResult::NoQuorum(error)) => {
+            let description = format!("the writer {endpoint} cannot commit: {error}");
+            past.standing_without_leader(case, description, Standing::NoQuorum)
+        }
+        // A heartbeat counts as hung only after `time_to_truth`, so there is no further wait.
         Some(LinearizableResult::Hung) => {
             let span = show_span(case.cluster.time_to_truth);
-            (
-                Standing::NoQuorum,
-                format!("the writer {place} cannot commit: a heartbeat hangs for more than {span}"),
-            )
+            let reason = format!(
+                "the writer {endpoint} cannot commit: a heartbeat hangs for more than {span}"
+            );
+            (Standing::NoQuorum, reason)
         }
     };
 
-    history.stuck = Some(position);
+    history.stuck_writer = Some(writer.position);
     Some(standing)
 }

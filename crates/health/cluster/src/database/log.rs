@@ -5,15 +5,14 @@
 //! known position gives a lower bound for that loss; earlier positions show how long the standby
 //! has been behind.
 
+mod rounds;
+
 use std::time::Duration;
 
-use pointsman_base::{Now, Timestamp};
+use pointsman_base::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::facts::accepts_writes;
-use crate::{DatabaseFacts, Facts, NodeView, Round};
-
-/// Most positions that are remembered of one writer.
+/// The maximum number of positions that are remembered of one writer.
 const MARKS_MAX: usize = 32;
 
 /// How far the log of a cluster's writer went, as the writer itself or its standbys have reported.
@@ -48,12 +47,12 @@ pub struct WriterLog {
     /// `addresses`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     rivals: Vec<usize>,
-    /// One of these has accepted writes at the same time as the writer.
+    /// One of the `rivals` has accepted writes at the same time as the writer.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     contested: bool,
 }
 
-/// The checks since the writer last answered.
+/// How continuously the rounds have run since the writer last answered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Watch {
     /// When the last round began.
@@ -63,7 +62,8 @@ struct Watch {
 }
 
 impl Watch {
-    /// A clock that was set back may hide a gap, so its step counts as one.
+    /// Extends the watch to `now`. A clock that was set back may hide a gap, so the clock's step
+    /// counts as a gap too.
     fn until(self, now: Timestamp) -> Self {
         Self {
             last: now,
@@ -77,7 +77,7 @@ impl Watch {
 pub struct LogMark {
     /// Position in bytes.
     pub position: u64,
-    /// A time by which the log had reached it.
+    /// A time by which the log had reached this position.
     pub at: Timestamp,
 }
 
@@ -126,36 +126,40 @@ impl WriterLog {
     #[must_use]
     pub fn or_further(&self, other: &Self) -> Self {
         let progress = |log: &Self| (log.timeline, log.last().position, log.at);
-        if other.system == self.system && progress(other) > progress(self) {
-            if other.timeline == self.timeline {
-                Self {
-                    marks: other.marks.clone(),
-                    at: other.at,
-                    ..self.clone()
-                }
-            } else {
-                let open = self
-                    .rivals
-                    .iter()
-                    .chain(&self.server)
-                    .chain(&other.rivals)
-                    .copied();
-                let rivals = open
-                    .filter(|server| Some(*server) != other.server)
-                    .collect();
-                Self {
-                    rewound: self.rewound || other.rewound,
-                    rivals,
-                    ..other.clone()
-                }
-            }
-        } else {
-            self.clone()
+        if other.system != self.system || progress(other) <= progress(self) {
+            return self.clone();
+        }
+
+        if other.timeline == self.timeline {
+            return Self {
+                marks: other.marks.clone(),
+                at: other.at,
+                ..self.clone()
+            };
+        }
+
+        // `other` is on a later timeline. The servers that last accepted writes here may still do
+        // so.
+        let rivals = self
+            .possible_writers()
+            .chain(other.rivals.iter().copied())
+            .filter(|server| Some(*server) != other.server)
+            .collect();
+        Self {
+            rewound: self.rewound || other.rewound,
+            rivals,
+            ..other.clone()
         }
     }
 
-    /// Whether positions of standbys cannot be compared with it, because the writer was restored or
-    /// lost its log's end.
+    /// The positions of the rivals and of the writer, which all accepted writes when they last
+    /// answered.
+    fn possible_writers(&self) -> impl Iterator<Item = usize> {
+        self.rivals.iter().copied().chain(self.server)
+    }
+
+    /// Whether the positions of standbys cannot be compared with this log, because the writer was
+    /// restored or lost the end of its log.
     pub fn was_rewound(&self) -> bool {
         self.rewound
     }
@@ -165,8 +169,8 @@ impl WriterLog {
         !self.rivals.is_empty()
     }
 
-    /// Whether such a server has accepted writes at the same time, so that this log is not all that
-    /// can be lost.
+    /// Whether another server has accepted writes at the same time as this writer. More than this
+    /// log can then be lost.
     pub fn is_contested(&self) -> bool {
         self.contested
     }
@@ -198,35 +202,44 @@ impl WriterLog {
             return;
         }
 
-        let before = std::mem::replace(&mut self.addresses, servers.to_vec());
-        if before.is_empty() {
+        let old_servers = std::mem::replace(&mut self.addresses, servers.to_vec());
+        if old_servers.is_empty() {
             return;
         }
 
-        let find = |at: &usize| {
-            servers
-                .iter()
-                .position(|server| before.get(*at) == Some(server))
+        let new_position = |old_position: usize| {
+            let address = old_servers.get(old_position)?;
+            servers.iter().position(|server| server == address)
         };
-        let has_lost_one = self
+        let is_writer_unlisted = self
+            .possible_writers()
+            .any(|position| new_position(position).is_none());
+
+        self.server = self.server.and_then(new_position);
+        self.rivals = self
             .rivals
             .iter()
-            .chain(&self.server)
-            .any(|at| find(at).is_none());
+            .copied()
+            .filter_map(new_position)
+            .collect();
 
-        // Any new address may be that server, until it answers.
-        let new = (0..servers.len()).filter(|at| has_lost_one && !before.contains(&servers[*at]));
-        self.rivals = self.rivals.iter().filter_map(find).chain(new).collect();
-        self.server = self.server.as_ref().and_then(find);
+        // If the address of a possible writer is gone, any new address may be that server, until
+        // the new address answers.
+        if is_writer_unlisted {
+            let added =
+                (0..servers.len()).filter(|position| !old_servers.contains(&servers[*position]));
+            self.rivals.extend(added);
+        }
     }
 
-    /// Makes the loss unknown also for an agent that does not know [`Branches`](super::Branches).
+    /// Marks the log as rewound, so that even an agent that does not know
+    /// [`Branches`](super::Branches) treats the loss as unknown.
     pub fn set_rewound(&mut self) {
         self.rewound = true;
     }
 
-    /// Completes a log that release 0.1 has stored: it counts as watched until the writer last
-    /// answered.
+    /// Completes a log that release 0.1 has stored without a watch. The writer counts as observed
+    /// until it last answered.
     pub fn resume_watch(&mut self) {
         self.watch.get_or_insert(Watch {
             last: self.at,
@@ -246,203 +259,57 @@ impl WriterLog {
     pub fn unchanged_for(&self, now: Timestamp) -> Duration {
         self.marks
             .last()
-            .and_then(|mark| now.duration_since(mark.at).try_into().ok())
-            .unwrap_or_default()
+            .map_or(Duration::ZERO, |mark| elapsed(mark.at, now))
     }
 
     /// Records another position of the same log. A position before the last known one is ignored.
     pub fn note(&mut self, mark: LogMark) {
         let last = self.last();
+        if mark.position >= last.position {
+            self.at = self.at.max(mark.at);
+        }
         if mark.position > last.position {
             self.marks.push(LogMark {
-                at: mark.at.max(last.at),
-                ..mark
+                position: mark.position,
+                at: self.at,
             });
-            self.at = self.at.max(mark.at);
-        } else if mark.position == last.position {
-            self.at = self.at.max(mark.at);
         }
 
         if self.marks.len() > MARKS_MAX {
-            self.forget_one();
+            self.drop_least_useful_mark();
         }
     }
 
-    /// Removes one mark, so that older times are remembered less exactly: the mark whose neighbours
-    /// are closest together, relative to how long ago they were.
-    fn forget_one(&mut self) {
-        let seconds = |from: &LogMark, to: &LogMark| to.at.duration_since(from.at).as_secs_f64();
-        let last = self.last();
-        let gap =
-            |marks: &[LogMark]| seconds(&marks[0], &marks[2]) / (1.0 + seconds(&marks[0], &last));
-        let gaps = self.marks.windows(3).map(gap).enumerate();
-        if let Some((before, _)) = gaps.min_by(|(_, one), (_, other)| one.total_cmp(other)) {
-            self.marks.remove(before + 1);
+    /// Removes the mark whose neighbours are closest together, relative to their age. Older times
+    /// are thus remembered less exactly.
+    fn drop_least_useful_mark(&mut self) {
+        let relative_gap = |index: usize| {
+            let before = self.marks[index - 1].at;
+            let after = self.marks[index + 1].at;
+            let age = self.at.duration_since(before).as_secs_f64();
+            after.duration_since(before).as_secs_f64() / (1.0 + age)
+        };
+
+        // The first and the last mark always stay.
+        let least_useful = (1..self.marks.len() - 1)
+            .min_by(|left, right| relative_gap(*left).total_cmp(&relative_gap(*right)));
+        if let Some(index) = least_useful {
+            self.marks.remove(index);
         }
     }
 
     /// What is missing on a standby that has received the log up to `received`.
     pub fn lacked_by(&self, received: u64) -> LogGap {
         let last = self.last();
-        let missed = self.marks.iter().find(|mark| mark.position > received);
-        let behind = missed.map(|mark| last.at.duration_since(mark.at));
+        let first_missed = self.marks.iter().find(|mark| mark.position > received);
         LogGap {
             bytes: last.position.saturating_sub(received),
-            behind: behind
-                .and_then(|span| Duration::try_from(span).ok())
-                .unwrap_or_default(),
+            behind: first_missed.map_or(Duration::ZERO, |mark| elapsed(mark.at, last.at)),
         }
     }
+}
 
-    /// Records the positions of one round: the writer's own, and those that standbys received from
-    /// their writer.
-    pub fn hear(mut known: Option<Self>, round: &Round, now: Now) -> Option<Self> {
-        let answers = round
-            .views
-            .iter()
-            .enumerate()
-            .filter_map(|(server, view)| match view {
-                NodeView::Answered(Facts::Database(facts)) => Some((server, facts)),
-                _ => None,
-            });
-        let before = |age: Duration| now.wall.saturating_sub(age).unwrap_or(now.wall);
-        let began = before(round.took);
-        if let Some(known) = &mut known {
-            known.watch = known.watch.map(|watch| watch.until(began));
-        }
-
-        let writers = answers.clone().filter(|(_, facts)| accepts_writes(facts));
-        let earlier = known
-            .iter()
-            .flat_map(|known| known.rivals.iter().copied().chain(known.server));
-        let silent = earlier.filter(
-            |server| matches!(round.views.get(*server), Some(view) if !matches!(view, NodeView::Answered(_))),
-        );
-        let mut open: Vec<usize> = silent
-            .chain(writers.clone().map(|(server, _)| server))
-            .collect();
-        let alone = writers.clone().count() == 1;
-        let contested =
-            writers.clone().count() > 1 || known.as_ref().is_some_and(Self::is_contested);
-        let all_answer = answers.clone().count() == round.views.len();
-        let undisputed = alone && all_answer;
-        for (server, facts) in writers {
-            let mark = LogMark {
-                position: facts.received,
-                at: now.wall,
-            };
-            let new = Self {
-                server: Some(server),
-                ..Self::new(facts.system, facts.timeline, mark)
-            };
-            let mut log = match known.take().filter(|known| known.system == facts.system) {
-                None => new,
-                Some(known) if known.timeline < facts.timeline => new,
-                Some(mut known)
-                    if known.timeline == facts.timeline
-                        && known.server.is_none_or(|own| own == server) =>
-                {
-                    known.note(mark);
-                    if mark.position < known.last().position && !round.overlaps {
-                        // The times at which it reached the remaining positions still show how far
-                        // a standby is behind.
-                        known
-                            .marks
-                            .iter_mut()
-                            .for_each(|kept| kept.position = kept.position.min(mark.position));
-                        known.marks.dedup_by_key(|kept| kept.position);
-                        Self {
-                            rewound: true,
-                            marks: known.marks,
-                            ..new
-                        }
-                    } else {
-                        Self {
-                            server: Some(server),
-                            ..known
-                        }
-                    }
-                }
-                Some(known)
-                    if undisputed
-                        || known.server == Some(server)
-                        || (alone && known.timeline == facts.timeline) =>
-                {
-                    Self {
-                        rewound: true,
-                        ..new
-                    }
-                }
-                // An old writer that a promotion has replaced.
-                other => {
-                    known = other;
-                    continue;
-                }
-            };
-
-            log.watch = Some(Watch {
-                last: began,
-                gap: Duration::ZERO,
-            });
-            log.name.clone_from(&facts.name);
-            let mut standbys = answers
-                .clone()
-                .filter(|(_, facts)| facts.standby)
-                .peekable();
-            let is_other_primary = |name: &String| {
-                *name != facts.name
-                    && answers
-                        .clone()
-                        .any(|(_, other)| !other.standby && other.name == *name)
-            };
-            let follows = |standby: &DatabaseFacts| {
-                standby.streaming
-                    && standby.timeline <= facts.timeline
-                    && !standby.source.as_ref().is_some_and(is_other_primary)
-            };
-            log.rewound &= !(all_answer
-                && standbys.peek().is_some()
-                && standbys.all(|(_, standby)| follows(standby)));
-            known = Some(log);
-        }
-
-        for (_, facts) in answers.filter(|(_, facts)| facts.standby) {
-            let Some(end) = &facts.writer_end else {
-                continue;
-            };
-
-            let mark = LogMark {
-                position: end.position,
-                at: before(end.ago),
-            };
-            match &mut known {
-                Some(known) if known.system == facts.system && known.timeline == facts.timeline => {
-                    known.note(mark);
-                }
-                Some(known) if known.system == facts.system && known.timeline > facts.timeline => {}
-                // The sender may be another standby, so this is no observation of the writer.
-                _ => {
-                    let watch = Some(Watch {
-                        last: began,
-                        gap: Duration::MAX,
-                    });
-                    let rewound =
-                        known.is_some_and(|known| known.rewound && known.system == facts.system);
-                    known = Some(Self {
-                        watch,
-                        rewound,
-                        ..Self::new(facts.system, facts.timeline, mark)
-                    });
-                }
-            }
-        }
-
-        if let Some(known) = &mut known {
-            open.retain(|server| Some(*server) != known.server);
-            known.contested = contested && !open.is_empty();
-            known.rivals = open;
-        }
-
-        known
-    }
+/// The time from `earlier` to `later`; zero if they are in the wrong order.
+fn elapsed(earlier: Timestamp, later: Timestamp) -> Duration {
+    later.duration_since(earlier).try_into().unwrap_or_default()
 }

@@ -4,10 +4,10 @@
 use serde::{Deserialize, Serialize};
 
 use crate::facts::{SemiSync, accepts_writes};
-use crate::{Facts, NodeView, Round};
+use crate::{Facts, Round};
 
 /// The settings of the source side, in the order in which they are applied.
-const CARRIED: [&str; 5] = [
+const SOURCE_SETTINGS: [&str; 5] = [
     "source_timeout",
     "source_wait_point",
     "source_wait_for_replica_count",
@@ -17,47 +17,49 @@ const CARRIED: [&str; 5] = [
 
 impl FromIterator<(String, String)> for SemiSync {
     fn from_iter<T: IntoIterator<Item = (String, String)>>(variables: T) -> Self {
-        Self(
-            variables
-                .into_iter()
-                .map(|(name, value)| (name.to_ascii_lowercase(), value))
-                .collect(),
-        )
+        let lowercase = variables
+            .into_iter()
+            .map(|(name, value)| (name.to_ascii_lowercase(), value));
+        Self(lowercase.collect())
     }
 }
 
+/// A variable as one server reports it.
+struct Variable<'a> {
+    /// The full name, which may use the older terms `master` and `slave`.
+    name: &'a str,
+    value: &'a str,
+}
+
 impl SemiSync {
-    /// The server's own name of a variable, and its value. Both become part of statements, so they
-    /// must be plain words.
-    fn get(&self, variable: &str) -> Option<(&str, &str)> {
-        let is_word = |text: &str| {
-            !text.is_empty()
-                && text
-                    .bytes()
-                    .all(|it| it.is_ascii_alphanumeric() || it == b'_')
-        };
-        let mut all = self
-            .0
-            .iter()
-            .map(|(name, value)| (name.as_str(), value.as_str()));
-        all.find(|(name, value)| {
-            let modern = name.replace("master", "source").replace("slave", "replica");
-            modern.strip_prefix("rpl_semi_sync_") == Some(variable) && is_word(value)
-        })
+    /// Finds a variable by its modern name without the prefix, such as `source_enabled`.
+    ///
+    /// The value becomes part of SQL statements, so it is ignored unless it is a plain word.
+    fn get(&self, setting: &str) -> Option<Variable<'_>> {
+        for (name, value) in &self.0 {
+            let modern_name = name.replace("master", "source").replace("slave", "replica");
+            if modern_name.strip_prefix("rpl_semi_sync_") == Some(setting) && is_plain_word(value) {
+                return Some(Variable { name, value });
+            }
+        }
+
+        None
     }
 
-    fn is_on(&self, variable: &str) -> bool {
-        self.get(variable).is_some_and(|(_, value)| value == "ON")
+    fn is_on(&self, setting: &str) -> bool {
+        self.get(setting)
+            .is_some_and(|variable| variable.value == "ON")
     }
 
-    fn number(&self, variable: &str) -> Option<u64> {
-        self.get(variable)?.1.parse().ok()
+    fn number(&self, setting: &str) -> Option<u64> {
+        self.get(setting)?.value.parse().ok()
     }
 
-    fn change(&self, variable: &str, to: &str) -> Option<String> {
-        self.get(variable)
-            .filter(|(_, value)| *value != to)
-            .map(|(name, _)| format!("SET GLOBAL {name} = {to}"))
+    /// The statement that changes a setting; `None` if the server lacks the setting or already has
+    /// this value.
+    fn statement_to_set(&self, setting: &str, wanted: &str) -> Option<String> {
+        let Variable { name, value } = self.get(setting)?;
+        (value != wanted).then(|| format!("SET GLOBAL {name} = {wanted}"))
     }
 
     /// Whether the server's commits are meant to wait for replicas.
@@ -67,14 +69,14 @@ impl SemiSync {
 
     /// Whether the server has the plug-ins of both sides.
     pub fn has_both_sides(&self) -> bool {
-        self.get("source_enabled")
-            .and(self.get("replica_enabled"))
-            .is_some()
+        self.get("source_enabled").is_some() && self.get("replica_enabled").is_some()
     }
 
     /// Whether as many replicas are connected as the commits of `writer` wait for.
     pub fn has_replicas_for(&self, writer: &Self) -> bool {
-        self.number("source_clients") >= writer.number("source_wait_for_replica_count").or(Some(1))
+        let needed = writer.number("source_wait_for_replica_count").unwrap_or(1);
+        self.number("source_clients")
+            .is_some_and(|connected| connected >= needed)
     }
 
     /// Whether the server's commits are on a replica when they are acknowledged.
@@ -84,75 +86,87 @@ impl SemiSync {
 
     /// The statements that give this server the settings of `writer`.
     pub fn as_writer(&self, writer: &Self) -> Vec<String> {
-        CARRIED
+        SOURCE_SETTINGS
             .iter()
-            .filter_map(|variable| self.change(variable, writer.get(variable)?.1))
+            .filter_map(|setting| self.statement_to_set(setting, writer.get(setting)?.value))
             .collect()
     }
 
     /// The statements that make a former writer confirm commits. With the source side on, its
     /// applier would wait for replicas of its own.
     pub fn as_replica(&self) -> Vec<String> {
-        [
-            self.change("source_enabled", "OFF"),
-            self.change("replica_enabled", "ON"),
-        ]
-        .into_iter()
-        .flatten()
-        .collect()
+        let mut statements = Vec::new();
+        statements.extend(self.statement_to_set("source_enabled", "OFF"));
+        statements.extend(self.statement_to_set("replica_enabled", "ON"));
+        statements
     }
 
-    fn settings(&self) -> Self {
-        CARRIED
+    /// A copy with only the settings that a new writer takes over.
+    fn source_settings(&self) -> Self {
+        SOURCE_SETTINGS
             .iter()
-            .filter_map(|it| self.get(it))
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .filter_map(|setting| self.get(setting))
+            .map(|variable| (variable.name.to_owned(), variable.value.to_owned()))
             .collect()
     }
+}
+
+fn is_plain_word(text: &str) -> bool {
+    !text.is_empty()
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
 }
 
 /// The semi-synchronous replication that a database's writer is meant to have.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Durability {
     wanted: Option<SemiSync>,
-    /// The name and the timeline of the writer that has it.
+    /// The name and the timeline of the writer that had the `wanted` settings, for as long as that
+    /// server keeps accepting writes.
     holder: Option<(String, u32)>,
 }
 
 impl Durability {
-    /// The settings of the last writer that had it, unless an operator has switched it off there.
+    /// The settings of the last writer with semi-synchronous replication, unless an operator has
+    /// switched it off on that writer.
     pub fn wanted(&self) -> Option<&SemiSync> {
         self.wanted.as_ref()
     }
 
-    /// Processes a round of probes.
+    /// Records the settings of the writer in a round of probes.
+    ///
+    /// Semi-synchronous replication stops being wanted only if it is switched off on a running
+    /// writer. A setting that a writer loses in a restart, or that a new writer lacks, is not an
+    /// operator's choice.
     pub fn hear(&mut self, round: &Round) {
-        let answers = round.views.iter().filter_map(|view| match view {
-            NodeView::Answered(Facts::Database(facts)) => Some(facts),
-            _ => None,
-        });
+        let writers = || {
+            round
+                .answers(Facts::as_database)
+                .map(|server| server.facts)
+                .filter(|facts| accepts_writes(facts))
+        };
 
-        // A setting that a writer loses in a restart is no operator's choice.
-        self.holder.take_if(|(name, _)| {
-            !answers
-                .clone()
-                .any(|it| it.name == *name && accepts_writes(it))
-        });
-        let mut writers = answers.filter(|facts| accepts_writes(facts));
+        if let Some((name, _)) = &self.holder
+            && !writers().any(|writer| writer.name == *name)
+        {
+            self.holder = None;
+        }
+
+        let mut writers = writers();
         let (Some(writer), None) = (writers.next(), writers.next()) else {
+            return;
+        };
+        let Some(semi_sync) = &writer.semi_sync else {
             return;
         };
 
         let holder = Some((writer.name.clone(), writer.timeline));
-        match &writer.semi_sync {
-            Some(own) if own.is_enabled() => {
-                *self = Self {
-                    wanted: Some(own.settings()),
-                    holder,
-                }
-            }
-            Some(_) if self.holder == holder => *self = Self::default(),
-            _ => {}
+        if semi_sync.is_enabled() {
+            self.wanted = Some(semi_sync.source_settings());
+            self.holder = holder;
+        } else if self.holder == holder {
+            *self = Self::default();
         }
     }
 }
@@ -162,7 +176,7 @@ mod tests {
     use pointsman_base::GroupId;
 
     use super::*;
-    use crate::DatabaseFacts;
+    use crate::{DatabaseFacts, NodeView};
 
     fn variables(text: &str) -> SemiSync {
         let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));

@@ -1,4 +1,4 @@
-use pointsman_base::{GroupId, Mono, Now, Timestamp};
+use pointsman_base::{GroupId, Mono, Now, RegionId, Timestamp};
 use pointsman_config::{
     Application, Cluster, ClusterKind, DatabaseTarget, Endpoint, Group, HostPort, MaximumLag,
     Member, PostgresOptions, PostgresTls, UnreachableWriter,

@@ -1,7 +1,7 @@
 //! What one member reports about the parts of a sharded system.
 
-/// Most names of parts that are kept for the reason of a judgement.
-const NAMES_MAX: usize = 3;
+/// The maximum number of parts that the reason of a judgement names.
+pub(crate) const NAMES_MAX: usize = 3;
 
 /// What one member reports about the parts.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -28,19 +28,26 @@ pub enum ShardScope {
     /// All parts of the system: reports are compared, and the worst of them counts.
     #[default]
     Whole,
-    /// Those that the member answers for, and no other member: reports are added up.
+    /// The parts that only this member is responsible for: reports are added up.
     Own,
 }
 
 /// State of one part.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Part {
-    /// It can lose one of its members.
+    /// The part can lose one of its members.
     Safe,
-    /// One more loss ends it.
+    /// The part takes writes, but would not after the loss of another member.
     Critical,
-    /// It cannot take a write.
+    /// The part cannot take a write.
     Lost,
+}
+
+/// Orders reports from good to bad. Both shares are in parts per million.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Badness {
+    lost_share: u64,
+    critical_share: u64,
 }
 
 impl Shards {
@@ -53,31 +60,31 @@ impl Shards {
             scope,
             ..Self::default()
         };
-        let mut critical = Vec::new();
+        let mut critical_names = Vec::new();
         for (name, part) in parts {
             shards.total += 1;
-            let (n, names) = match part {
+            let (count, names) = match part {
                 Part::Safe => continue,
-                Part::Critical => (&mut shards.critical, &mut critical),
+                Part::Critical => (&mut shards.critical, &mut critical_names),
                 Part::Lost => (&mut shards.lost, &mut shards.names),
             };
-            *n += 1;
+            *count += 1;
             if names.len() < NAMES_MAX {
                 names.push(name.into());
             }
         }
 
         if shards.lost == 0 {
-            shards.names = critical;
+            shards.names = critical_names;
         }
 
         shards
     }
 
     /// A report that cannot say whether any part accepts writes.
-    pub fn unknown(why: &'static str) -> Self {
+    pub fn unknown(reason: &'static str) -> Self {
         Self {
-            unknown_reason: Some(why),
+            unknown_reason: Some(reason),
             ..Self::default()
         }
     }
@@ -85,7 +92,7 @@ impl Shards {
     /// The whole report, on one line for operators.
     pub fn describe(&self) -> String {
         match self.unknown_reason {
-            Some(why) => why.to_owned(),
+            Some(reason) => reason.to_owned(),
             None => format!(
                 "{} parts, {} lost, {} critical",
                 self.total, self.lost, self.critical
@@ -93,22 +100,23 @@ impl Shards {
         }
     }
 
-    /// A sort key, greater is worse: the share of lost parts, then that of critical ones.
-    pub(crate) fn badness(&self) -> (u64, u64) {
-        const PER: u64 = 1_000_000;
-        let share = |n: u64| n.saturating_mul(PER) / self.total.max(1);
-        (share(self.lost), share(self.critical))
+    pub(crate) fn badness(&self) -> Badness {
+        let per_million = |count: u64| count.saturating_mul(1_000_000) / self.total.max(1);
+        Badness {
+            lost_share: per_million(self.lost),
+            critical_share: per_million(self.critical),
+        }
     }
 
+    /// Adds the report of a member that is responsible for other parts.
     pub(crate) fn add(&mut self, other: &Self) {
+        // A report names lost parts if it has any, and otherwise critical parts. The two kinds must
+        // not be mixed.
         if (self.lost == 0) == (other.lost == 0) {
             self.names.extend(other.names.iter().cloned());
             self.names.truncate(NAMES_MAX);
-        } else {
-            // Names of critical parts do not belong beside those of lost ones.
-            if self.lost == 0 {
-                self.names.clone_from(&other.names);
-            }
+        } else if self.lost == 0 {
+            self.names.clone_from(&other.names);
         }
 
         self.total += other.total;

@@ -17,14 +17,15 @@ use crate::{Facts, LinearizableResult, NodeView};
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Claims {
     /// When each member last admitted to being cut off, or did not answer.
-    unclaimed: BTreeMap<usize, Mono>,
+    disconnected_at: BTreeMap<usize, Mono>,
     /// Members at which a probe has failed while they claimed to be connected.
-    pub(super) disproved: BTreeSet<usize>,
+    disproved: BTreeSet<usize>,
 }
 
 impl Claims {
-    pub(super) fn note(&mut self, case: &Case<'_>) {
-        let Some(budget) = case.cluster.kind.profile().linearizable_timeout else {
+    /// Records the members' claims in this round, and the newest quorum probe.
+    pub(super) fn record(&mut self, case: &Case<'_>) {
+        let Some(probe_timeout) = case.cluster.kind.profile().linearizable_timeout else {
             return;
         };
 
@@ -32,8 +33,10 @@ impl Claims {
             if reports_connection(case, view) {
                 continue;
             }
-            self.unclaimed.insert(position, case.now);
-            if matches!(view, NodeView::Answered(_)) {
+
+            self.disconnected_at.insert(position, case.now);
+            if view.is_answered() {
+                // The member now admits that it is cut off.
                 self.disproved.remove(&position);
             }
         }
@@ -41,33 +44,38 @@ impl Claims {
         let Some(probe) = &case.round.linearizable else {
             return;
         };
-
         match probe.result {
-            LinearizableResult::Passed => drop(self.disproved.remove(&probe.member)),
+            LinearizableResult::Passed => {
+                self.disproved.remove(&probe.member);
+            }
             LinearizableResult::Hung | LinearizableResult::NoQuorum(_) => {
-                // The probe may have begun while the member was still cut off or frozen.
-                let unclaimed = self.unclaimed.get(&probe.member);
-                if unclaimed.is_none_or(|unclaimed| probe.at.since(*unclaimed) > budget) {
+                // A probe that began while the member was still cut off or frozen says nothing
+                // about the member's later claim.
+                let disconnected_at = self.disconnected_at.get(&probe.member);
+                if disconnected_at.is_none_or(|moment| probe.at.since(*moment) > probe_timeout) {
                     self.disproved.insert(probe.member);
                 }
             }
             LinearizableResult::Unmeasured(_) => {}
         }
     }
+
+    /// Whether a probe has disproved the claim of a member that `is_relevant` selects.
+    pub(super) fn is_any_disproved(&self, is_relevant: impl Fn(usize) -> bool) -> bool {
+        self.disproved.iter().copied().any(is_relevant)
+    }
 }
 
 /// Whether a member reports a connection to the rest of its group. A region can have the group's
-/// standing without one.
+/// standing without such a report.
 pub(super) fn reports_connection(case: &Case<'_>, view: &NodeView) -> bool {
-    match view {
-        NodeView::Answered(Facts::Raft(facts)) => facts.leader.is_some(),
-        NodeView::Answered(Facts::Peer(facts)) => match facts.live {
-            Some(live) => live > 0,
-            None => facts.sees.len() >= case.group.majority(),
-        },
-        NodeView::Answered(Facts::Component(facts)) => facts.view.is_some(),
-        NodeView::Answered(Facts::Sentinel(facts)) => facts.reaches,
-        NodeView::Answered(Facts::Redis(facts)) => facts.linked || facts.good_replicas > 0,
-        view => matches!(view, NodeView::Answered(_)),
+    match view.facts() {
+        Some(Facts::Raft(facts)) => facts.leader.is_some(),
+        Some(Facts::Peer(facts)) => facts.claims_quorum(case.group.majority()),
+        Some(Facts::Component(facts)) => facts.view.is_some(),
+        Some(Facts::Sentinel(facts)) => facts.reaches,
+        Some(Facts::Redis(facts)) => facts.linked || facts.good_replicas > 0,
+        Some(_) => true,
+        None => false,
     }
 }

@@ -10,6 +10,7 @@
 //! sources are not demanded: a quorum probe that never worked must not keep a recovered region out.
 
 mod claims;
+mod extent;
 mod proof;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,23 +18,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use pointsman_base::RegionId;
 
 use self::claims::{Claims, reports_connection};
+pub(super) use self::extent::Extent;
 pub use self::proof::LossProof;
 use super::case::Case;
 use super::{Judgement, LinearizableResult, NodeView, Standing};
-
-/// What is lost.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Extent {
-    /// The whole group, and with it all its regions.
-    Group,
-    Region(RegionId),
-}
 
 /// The losses of a group and of its regions whose end is not proven yet.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Losses {
     open: BTreeMap<Extent, OpenLoss>,
-    /// What the judges have cited in the current round.
+    /// The proofs that the judges have cited in the current round.
     cited: Vec<(Extent, LossProof)>,
     claims: Claims,
 }
@@ -48,22 +42,23 @@ struct OpenLoss {
 }
 
 impl Losses {
-    /// Notes why this round may show a loss. It counts only if the round is judged as one.
+    /// Records why this round may show a loss. The proof counts only if the round is judged as a
+    /// loss.
     pub(super) fn cite(&mut self, extent: Extent, proof: LossProof) {
         self.cited.push((extent, proof));
     }
 
-    /// Notes that the source of a proof now shows the opposite. For the group, this applies to its
-    /// regions too.
+    /// Records that the source of a proof now shows the opposite. For the group, this applies to
+    /// its regions too.
     pub(super) fn refute(&mut self, extent: Extent, proof: LossProof) {
         for (lost, loss) in &mut self.open {
-            if extent == Extent::Group || extent == *lost {
+            if extent.covers(*lost) {
                 loss.proofs.remove(&proof);
             }
         }
     }
 
-    /// Continues with a loss that an earlier process or configuration has proven.
+    /// Restores a loss that an earlier process or configuration has proven.
     pub(super) fn resume(&mut self, region: RegionId, proofs: &BTreeSet<LossProof>) {
         let is_regional = proofs.contains(&LossProof::Isolation);
         let extent = if is_regional {
@@ -84,19 +79,23 @@ impl Losses {
         self.open.values().any(|loss| loss.proofs.contains(&proof))
     }
 
-    /// What must be refuted before a region serves again.
+    /// The proofs that must be refuted before a region serves again.
     pub(super) fn proofs(&self, region: RegionId) -> BTreeSet<LossProof> {
-        let losses = [Extent::Group, Extent::Region(region)]
-            .into_iter()
-            .filter_map(|it| self.open.get(&it));
-        losses.flat_map(|loss| &loss.proofs).copied().collect()
+        let mut proofs = BTreeSet::new();
+        for extent in [Extent::Group, Extent::Region(region)] {
+            if let Some(loss) = self.open.get(&extent) {
+                proofs.extend(&loss.proofs);
+            }
+        }
+
+        proofs
     }
 
-    /// The same under another configuration, where regions may have other ids.
-    pub(super) fn renumbered(&self, id: impl Fn(RegionId) -> Option<RegionId>) -> Self {
+    /// A copy for a new configuration, in which regions may have other IDs.
+    pub(super) fn renumbered(&self, new_id: impl Fn(RegionId) -> Option<RegionId>) -> Self {
         let open = self.open.iter().filter_map(|(extent, loss)| match extent {
             Extent::Group => Some((Extent::Group, loss.clone())),
-            Extent::Region(region) => Some((Extent::Region(id(*region)?), loss.clone())),
+            Extent::Region(region) => Some((Extent::Region(new_id(*region)?), loss.clone())),
         });
         Self {
             open: open.collect(),
@@ -106,43 +105,46 @@ impl Losses {
 
     /// Records the losses of a round, and withholds each recovery that is not proven. `judgement`
     /// must have all regions.
-    pub(super) fn settle(&mut self, case: &Case<'_>, judgement: &mut Judgement) {
+    pub(super) fn apply_round(&mut self, case: &Case<'_>, judgement: &mut Judgement) {
         self.open.retain(|extent, loss| {
-            loss.update(case, *extent, judgement);
-            !standing_of(judgement, *extent).serves() || loss.doubt(case).is_some()
+            loss.drop_refuted_proofs(case, *extent, judgement);
+            let has_recovered =
+                extent.standing_in(judgement).serves() && loss.recovery_blocker(case).is_none();
+            !has_recovered
         });
-        self.record(case, judgement);
+
+        self.record_losses(case, judgement);
 
         for (extent, loss) in &self.open {
-            if let Some((standing, doubt)) = loss.doubt(case) {
-                withhold(judgement, *extent, standing, &doubt);
+            if let Some((lowered, blocker)) = loss.recovery_blocker(case) {
+                withhold_recovery(judgement, *extent, lowered, &blocker);
             }
         }
     }
 
-    fn record(&mut self, case: &Case<'_>, judgement: &Judgement) {
-        self.claims.note(case);
+    /// Remembers each loss in `judgement`, together with what has proved it.
+    fn record_losses(&mut self, case: &Case<'_>, judgement: &Judgement) {
+        self.claims.record(case);
         let cited = std::mem::take(&mut self.cited);
 
         for extent in lost_extents(case, judgement) {
             let loss = self.open.entry(extent).or_default();
-            loss.note_probe(case, extent);
+            loss.record_probe(case, extent);
 
-            // What the visible members prove is charged to their regions if the others may still
-            // have a quorum.
-            let own = cited
-                .iter()
-                .filter(|(of, _)| *of == extent || *of == Extent::Group);
-            loss.proofs.extend(own.map(|(_, proof)| *proof));
+            // A proof that was cited for the group also counts for a region. If members that we
+            // cannot see may have a quorum, only the regions of the visible members are lost.
+            for (cited_for, proof) in &cited {
+                if cited_for.covers(extent) {
+                    loss.proofs.insert(*proof);
+                }
+            }
+
             if self
                 .claims
-                .disproved
-                .iter()
-                .any(|position| includes(case, extent, *position))
+                .is_any_disproved(|position| extent.has_member(case, position))
             {
                 loss.proofs.insert(LossProof::QuorumProbe);
             }
-
             if extent != Extent::Group {
                 loss.proofs.insert(LossProof::Isolation);
             }
@@ -152,25 +154,18 @@ impl Losses {
 
 impl OpenLoss {
     /// Drops the proofs that this round refutes without the help of a judge.
-    fn update(&mut self, case: &Case<'_>, extent: Extent, judgement: &Judgement) {
+    fn drop_refuted_proofs(&mut self, case: &Case<'_>, extent: Extent, judgement: &Judgement) {
         self.proofs
             .retain(|proof| proof.applies_to(&case.cluster.kind));
-        self.note_probe(case, extent);
-        if extent == Extent::Group || !standing_of(judgement, extent).commits() {
-            return;
-        }
+        self.record_probe(case, extent);
 
-        let passed = case
-            .proof(1)
-            .filter(|probe| probe.result == LinearizableResult::Passed);
-        let has_passed = passed.is_some_and(|probe| includes(case, extent, probe.member));
-        if !has_passed && !answers(case, extent).any(|view| reports_connection(case, view)) {
+        if extent == Extent::Group || !is_back_in_group(case, extent, judgement) {
             return;
         }
 
         // MongoDB's probe works only at the primary, and a region's former primary returns as a
-        // secondary.
-        if !answers(case, extent).any(NodeView::can_prove_quorum) {
+        // secondary. Such a region could never refute a failed probe.
+        if !extent.answers(case).any(NodeView::can_prove_quorum) {
             self.proofs.remove(&LossProof::QuorumProbe);
             self.is_probe_failing = false;
         }
@@ -182,35 +177,37 @@ impl OpenLoss {
         }
     }
 
-    fn note_probe(&mut self, case: &Case<'_>, extent: Extent) {
+    /// Records the newest quorum probe, if it went through one of the lost members.
+    fn record_probe(&mut self, case: &Case<'_>, extent: Extent) {
         // The heartbeat of a database arrives in the same way, but is no quorum probe.
         if !LossProof::QuorumProbe.applies_to(&case.cluster.kind) {
             self.is_probe_failing = false;
             return;
         }
+
         let Some(probe) = &case.round.linearizable else {
             return;
         };
-        if !includes(case, extent, probe.member) {
+        if !extent.has_member(case, probe.member) {
             return;
         }
 
-        self.is_probe_failing = match probe.result {
+        match probe.result {
             LinearizableResult::Passed => {
                 self.proofs.remove(&LossProof::QuorumProbe);
-                false
+                self.is_probe_failing = false;
             }
             LinearizableResult::Hung | LinearizableResult::NoQuorum(_) => {
-                case.round.views[probe.member].can_prove_quorum()
+                self.is_probe_failing = case.view(probe.member).can_prove_quorum();
             }
-            LinearizableResult::Unmeasured(_) => false,
-        };
+            LinearizableResult::Unmeasured(_) => self.is_probe_failing = false,
+        }
     }
 
-    /// The standing that replaces one that serves, with the reason; `None` if the recovery is
-    /// proven.
-    fn doubt(&self, case: &Case<'_>) -> Option<(Standing, String)> {
-        // Failures prove a loss only after the time to truth, which starts again with each process.
+    /// What keeps this loss from ending, with the standing that applies meanwhile; `None` if a
+    /// recovery can be believed.
+    fn recovery_blocker(&self, case: &Case<'_>) -> Option<(Standing, String)> {
+        // Failures prove a loss only after `time_to_truth`, which starts again with each process.
         if self.is_probe_failing {
             return Some((
                 Standing::Recovering,
@@ -219,15 +216,32 @@ impl OpenLoss {
         }
 
         let proof = *self.proofs.first()?;
-        let mut doubt = proof.describe_missing_refutation().to_owned();
-        let newest = case.round.linearizable.as_ref().map(|probe| &probe.result);
-        if let (LossProof::QuorumProbe, Some(LinearizableResult::Unmeasured(why))) = (proof, newest)
+        let blocker = proof.describe_missing_refutation();
+        if proof == LossProof::QuorumProbe
+            && let Some(probe) = &case.round.linearizable
+            && let LinearizableResult::Unmeasured(error) = &probe.result
         {
-            doubt = format!("{doubt} ({why})");
+            return Some((Standing::Unknown, format!("{blocker} ({error})")));
         }
 
-        Some((Standing::Unknown, doubt))
+        Some((Standing::Unknown, blocker.to_owned()))
     }
+}
+
+/// Whether a lost region is judged able to commit, and one of its own members confirms that, by a
+/// passed quorum probe or by reporting a connection to the group.
+fn is_back_in_group(case: &Case<'_>, extent: Extent, judgement: &Judgement) -> bool {
+    if !extent.standing_in(judgement).commits() {
+        return false;
+    }
+
+    let has_probe_passed = case
+        .probe_passed_through(1)
+        .is_some_and(|position| extent.has_member(case, position));
+    has_probe_passed
+        || extent
+            .answers(case)
+            .any(|view| reports_connection(case, view))
 }
 
 /// The whole group if it is lost, and otherwise the regions whose members have shown their own
@@ -237,53 +251,30 @@ fn lost_extents(case: &Case<'_>, judgement: &Judgement) -> Vec<Extent> {
         return vec![Extent::Group];
     }
 
-    let lost = judgement
+    judgement
         .regions
         .iter()
-        .filter(|(_, (standing, _))| standing.is_lost());
-    let lost = lost.map(|(region, _)| Extent::Region(*region));
-    lost.filter(|extent| answers(case, *extent).next().is_some())
+        .filter(|(_, (standing, _))| standing.is_lost())
+        .map(|(region, _)| Extent::Region(*region))
+        .filter(|extent| extent.answers(case).next().is_some())
         .collect()
 }
 
-/// Lowers the standings that claim a recovery.
-fn withhold(judgement: &mut Judgement, extent: Extent, lowered: Standing, doubt: &str) {
+/// Lowers the standings within `extent` that claim a recovery, and adds `blocker` to their reasons.
+fn withhold_recovery(judgement: &mut Judgement, extent: Extent, lowered: Standing, blocker: &str) {
     let lower = |standing: &mut Standing, reason: &mut String| {
         if standing.commits() && *standing < lowered {
             *standing = lowered;
-            *reason = format!("{doubt}; {reason}");
+            *reason = format!("{blocker}; {reason}");
         }
     };
+
     if extent == Extent::Group {
         lower(&mut judgement.verdict, &mut judgement.reason);
     }
-
     for (region, (standing, reason)) in &mut judgement.regions {
-        if extent == Extent::Group || extent == Extent::Region(*region) {
+        if extent.covers(Extent::Region(*region)) {
             lower(standing, reason);
         }
     }
-}
-
-fn standing_of(judgement: &Judgement, extent: Extent) -> Standing {
-    match extent {
-        Extent::Group => judgement.verdict,
-        Extent::Region(region) => judgement
-            .regions
-            .get(&region)
-            .map_or(judgement.verdict, |it| it.0),
-    }
-}
-
-fn includes(case: &Case<'_>, extent: Extent, position: usize) -> bool {
-    let member = case.group.members.get(position);
-    member.is_some_and(|member| extent == Extent::Group || extent == Extent::Region(member.region))
-}
-
-/// The views of the lost members that have answered.
-fn answers<'a>(case: &'a Case<'_>, extent: Extent) -> impl Iterator<Item = &'a NodeView> {
-    let views = case.round.views.iter().enumerate();
-    let own = views.filter(move |(position, _)| includes(case, extent, *position));
-    own.map(|(_, view)| view)
-        .filter(|view| matches!(view, NodeView::Answered(_)))
 }

@@ -41,6 +41,7 @@ impl LossProof {
         }
     }
 
+    /// Tells operators why a loss with this proof has not ended yet.
     pub(super) fn describe_missing_refutation(self) -> &'static str {
         match self {
             Self::QuorumProbe => "the quorum probe failed, and has not passed since",

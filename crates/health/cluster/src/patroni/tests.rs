@@ -1,9 +1,9 @@
-use pointsman_base::{GroupId, Mono};
+use pointsman_base::{GroupId, Mono, RegionId};
 use pointsman_config::{Cluster, ClusterKind, Group, Member, PatroniOptions};
 
 use super::*;
 use crate::bench::{self, SECOND};
-use crate::{Memory, PatroniMember, Round, judge};
+use crate::{Memory, NodeView, PatroniMember, Round, judge};
 
 struct Bench {
     cluster: Cluster,

@@ -1,255 +1,305 @@
-//! Judging a group whose members know each other and elect no leader of the whole: RabbitMQ,
-//! CockroachDB.
+//! Judges a group whose members know each other and elect no overall leader: RabbitMQ, CockroachDB.
 //!
-//! 1. Members that answer and see one another are a side. The biggest side counts; if it is a
+//! 1. Members that answer and see one another are a side. The biggest side counts. If it is a
 //!    majority of the configured members, the group has a quorum.
-//! 2. What one member reports about the others proves nothing alone: a member that has just been
-//!    cut off keeps calling them running. Two members must see each other. Where members prove that
-//!    they are alive by something that needs a majority of the system's own parts, those that did
-//!    so are a side, and one of them is proof enough. Which parts are lost all the same is judged
-//!    by the parts themselves (`shards`).
-//! 3. A write that a quorum has confirmed proves one, whatever else is reported. If writes are
-//!    refused or hang for longer than the time to truth, at every member that answers local queries
-//!    and claims to be in a quorum, there is none.
+//! 2. What one member reports about the others proves nothing, because a member that has just been
+//!    cut off keeps calling them running. Two members must see each other. In some systems, members
+//!    prove that they are live by an operation that needs a majority. The live members are then a
+//!    side, and one of them is proof enough. `shards` judges which parts are lost nevertheless.
+//! 3. A write that a quorum has confirmed proves a quorum, whatever else is reported. There is no
+//!    quorum if writes are refused or hang for longer than `time_to_truth`, at every member that
+//!    answers local queries and claims to be in a quorum.
 //! 4. If a majority refuses connections, the quorum is lost, provided that the group was ever seen
 //!    with one. Half of an even number is not enough: a queue on three of four members may have
 //!    kept two.
-//! 5. Members that answer and see no majority: electing, and lost after the time to truth.
-//! 6. Members that claim to see a majority which we cannot reach: unknown.
+//! 5. If members answer and see no majority, the group is electing, and lost after `time_to_truth`.
+//! 6. If members claim to see a majority that we cannot reach, the group is unknown.
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use pointsman_base::RegionId;
+use std::collections::BTreeSet;
 
 use super::absent::{
     Absent, Turnout, is_intact, standing_without_answers, standing_without_reports,
 };
 use super::case::Case;
 use super::past::Past;
-use super::quorum_loss::without_quorum;
+use super::quorum_loss::limit_to_proven_loss;
 use super::quorum_probes::QuorumProbes;
-use super::same_cluster::of_one_cluster;
-use super::{Evidence, Facts, Judgement, LinearizableResult, NodeView, PeerFacts, Standing};
+use super::same_cluster::retain_largest_cluster;
+use super::standing::RegionStandings;
+use super::view::{Answer, includes_member};
+use super::{Evidence, Facts, Judgement, NodeView, PeerFacts, Standing};
 
-type Peer<'a> = (usize, &'a PeerFacts);
+/// The answer of one member.
+type Peer<'a> = Answer<'a, PeerFacts>;
 
 /// What is remembered of such a group between rounds.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct PeersHistory {
     /// Members at which a write that needs a quorum hangs, or is refused.
-    proofs: QuorumProbes,
+    probes: QuorumProbes,
 }
 
-pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut PeersHistory) -> Judgement {
-    let answered = answered(case);
-    let members = case.group.members.len();
-    let majority = case.group.majority();
-    let absent = Absent::count(&case.round.views);
-    notes.proofs.note(case, |member| {
-        answered.iter().any(|(position, _)| *position == member)
-    });
-    let passed = case
-        .proof(1)
-        .filter(|write| write.result == LinearizableResult::Passed);
-    let side = side(&answered, passed.map(|write| write.member), majority);
-    let proven = answered
-        .iter()
-        .any(|(_, facts)| facts.live.is_some_and(|live| live > 0));
-    let agreed = side.len() >= majority || proven;
+pub(super) fn judge(case: &Case<'_>, past: &mut Past, history: &mut PeersHistory) -> Judgement {
+    let votes = Votes::count(case);
+    history
+        .probes
+        .record(case, |position| includes_member(&votes.answered, position));
+    let mut evidence = votes.evidence(case, &history.probes);
 
-    // A member that is cut off from where a write passes cannot make up for the loss of another.
-    let margin = notes.proofs.not_cut_off(case, &side).len() as i64 - majority as i64;
-    let mut evidence = Evidence {
-        voters: members,
-        reached: answered.len(),
-        agreeing: side.len(),
-        // The group may continue with fewer members than configured: how many more can be lost is
-        // not known from here.
-        margin: if agreed { margin.max(0) } else { margin },
-        ..Evidence::default()
-    };
-
-    let passed = passed.is_some();
-
-    // A member that sees no majority, or is not live, does not claim to be in a quorum.
-    let claims = |facts: &PeerFacts| {
-        facts
-            .live
-            .map_or(facts.sees.len() >= majority, |live| live > 0)
-    };
-    let claiming = || {
-        answered
-            .iter()
-            .filter(|(_, facts)| claims(facts))
-            .map(|(position, _)| *position)
-    };
-
-    let (verdict, reason) = if let Some(span) = notes.proofs.fail_throughout(case, claiming()) {
+    let failing_for = history
+        .probes
+        .group_failing_for(case, votes.claiming_quorum());
+    let (verdict, reason) = if let Some(span) = failing_for {
         evidence.margin = -1;
-        let n = answered.len();
-        let how = if proven { "are live" } else { "see a majority" };
-        let description =
-            format!("{n} of {members} members answer, and a write has failed for {span}");
-        (
-            Standing::NoQuorum,
-            format!("{description} through all that {how}{}", absent.bracketed()),
-        )
-    } else if passed || agreed {
+        (Standing::NoQuorum, describe_failing_writes(&votes, &span))
+    } else if votes.show_quorum() || votes.has_write_passed {
         past.leaderless_since = None;
         past.catching_up = None;
-        if !agreed {
-            // Proven by the write alone: how many more may be lost is not known from here.
-            evidence.margin = 0;
-        }
-
-        let description = match (agreed, proven) {
-            (true, true) => format!("{} of {members} nodes are live", side.len()),
-            (true, false) => format!("{} of {members} members see each other", side.len()),
-            (false, _) => "a write was confirmed by a quorum".to_owned(),
-        };
-        let others = absent.describe();
-        let others = if others.is_empty() {
-            others
-        } else {
-            format!("; {others}")
-        };
-        let standing = if is_intact(case, &evidence) {
-            Standing::Quorum
-        } else {
-            Standing::Degraded
-        };
-        (standing, format!("{description}{others}"))
-    } else if absent.refused >= majority {
-        past.refused(format!(
-            "{} of {members} members refuse connections",
-            absent.refused
-        ))
-    } else if answered.is_empty() {
-        past.leaderless_since = None;
-        standing_without_answers("voter", &absent, &case.round.views)
-    } else if claiming().next().is_none() {
-        let description = format!(
-            "{} of {members} members answer, and see no majority",
-            answered.len()
-        );
-        case.in_time(
-            past.leaderless_for(case.now),
-            description,
-            Standing::NoQuorum,
-        )
+        standing_with_quorum(case, &votes, &mut evidence)
     } else {
-        let description =
-            "the members that answer see a majority, but its other members do not answer us";
-        (
-            Standing::Unknown,
-            format!("{description}{}", absent.bracketed()),
-        )
+        standing_without_proven_quorum(case, past, &votes)
     };
 
-    let (verdict, reason, lost) = match verdict {
-        Standing::NoQuorum => without_quorum(
-            case,
-            past,
-            &absent,
-            Turnout::of(members, answered.len()),
-            reason,
-        ),
-        _ => (verdict, reason, BTreeMap::new()),
-    };
+    let mut judgement = Judgement::of_group(verdict, reason, evidence);
+    if verdict == Standing::NoQuorum {
+        let turnout = Turnout::simple_majority(votes.members, votes.answered.len());
+        limit_to_proven_loss(case, past, &votes.absent, turnout, &mut judgement);
+    } else if verdict.serves() && case.spans_regions() {
+        judgement.regions = judge_regions(case, past, &history.probes, &votes.side, &judgement);
+    }
 
-    let regions = match verdict {
-        Standing::Quorum | Standing::Degraded if case.group.inside.is_none() => {
-            regions(case, past, notes, &side, (verdict, &reason))
+    judgement
+}
+
+/// What the members report about each other in one round.
+struct Votes<'a> {
+    /// The answers, without those of other clusters.
+    answered: Vec<Peer<'a>>,
+    absent: Absent,
+    /// The number of configured members.
+    members: usize,
+    majority: usize,
+    /// The positions of the members on the side that counts.
+    side: BTreeSet<usize>,
+    /// A member has proved that it is live, which needs a majority.
+    has_live_member: bool,
+    /// A quorum has confirmed a write in this interval.
+    has_write_passed: bool,
+}
+
+impl<'a> Votes<'a> {
+    fn count(case: &Case<'a>) -> Self {
+        let mut answered = case.answers(Facts::as_peer);
+        retain_largest_cluster(&mut answered, |peer| &peer.facts.cluster);
+
+        let majority = case.group.majority();
+        let write_passed_through = case.probe_passed_through(1);
+        Self {
+            absent: Absent::count(&case.round.views),
+            members: case.group.members.len(),
+            majority,
+            side: find_main_side(&answered, write_passed_through, majority),
+            has_live_member: answered.iter().any(|peer| peer.facts.is_live()),
+            has_write_passed: write_passed_through.is_some(),
+            answered,
         }
-        _ => lost,
-    };
-    Judgement {
-        verdict,
-        reason,
-        evidence,
-        regions,
     }
-}
 
-/// Members of the cluster that most answers come from.
-fn answered<'a>(case: &Case<'a>) -> Vec<Peer<'a>> {
-    let mut answers = case.answers(|facts| match facts {
-        Facts::Peer(facts) => Some(facts),
-        _ => None,
-    });
-    of_one_cluster(&mut answers, |(_, facts)| &facts.cluster);
-    answers
-}
+    /// Whether the members' reports alone prove a quorum.
+    fn show_quorum(&self) -> bool {
+        self.side.len() >= self.majority || self.has_live_member
+    }
 
-/// The side that counts: members that answer and see each other, from the view of the one that sees
-/// most. In a partition that is not clean (one member sees two others that do not see each other)
-/// this is an upper bound, and the write decides. If no side has a majority, but a write has passed
-/// through a member (`proven`), it is that member's side.
-fn side(answered: &[Peer<'_>], proven: Option<usize>, majority: usize) -> BTreeSet<usize> {
-    if answered.iter().any(|(_, facts)| facts.live.is_some()) {
-        let live = answered
+    /// The positions of the members that claim to be in a quorum.
+    fn claiming_quorum(&self) -> impl Iterator<Item = usize> {
+        self.answered
             .iter()
-            .filter(|(_, facts)| facts.live.is_some_and(|live| live > 0));
-        return live.map(|(position, _)| *position).collect();
+            .filter(|peer| peer.facts.claims_quorum(self.majority))
+            .map(|peer| peer.position)
     }
 
-    let around = |(position, one): &Peer<'_>| -> BTreeSet<usize> {
-        let seen = answered.iter().filter(|(other_position, other)| {
-            other_position == position
-                || (one.sees.contains(&other.member) && other.sees.contains(&one.member))
-        });
-        seen.map(|(position, _)| *position).collect()
-    };
+    fn evidence(&self, case: &Case<'_>, probes: &QuorumProbes) -> Evidence {
+        // A member through which writes fail cannot make up for the loss of another.
+        let connected = probes.not_cut_off(case, &self.side);
+        let margin = connected.len() as i64 - self.majority as i64;
+
+        Evidence {
+            voters: self.members,
+            reached: self.answered.len(),
+            agreeing: self.side.len(),
+            // The group may continue with fewer members than configured. This site then cannot tell
+            // how many can be spared.
+            margin: if self.show_quorum() {
+                margin.max(0)
+            } else {
+                margin
+            },
+            ..Evidence::default()
+        }
+    }
+}
+
+/// The positions of the members on the side that counts.
+///
+/// Where members prove that they are live, the side consists of the live members. Otherwise it is
+/// the largest set of members that one member sees and is seen by. In an incomplete partition, in
+/// which one member sees two others that do not see each other, that set is an upper bound and the
+/// write decides.
+fn find_main_side(
+    answered: &[Peer<'_>],
+    write_passed_through: Option<usize>,
+    majority: usize,
+) -> BTreeSet<usize> {
+    if answered.iter().any(|peer| peer.facts.live.is_some()) {
+        return answered
+            .iter()
+            .filter(|peer| peer.facts.is_live())
+            .map(|peer| peer.position)
+            .collect();
+    }
 
     let biggest = answered
         .iter()
-        .map(around)
+        .map(|peer| side_of(peer, answered))
         .max_by_key(BTreeSet::len)
         .unwrap_or_default();
-    let proven = answered
-        .iter()
-        .find(|(position, _)| Some(*position) == proven);
-    match proven {
-        Some(member) if biggest.len() < majority => around(member),
-        _ => biggest,
+
+    // If no side has a majority, a passed write shows which side works.
+    if biggest.len() < majority
+        && let Some(peer) = answered
+            .iter()
+            .find(|peer| Some(peer.position) == write_passed_through)
+    {
+        return side_of(peer, answered);
     }
+
+    biggest
 }
 
-/// The standing of each region in a working group.
-fn regions(
+/// The positions of `peer` and of the members that it sees and is seen by. Both directions are
+/// needed, because a member that has just been cut off keeps calling the others running.
+fn side_of(peer: &Peer<'_>, answered: &[Peer<'_>]) -> BTreeSet<usize> {
+    let mut side = BTreeSet::from([peer.position]);
+    for other in answered {
+        if peer.facts.sees.contains(&other.facts.member)
+            && other.facts.sees.contains(&peer.facts.member)
+        {
+            side.insert(other.position);
+        }
+    }
+
+    side
+}
+
+fn describe_failing_writes(votes: &Votes<'_>, span: &str) -> String {
+    let claim = if votes.has_live_member {
+        "are live"
+    } else {
+        "see a majority"
+    };
+    format!(
+        "{} of {} members answer, and a write has failed for {span} through all that {claim}{}",
+        votes.answered.len(),
+        votes.members,
+        votes.absent.bracketed()
+    )
+}
+
+/// The standing of a group whose quorum is proven, by the members' reports or by a write.
+fn standing_with_quorum(
+    case: &Case<'_>,
+    votes: &Votes<'_>,
+    evidence: &mut Evidence,
+) -> (Standing, String) {
+    let members = votes.members;
+    let description = if votes.has_live_member {
+        format!("{} of {members} nodes are live", votes.side.len())
+    } else if votes.show_quorum() {
+        format!("{} of {members} members see each other", votes.side.len())
+    } else {
+        // Only the write proves the quorum, so this site cannot tell how many members can be
+        // spared.
+        evidence.margin = 0;
+        "a write was confirmed by a quorum".to_owned()
+    };
+
+    let standing = if is_intact(case, evidence) {
+        Standing::Quorum
+    } else {
+        Standing::Degraded
+    };
+    (
+        standing,
+        format!("{description}{}", votes.absent.after_semicolon()),
+    )
+}
+
+/// The standing of a group in which neither the members' reports nor a write prove a quorum.
+fn standing_without_proven_quorum(
     case: &Case<'_>,
     past: &mut Past,
-    notes: &PeersHistory,
+    votes: &Votes<'_>,
+) -> (Standing, String) {
+    let Votes {
+        absent, members, ..
+    } = votes;
+
+    // Half of an even number is not enough: a queue on three of four members may have kept two.
+    if absent.refused >= votes.majority {
+        let description = format!("{} of {members} members refuse connections", absent.refused);
+        return past.standing_with_refusals(description);
+    }
+
+    if votes.answered.is_empty() {
+        past.leaderless_since = None;
+        return standing_without_answers("voter", absent, &case.round.views);
+    }
+
+    if votes.claiming_quorum().next().is_none() {
+        let description = format!(
+            "{} of {members} members answer, and see no majority",
+            votes.answered.len()
+        );
+        return past.standing_without_leader(case, description, Standing::NoQuorum);
+    }
+
+    let description =
+        "the members that answer see a majority, but its other members do not answer us";
+    (
+        Standing::Unknown,
+        format!("{description}{}", absent.bracketed()),
+    )
+}
+
+/// Judges each region of a group that has a quorum. `group` is the judgement of the group.
+fn judge_regions(
+    case: &Case<'_>,
+    past: &mut Past,
+    probes: &QuorumProbes,
     side: &BTreeSet<usize>,
-    (verdict, reason): (Standing, &str),
-) -> BTreeMap<RegionId, (Standing, String)> {
-    let mut regions = BTreeMap::new();
+    group: &Judgement,
+) -> RegionStandings {
+    let mut regions = RegionStandings::new();
     for (region, local) in case.group.by_region() {
-        let inside = local
+        let mut on_side = local
             .iter()
             .copied()
             .filter(|position| side.contains(position));
-        let standing = if let Some(span) = notes.proofs.fail_among(case, inside.clone()) {
-            past.failing_alone(case, (region, &local), &span)
-        } else if inside.count() > 0 {
-            past.cut_off.remove(&region);
-            (verdict, reason.to_owned())
-        } else if case
-            .views_of(&local)
-            .any(|view| matches!(view, NodeView::Answered(_)))
-        {
-            past.out_of_group(
-                case,
-                (region, &local),
-                "its members are cut off from the majority",
-            )
-        } else {
-            standing_without_reports(case.views_of(&local))
-        };
 
+        let standing = if let Some(span) = probes.members_failing_for(case, on_side.clone()) {
+            past.standing_with_failing_probes(case, region, &local, &span)
+        } else if on_side.next().is_some() {
+            past.cut_off.remove(&region);
+            group.group_standing()
+        } else if case.views_of(&local).any(NodeView::is_answered) {
+            let description = "its members are cut off from the majority";
+            past.standing_out_of_group(case, region, &local, description)
+        } else {
+            standing_without_reports(case, &local)
+        };
         regions.insert(region, standing);
     }
 

@@ -1,9 +1,9 @@
-use pointsman_base::{GroupId, Mono};
+use pointsman_base::{GroupId, Mono, RegionId};
 use pointsman_config::{Cluster, ClusterKind, Endpoint, Group, Member, RabbitmqOptions};
 
 use super::*;
 use crate::bench::{self, SECOND};
-use crate::{Linearizable, Memory, Round, judge};
+use crate::{Linearizable, LinearizableResult, Memory, Round, judge};
 
 struct Bench {
     cluster: Cluster,

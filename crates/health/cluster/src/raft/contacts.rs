@@ -1,112 +1,124 @@
-//! Followers that keep naming a leader from which nothing reaches them any more.
+//! Finds followers that keep naming a leader although they no longer receive its messages.
 //!
-//! If two NATS servers are cut off from three, one may name the old leader for minutes (2.9):
-//! whenever the other asks for its vote, its election timeout restarts. A live leader sends
-//! something every second. So if a follower reports how many messages have come from each other
-//! server, and the count for its leader stands still, it counts as following no leader.
+//! If two NATS servers (version 2.9) are cut off from three, one of the two may name the old leader
+//! for minutes: whenever the other asks for its vote, its election timeout restarts. A live leader
+//! sends a message every second. So if a follower reports how many messages have come from each
+//! server, and the count for its leader stays the same, it counts as following no leader.
 //!
-//! The follower is believed if messages from its leader were never counted, or if a server has
-//! connected that was not there when the leader was last heard: that may be the leader itself,
-//! restarted where we do not see it.
+//! There are two exceptions, in which the follower is believed. One is that messages from its
+//! leader were never counted. The other is that a new server has connected since the leader's last
+//! message, because that may be the leader itself after a restart that we did not see.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pointsman_base::Mono;
 
-use crate::{Facts, NodeView, RaftFacts, Round};
+use crate::{RaftFacts, Round};
 
-/// A leader that is not heard for this long is out of reach.
+/// A follower that has had no message from its leader for this long has lost that leader.
 const QUIET_MAX: Duration = Duration::from_secs(5);
 
-/// When each follower last heard from its leader.
+/// When each follower last received a message from its leader.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct ContactHistory {
-    /// By name of a member: the server that it runs on, as `heard` names it.
+    /// The [`RaftFacts::server`] of each member, by the member's name.
     servers: BTreeMap<String, String>,
-    /// By follower: its last contact with its leader.
-    heard: BTreeMap<String, LastContact>,
+    /// The last contact of each follower with its leader, by the follower's name.
+    contacts: BTreeMap<String, LastContact>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct LastContact {
-    server: String,
+    leader_server: String,
+    /// The number of messages that the follower had received from that server.
     messages: u64,
+    /// When `messages` last changed.
     at: Mono,
-    /// Servers that the follower was connected to at that time.
+    /// The servers that the follower was connected to at that time.
     connected: BTreeSet<String>,
 }
 
 impl ContactHistory {
-    /// The round in which followers that hear nothing of their leader name none; `None` if there
-    /// are no such followers.
-    pub(super) fn correct(&mut self, round: &Round, now: Mono) -> Option<Round> {
-        let answered = || {
-            round.views.iter().filter_map(|view| match view {
-                NodeView::Answered(Facts::Raft(facts)) if !facts.server.is_empty() => Some(facts),
-                _ => None,
-            })
-        };
-        self.servers
-            .extend(answered().map(|facts| (facts.member.clone(), facts.server.clone())));
-        let mut before = std::mem::take(&mut self.heard);
-        let heard = answered().filter_map(|facts| {
-            let last = self.last_heard(facts, before.remove(&facts.member), now)?;
-            Some((facts.member.clone(), last))
-        });
-        self.heard = heard.collect();
-
-        let is_deaf = |facts: &RaftFacts| {
-            self.heard.get(&facts.member).is_some_and(|last| {
-                let newcomer = facts
-                    .heard
-                    .keys()
-                    .any(|server| !last.connected.contains(server));
-                now.since(last.at) > QUIET_MAX && !newcomer
-            })
-        };
-
-        if !answered().any(is_deaf) {
+    /// Records a round. Returns a copy in which the followers that have lost their leader name no
+    /// leader, or `None` if there are no such followers.
+    pub(super) fn clear_silent_leaders(&mut self, round: &Round, now: Mono) -> Option<Round> {
+        self.record(round, now);
+        if !reports_with_server(round).any(|facts| self.has_lost_leader(facts, now)) {
             return None;
         }
 
-        let mut round = round.clone();
-        for view in &mut round.views {
-            if let NodeView::Answered(Facts::Raft(facts)) = view
-                && is_deaf(facts)
-            {
+        let mut corrected = round.clone();
+        for facts in corrected.raft_facts_mut() {
+            if self.has_lost_leader(facts, now) {
                 facts.leader = None;
             }
         }
 
-        Some(round)
+        Some(corrected)
     }
 
-    /// The last contact of a follower with the leader that it names; `None` if messages from it
-    /// were never counted.
-    fn last_heard(
-        &self,
-        facts: &RaftFacts,
-        before: Option<LastContact>,
-        now: Mono,
-    ) -> Option<LastContact> {
-        let server = self.servers.get(facts.leader.as_ref()?)?;
-        let before = before.filter(|last| last.server == *server);
-        match facts.heard.get(server) {
-            Some(messages)
-                if before
-                    .as_ref()
-                    .is_none_or(|last| last.messages != *messages) =>
-            {
-                Some(LastContact {
-                    server: server.clone(),
-                    messages: *messages,
-                    at: now,
-                    connected: facts.heard.keys().cloned().collect(),
-                })
+    fn record(&mut self, round: &Round, now: Mono) {
+        for facts in reports_with_server(round) {
+            self.servers
+                .insert(facts.member.clone(), facts.server.clone());
+        }
+
+        let mut previous_contacts = std::mem::take(&mut self.contacts);
+        for facts in reports_with_server(round) {
+            let previous = previous_contacts.remove(&facts.member);
+            if let Some(contact) = self.last_contact(facts, previous, now) {
+                self.contacts.insert(facts.member.clone(), contact);
             }
-            // The server may have dropped the connection, and its count with it.
-            _ => before,
         }
     }
+
+    /// The last contact of a follower with the leader that it names; `None` if messages from that
+    /// leader were never counted.
+    fn last_contact(
+        &self,
+        follower: &RaftFacts,
+        previous: Option<LastContact>,
+        now: Mono,
+    ) -> Option<LastContact> {
+        let leader_server = self.servers.get(follower.leader.as_ref()?)?;
+        let previous = previous.filter(|contact| contact.leader_server == *leader_server);
+
+        // The follower may have dropped the connection to the leader, and the count with it.
+        let Some(&messages) = follower.heard.get(leader_server) else {
+            return previous;
+        };
+        if previous
+            .as_ref()
+            .is_some_and(|contact| contact.messages == messages)
+        {
+            return previous;
+        }
+
+        Some(LastContact {
+            leader_server: leader_server.clone(),
+            messages,
+            at: now,
+            connected: follower.heard.keys().cloned().collect(),
+        })
+    }
+
+    /// Whether a follower has had no message from its leader for longer than [`QUIET_MAX`].
+    fn has_lost_leader(&self, follower: &RaftFacts, now: Mono) -> bool {
+        let Some(contact) = self.contacts.get(&follower.member) else {
+            return false;
+        };
+
+        // A newly connected server may be the leader itself, after a restart that we did not see.
+        let has_new_connection = follower
+            .heard
+            .keys()
+            .any(|server| !contact.connected.contains(server));
+        now.since(contact.at) > QUIET_MAX && !has_new_connection
+    }
+}
+
+/// The reports of the members that name their server.
+fn reports_with_server(round: &Round) -> impl Iterator<Item = &RaftFacts> {
+    round.raft_facts().filter(|facts| !facts.server.is_empty())
 }

@@ -1,17 +1,18 @@
-//! The list of voters, where the system decides on it itself.
+//! The list of voters, for systems that decide on it themselves.
 //!
-//! Elasticsearch keeps a list of voters of its own, removes nodes that are gone, and leaves one out
-//! where their number is even; Consul and Nomad remove servers that are gone. What one member lists
-//! proves nothing: a list that has shrunk to the members that are left makes a minority look
-//! complete. A list counts once the leader reports it and a majority *of that list* follows this
-//! leader in this term, which is what the system itself needs before it may commit anything. Until
-//! another list is confirmed like that, the last one stays.
+//! Elasticsearch keeps its own list of voters. It removes nodes that are gone, and leaves one out
+//! if their number is even. Consul and Nomad remove servers that are gone too.
+//!
+//! One member's list proves nothing, because a list that has shrunk to the remaining members makes
+//! a minority look complete. A list counts once the leader reports it and a majority *of that list*
+//! follows this leader in this term. The system itself needs the same before it may commit. The
+//! last confirmed list applies until another one is confirmed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::RaftFacts;
+use super::leader::Voter;
 
-/// The voters that were last confirmed, and which member is which of them.
+/// The last confirmed list of voters, and the name of each member in such lists.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Electorate {
     /// The name that each member reports for itself, by position in the group.
@@ -21,28 +22,30 @@ pub(super) struct Electorate {
 }
 
 impl Electorate {
-    /// Remembers the names of members that report a list of voters.
-    pub(super) fn meet(&mut self, answered: &[(usize, &RaftFacts)]) {
-        for (position, facts) in answered
-            .iter()
-            .filter(|(_, facts)| !facts.electorate.is_empty())
-        {
-            self.names.insert(*position, facts.member.clone());
+    /// Remembers the names of the members that report a list of voters.
+    pub(super) fn record_names(&mut self, answered: &[Voter<'_>]) {
+        for voter in answered {
+            if !voter.facts.electorate.is_empty() {
+                self.names
+                    .insert(voter.position, voter.facts.member.clone());
+            }
         }
     }
 
-    /// Adopts the list that the leader reports, if a majority of it follows the leader.
+    /// Adopts the list that the leader reports, if a majority of that list follows the leader.
     pub(super) fn confirm(&mut self, reported: &BTreeSet<String>, followers: &BTreeSet<usize>) {
-        let names = followers
+        let confirming = followers
             .iter()
-            .filter_map(|position| self.names.get(position));
-        let confirming = names.filter(|name| reported.contains(*name)).count();
+            .filter_map(|position| self.names.get(position))
+            .filter(|name| reported.contains(*name))
+            .count();
+
         if confirming > reported.len() / 2 {
             self.voters.clone_from(reported);
         }
     }
 
-    /// Number of voters: as listed, or else `configured`, the number of members that may vote.
+    /// The number of voters in the confirmed list, or `configured` if there is no such list.
     pub(super) fn size(&self, configured: usize) -> usize {
         if self.voters.is_empty() {
             configured
@@ -51,16 +54,21 @@ impl Electorate {
         }
     }
 
-    /// Whether a member may have a vote. One that never reported its name may, as long as a listed
-    /// voter is missing among the members that did.
-    pub(super) fn may_vote(&self, position: usize) -> bool {
-        match self.names.get(&position) {
-            _ if self.voters.is_empty() => true,
-            Some(name) => self.voters.contains(name),
-            None => !self
-                .voters
-                .iter()
-                .all(|voter| self.names.values().any(|name| name == voter)),
+    /// Whether the member at `position` may be in the list of voters.
+    pub(super) fn may_include(&self, position: usize) -> bool {
+        if self.voters.is_empty() {
+            return true;
         }
+
+        match self.names.get(&position) {
+            Some(name) => self.voters.contains(name),
+            // A member that never reported its name may be any voter that is not identified yet.
+            None => self.voters.iter().any(|voter| !self.is_identified(voter)),
+        }
+    }
+
+    /// Whether some member has reported `voter` as its own name.
+    fn is_identified(&self, voter: &str) -> bool {
+        self.names.values().any(|name| name == voter)
     }
 }

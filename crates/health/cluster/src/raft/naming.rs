@@ -1,107 +1,145 @@
 //! Fills in the leader or the term that followers leave out, where only one can be meant.
 //!
-//! A follower that does not name its leader (ZooKeeper) follows the one that reports itself as the
-//! leader in the highest term. The follower's own term is that of its last log entry, which after
-//! an election is still the previous one; and it follows only once it has all entries of that term.
-//! A follower with a higher term follows a leader that does not answer.
-//!
-//! A follower that names its leader but not the term (MongoDB without a login) is in the term that
-//! this leader claims, unless it has an entry of a later term. Followers that name a leader which
-//! does not answer are in the latest term in which any of them has seen it.
-//!
-//! The same goes for a member that reports no term at all beside others that do: a Consul server
-//! that lets us read no more than the leader's name, a NATS server that is not upgraded yet. It
-//! does not report how far its log goes either, which does not mean that the log is empty. If it
-//! names a leader that no member names in any term, there is no telling which leader is newer: then
-//! all members are judged as in systems without terms.
+//! A ZooKeeper follower does not name its leader. MongoDB without a login names the leader, but
+//! reports only the term of its last log entry. Some members report no term although the others do:
+//! a Consul server that lets us read no more than the leader's name, or a NATS server that is not
+//! upgraded yet.
 
 use std::collections::BTreeMap;
 
-use crate::{Facts, NodeView, RaftFacts, Round};
+use super::leader::LeaderId;
+use crate::{RaftFacts, Round};
 
-/// The round with leaders and terms filled in; `None` where nothing is left out.
-pub(super) fn resolved(round: &Round) -> Option<Round> {
-    let terms = facts(round).any(|facts| facts.term > 0);
-    let left_out = |facts: &RaftFacts| {
-        facts.leader.as_deref() == Some("") || facts.term_of_log || terms && termless(facts)
+/// A copy of the round with leaders and terms filled in; `None` if no report lacks them.
+pub(super) fn fill_in_leaders_and_terms(round: &Round) -> Option<Round> {
+    let has_terms = round.raft_facts().any(|facts| facts.term > 0);
+    let is_incomplete = |facts: &RaftFacts| {
+        lacks_leader_name(facts) || facts.term_of_log || (has_terms && lacks_term(facts))
     };
-    if !facts(round).any(left_out) {
+    if !round.raft_facts().any(is_incomplete) {
         return None;
     }
 
-    let claims: Vec<(u64, String)> = facts(round)
-        .filter(|facts| facts.leads())
-        .map(|facts| (facts.term, facts.member.clone()))
-        .collect();
-    let mut seen: BTreeMap<String, u64> = BTreeMap::new();
-    for facts in facts(round) {
-        if let Some(leader) = &facts.leader {
-            let latest = seen.entry(leader.clone()).or_default();
-            *latest = (*latest).max(facts.term);
+    let leaders = KnownLeaders::collect(round);
+    let mut completed = round.clone();
+    for facts in completed.raft_facts_mut() {
+        if facts.term_of_log || lacks_term(facts) {
+            leaders.fill_in_term(facts);
+        } else if lacks_leader_name(facts) {
+            leaders.fill_in_leader(facts);
         }
     }
 
-    let newest = claims.iter().max();
-    let end = facts(round).map(|facts| facts.index).max().unwrap_or(0);
-    let mut round = round.clone();
-    for view in &mut round.views {
-        let NodeView::Answered(Facts::Raft(facts)) = view else {
-            continue;
-        };
-        let Some(followed) = &facts.leader else {
-            continue;
-        };
+    // If a follower's leader has no known term, we cannot tell which leader is newer. All members
+    // are then judged as in a system without terms.
+    if completed.raft_facts().any(lacks_term) {
+        for facts in completed.raft_facts_mut() {
+            facts.term = 0;
+        }
+    }
 
-        if facts.term_of_log || termless(facts) {
-            let claim = claims
-                .iter()
-                .find(|(term, leader)| *term > 0 && leader == followed);
-            let term = claim
-                .map(|(term, _)| *term)
-                .or_else(|| seen.get(followed).copied())
-                .unwrap_or(0);
-            if termless(facts) && !facts.reports_log() {
-                facts.index = end;
-                facts.applied = end;
+    Some(completed)
+}
+
+/// What all reports of a round together say about leaders.
+struct KnownLeaders {
+    /// The members that report themselves as the leader.
+    claims: Vec<LeaderId>,
+    /// The latest term in which any member names each leader.
+    latest_terms: BTreeMap<String, u64>,
+    /// The end of the longest log.
+    log_end: u64,
+}
+
+impl KnownLeaders {
+    fn collect(round: &Round) -> Self {
+        let mut known = Self {
+            claims: Vec::new(),
+            latest_terms: BTreeMap::new(),
+            log_end: 0,
+        };
+        for facts in round.raft_facts() {
+            if facts.leads() {
+                known.claims.push(LeaderId {
+                    term: facts.term,
+                    name: facts.member.clone(),
+                });
             }
+            if let Some(leader) = &facts.leader {
+                let latest = known.latest_terms.entry(leader.clone()).or_default();
+                *latest = (*latest).max(facts.term);
+            }
+            known.log_end = known.log_end.max(facts.index);
+        }
 
-            facts.term = facts.term.max(term);
-        } else if let Some((term, leader)) = newest.filter(|(term, _)| facts.term <= *term)
-            && followed.is_empty()
+        known
+    }
+
+    /// The term that `leader` claims itself, or else the latest term in which any member names it.
+    fn term_of(&self, leader: &str) -> u64 {
+        match self
+            .claims
+            .iter()
+            .find(|claim| claim.term > 0 && claim.name == leader)
         {
-            if facts.term < *term {
-                facts.index = 0;
-                facts.applied = 0;
-            }
-            facts.term = *term;
-            facts.leader = Some(leader.clone());
+            Some(claim) => claim.term,
+            None => self.latest_terms.get(leader).copied().unwrap_or(0),
         }
     }
 
-    if facts(&round).any(termless) {
-        for view in &mut round.views {
-            if let NodeView::Answered(Facts::Raft(facts)) = view {
-                facts.term = 0;
-            }
+    /// Gives a follower the term of the leader that it names, unless the follower has an entry of a
+    /// later term.
+    fn fill_in_term(&self, follower: &mut RaftFacts) {
+        let Some(leader) = &follower.leader else {
+            return;
+        };
+        let leader_term = self.term_of(leader);
+
+        // A member without a term does not report the end of its log either. That does not mean
+        // that its log is empty.
+        if lacks_term(follower) && !follower.reports_log() {
+            follower.index = self.log_end;
+            follower.applied = self.log_end;
         }
+
+        follower.term = follower.term.max(leader_term);
     }
 
-    Some(round)
+    /// Gives a follower that does not name its leader the leader with the highest term.
+    ///
+    /// Such a follower reports the term of its last log entry, which after an election is still the
+    /// previous term. It follows the new leader only once it has all entries of that term.
+    fn fill_in_leader(&self, follower: &mut RaftFacts) {
+        let Some(newest) = self.claims.iter().max() else {
+            return;
+        };
+
+        // A follower with a higher term follows a leader that does not answer us.
+        if follower.term > newest.term {
+            return;
+        }
+
+        // The follower has no entry of the new term yet.
+        if follower.term < newest.term {
+            follower.index = 0;
+            follower.applied = 0;
+        }
+
+        follower.term = newest.term;
+        follower.leader = Some(newest.name.clone());
+    }
 }
 
-/// Whether it names a leader, and no term.
-fn termless(facts: &RaftFacts) -> bool {
-    facts.term == 0
-        && !facts.term_of_log
-        && facts
-            .leader
-            .as_ref()
-            .is_some_and(|leader| !leader.is_empty())
+/// Whether the member follows a leader without naming it.
+fn lacks_leader_name(facts: &RaftFacts) -> bool {
+    facts.leader.as_deref() == Some("")
 }
 
-fn facts(round: &Round) -> impl Iterator<Item = &RaftFacts> {
-    round.views.iter().filter_map(|view| match view {
-        NodeView::Answered(Facts::Raft(facts)) => Some(facts),
-        _ => None,
-    })
+/// Whether the member names a leader, but reports no term at all.
+fn lacks_term(facts: &RaftFacts) -> bool {
+    let names_leader = facts
+        .leader
+        .as_ref()
+        .is_some_and(|leader| !leader.is_empty());
+    names_leader && facts.term == 0 && !facts.term_of_log
 }

@@ -1,165 +1,187 @@
-//! The standing of each region in a working group.
-
-use std::collections::BTreeMap;
+//! The standing of each region in a working raft group.
 
 use pointsman_base::RegionId;
 
 use super::history::RaftHistory;
 use super::leader::{Leader, Voter};
-use crate::absent::{Absent, standing_without_reports};
+use crate::absent::standing_without_reports;
 use crate::case::Case;
 use crate::past::{CatchUp, Past};
-use crate::{Facts, NodeView, RaftFacts, Standing};
+use crate::standing::RegionStandings;
+use crate::{Facts, Judgement, NodeView, RaftFacts, Standing};
 
-pub(super) fn stand(
+/// Judges each region of a group that has a quorum. `group` is the judgement of the group.
+pub(super) fn judge(
     case: &Case<'_>,
     past: &mut Past,
-    notes: &RaftHistory,
+    history: &RaftHistory,
     answered: &[Voter<'_>],
     leader: &Leader,
-    whole: (Standing, &str),
-) -> BTreeMap<RegionId, (Standing, String)> {
-    let mut regions = BTreeMap::new();
-    for (region, all) in case.group.by_region() {
-        let has_vote = |position: &usize| !notes.learners.contains(position);
-        let local: Vec<usize> = all.iter().copied().filter(has_vote).collect();
-        if local.is_empty() {
-            regions.insert(
-                region,
-                without_vote(case, past, (region, &all), answered, leader, whole),
-            );
-            continue;
-        }
+    group: &Judgement,
+) -> RegionStandings {
+    let judge = RegionJudge {
+        case,
+        history,
+        answered,
+        leader,
+        group,
+    };
 
-        let within = local
+    let mut regions = RegionStandings::new();
+    for (region, members) in case.group.by_region() {
+        let voters: Vec<usize> = members
             .iter()
-            .find(|position| leader.followers.contains(position));
-        let heard = answered
-            .iter()
-            .map(|(position, _)| *position)
-            .filter(|position| local.contains(position));
-        let standing = if let Some(span) = notes.proofs.fail_among(case, heard) {
-            past.failing_alone(case, (region, &local), &span)
-        } else if let Some(position) = within {
-            past.back_in_group(case, region, leader.confirmed_index);
-            rejoined(past, region, &case.round.views[*position], whole)
-        } else if answered
-            .iter()
-            .any(|(position, _)| local.contains(position))
-        {
-            let description = format!(
-                "its voters are cut off from the leader{}",
-                leader.describe_term(" of term")
-            );
-            past.out_of_group(case, (region, &local), &description)
-        } else if case
-            .views_of(&local)
-            .any(|view| matches!(view, NodeView::Answered(_)))
-        {
-            (
-                Standing::Unknown,
-                "its voters answer for another cluster; the group is still working".to_owned(),
-            )
-        } else if leader.relayed
-            && past.seen_well
-            && Absent::count(case.views_of(&local)).refused == local.len()
-        {
-            // These members serve clients, and do not vote: without them nothing is served in their
-            // region.
-            past.out_of_group(case, (region, &local), "all its members refuse connections")
+            .copied()
+            .filter(|position| !history.learners.contains(position))
+            .collect();
+        let standing = if voters.is_empty() {
+            judge.standing_without_voters(past, region, &members)
         } else {
-            standing_without_reports(case.views_of(&local))
+            judge.standing_with_voters(past, region, &voters)
         };
-
         regions.insert(region, standing);
     }
 
     regions
 }
 
-/// Standing of a region none of whose members has a vote: it depends on whether they hear the
-/// leader.
-fn without_vote(
-    case: &Case<'_>,
-    past: &mut Past,
-    (region, local): (RegionId, &[usize]),
-    answered: &[Voter<'_>],
-    leader: &Leader,
-    whole: (Standing, &str),
-) -> (Standing, String) {
-    let reported = |position: &usize| match &case.round.views[*position] {
-        NodeView::Answered(Facts::Raft(facts)) => Some((*position, facts)),
-        _ => None,
-    };
-    let foreign = |facts: &RaftFacts| {
-        let known = answered
-            .iter()
-            .map(|(_, voter)| &voter.cluster)
-            .find(|cluster| !cluster.is_empty());
-        !facts.cluster.is_empty() && known.is_some_and(|known| *known != facts.cluster)
-    };
-
-    let heard: Vec<(usize, &RaftFacts)> = local.iter().filter_map(reported).collect();
-    if heard.is_empty() {
-        return standing_without_reports(case.views_of(local));
-    }
-
-    if heard.iter().all(|(_, facts)| foreign(facts)) {
-        return (
-            Standing::Unknown,
-            "its members answer for another cluster; the group is still working".to_owned(),
-        );
-    }
-
-    if heard.iter().all(|(_, facts)| facts.outside) {
-        // They were removed, or have not joined yet: that does not tell whether the region reaches
-        // the others.
-        let description = "its members belong to no group: add them to the group, or remove them \
-                           from the configuration";
-        return (
-            Standing::Unknown,
-            format!("{description}; the group is still working"),
-        );
-    }
-
-    match heard
-        .iter()
-        .find(|(_, facts)| !foreign(facts) && leader.leads(facts))
-    {
-        Some((position, _)) => {
-            past.back_in_group(case, region, leader.confirmed_index);
-            rejoined(past, region, &case.round.views[*position], whole)
-        }
-        None => {
-            let term = leader.describe_term(" of term");
-            let description =
-                format!("its members, none with a vote, are cut off from the leader{term}");
-            past.out_of_group(case, (region, local), &description)
-        }
-    }
+/// The inputs that are the same for all regions.
+struct RegionJudge<'a> {
+    case: &'a Case<'a>,
+    history: &'a RaftHistory,
+    answered: &'a [Voter<'a>],
+    leader: &'a Leader,
+    group: &'a Judgement,
 }
 
-/// Standing of a region whose voter follows the leader: if the region was out of the group, it must
-/// catch up first.
-fn rejoined(
-    past: &mut Past,
-    region: RegionId,
-    view: &NodeView,
-    (verdict, reason): (Standing, &str),
-) -> (Standing, String) {
-    let NodeView::Answered(Facts::Raft(facts)) = view else {
-        return (verdict, reason.to_owned());
-    };
+impl RegionJudge<'_> {
+    /// The standing of a region whose voters are at the positions `local`.
+    fn standing_with_voters(
+        &self,
+        past: &mut Past,
+        region: RegionId,
+        local: &[usize],
+    ) -> (Standing, String) {
+        let Self { case, leader, .. } = self;
+        let mut answering = self
+            .answered
+            .iter()
+            .filter(|voter| local.contains(&voter.position));
 
-    if let Some(catch_up) = past.rejoining.get_mut(&region) {
-        let target = catch_up.target(facts.index);
-        if facts.applied < target && !facts.arbiter {
-            *catch_up = CatchUp::To(target);
-            let description = format!("back in the group; applied {} of {target}", facts.applied);
-            return (Standing::Recovering, description);
+        let positions = answering.clone().map(|voter| voter.position);
+        if let Some(span) = self.history.probes.members_failing_for(case, positions) {
+            return past.standing_with_failing_probes(case, region, local, &span);
         }
-        past.rejoining.remove(&region);
+
+        if let Some(follower) = answering
+            .clone()
+            .find(|voter| leader.followers.contains(&voter.position))
+        {
+            return self.standing_in_group(past, region, follower.facts);
+        }
+
+        if answering.next().is_some() {
+            let description = format!(
+                "its voters are cut off from the leader{}",
+                leader.describe_term(" of term")
+            );
+            return past.standing_out_of_group(case, region, local, &description);
+        }
+
+        // Any answer that is left was not counted, because it comes from another cluster.
+        if case.views_of(local).any(NodeView::is_answered) {
+            let reason = "its voters answer for another cluster; the group is still working";
+            return (Standing::Unknown, reason.to_owned());
+        }
+
+        // Members that relay the leader's answer serve clients, and do not vote. Without them,
+        // nothing is served in their region.
+        if leader.is_relayed && past.seen_well && case.views_of(local).all(NodeView::is_refused) {
+            let description = "all its members refuse connections";
+            return past.standing_out_of_group(case, region, local, description);
+        }
+
+        standing_without_reports(case, local)
     }
 
-    (verdict, reason.to_owned())
+    /// The standing of a region in which no member has a vote. It depends on whether the members
+    /// follow the leader.
+    fn standing_without_voters(
+        &self,
+        past: &mut Past,
+        region: RegionId,
+        local: &[usize],
+    ) -> (Standing, String) {
+        let Self { case, leader, .. } = self;
+        let reports: Vec<&RaftFacts> = case
+            .answers_of(local, Facts::as_raft)
+            .map(|answer| answer.facts)
+            .collect();
+        if reports.is_empty() {
+            return standing_without_reports(case, local);
+        }
+
+        if reports.iter().all(|facts| self.is_of_other_cluster(facts)) {
+            let reason = "its members answer for another cluster; the group is still working";
+            return (Standing::Unknown, reason.to_owned());
+        }
+
+        // The members were removed, or have not joined yet. That does not tell whether their region
+        // reaches the others.
+        if reports.iter().all(|facts| facts.outside) {
+            let reason = "its members belong to no group: add them to the group, or remove them \
+                          from the configuration; the group is still working";
+            return (Standing::Unknown, reason.to_owned());
+        }
+
+        let follower = reports
+            .iter()
+            .find(|facts| !self.is_of_other_cluster(facts) && leader.is_followed_by(facts));
+        if let Some(follower) = follower {
+            return self.standing_in_group(past, region, follower);
+        }
+
+        let term = leader.describe_term(" of term");
+        let description =
+            format!("its members, none with a vote, are cut off from the leader{term}");
+        past.standing_out_of_group(case, region, local, &description)
+    }
+
+    /// The standing of a region with a member that follows the leader. It is the group's standing,
+    /// unless the region was out of the group and must catch up first.
+    fn standing_in_group(
+        &self,
+        past: &mut Past,
+        region: RegionId,
+        follower: &RaftFacts,
+    ) -> (Standing, String) {
+        past.mark_in_group(self.case, region, self.leader.confirmed_index);
+
+        if let Some(catch_up) = past.rejoining.get_mut(&region) {
+            // An arbiter has no data, and so nothing to catch up with.
+            let target = catch_up.target(follower.index);
+            if follower.applied < target && !follower.arbiter {
+                *catch_up = CatchUp::To(target);
+                let reason = format!(
+                    "back in the group; applied {} of {target}",
+                    follower.applied
+                );
+                return (Standing::Recovering, reason);
+            }
+            past.rejoining.remove(&region);
+        }
+
+        self.group.group_standing()
+    }
+
+    /// Whether a member names another cluster than the voters do.
+    fn is_of_other_cluster(&self, member: &RaftFacts) -> bool {
+        let voters_cluster = self
+            .answered
+            .iter()
+            .map(|voter| &voter.facts.cluster)
+            .find(|cluster| !cluster.is_empty());
+        !member.cluster.is_empty()
+            && voters_cluster.is_some_and(|cluster| *cluster != member.cluster)
+    }
 }

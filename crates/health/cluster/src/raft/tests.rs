@@ -1,10 +1,12 @@
+use std::collections::BTreeSet;
+
 use pointsman_base::{GroupId, Mono, RegionId};
 use pointsman_config::{Cluster, ClusterKind, Endpoint, EtcdOptions, Group, KafkaOptions, Member};
 use pointsman_test_support::every;
 
 use super::*;
 use crate::bench::{self, SECOND};
-use crate::{Linearizable, Memory, NodeView, RaftFacts, Round, judge};
+use crate::{Facts, Linearizable, LinearizableResult, Memory, NodeView, RaftFacts, Round, judge};
 
 /// Voters in the given regions, what is remembered of them, and a clock.
 struct Bench {

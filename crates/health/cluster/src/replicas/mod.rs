@@ -1,31 +1,32 @@
-//! Judging a system without a leader, where every token range has replicas of its own: Cassandra.
+//! Judges a system without a leader, in which every token range has its own replicas: Cassandra.
 //!
-//! There is no quorum of the whole. Whether a read or write finds the replicas that its consistency
-//! level takes depends on the token range and on the node that is asked. So each region is judged
+//! There is no overall quorum. Whether a read or write finds the replicas that its consistency
+//! level needs depends on the token range and on the node that is asked. So each region is judged
 //! separately, from the best of its own members that answers:
-//! 1. The ring and the replication are those that a majority of the configured members report
-//!    alike; the configuration may override the replication. They stay valid while fewer members
-//!    answer.
-//! 2. A replica counts if it answers us, hears the member that would ask it, and is heard by that
-//!    member. Heartbeats that one node has of another can be old, but never too new, because only
-//!    the node itself makes them. What a node thinks of its peers (up, down) is not asked.
-//! 3. A replica that is silent to us while others still hear it is in doubt, and so is one of which
-//!    no member reports anything. In doubt the read at the consistency level decides: one that
-//!    passes proves the ranges that are in doubt, one that keeps failing at every member of the
+//! 1. The ring and the replication are those on which a majority of the configured members agrees.
+//!    The configuration may override the replication. Both stay valid while fewer members answer.
+//! 2. A replica counts if it answers us, and exchanges heartbeats in both directions with the
+//!    member that would ask it. The heartbeat that one node has of another can be old, but never
+//!    too new, because only the node itself makes heartbeats. What a node thinks of its peers (up,
+//!    down) is not asked.
+//! 3. A replica is in doubt if it is silent to us while others still receive its heartbeats, or if
+//!    no member reports anything about it. A read at the consistency level then decides. A read
+//!    that passes proves the ranges in doubt, and one that keeps failing at every member of the
 //!    region disproves them. Otherwise the region is unknown.
-//! 4. More ranges lost than is tolerated: electing, and lost after the time to truth. Fewer lost
-//!    ranges, or some that one more loss would end: degraded.
+//! 4. If more ranges are lost than is tolerated, the region is electing, and lost after
+//!    `time_to_truth`. It is degraded if fewer are lost, or if some would not survive another loss.
 //! 5. A read that keeps failing at every member of a region disproves even a ring that looks
-//!    complete. A read that passes excuses no lost range, because it went through only one of them;
-//!    but if all ranges are reported as lost, it proves the reports wrong.
+//!    complete. A read that passes excuses no lost range, because it went through only one range.
+//!    But if all ranges are reported as lost, it proves the reports wrong.
 //! 6. A login that fails for lack of replicas is no denial: the member is alive, and reports
 //!    nothing.
-//! 7. Regions that do not hear each other, but each reach their consistency level, continue
-//!    separately: none is lost, but their writes diverge. The group reports that (`sides`), and its
-//!    regions keep their standing.
-//! 8. A region that was lost is back once no node keeps hints for its members any more.
+//! 7. Regions that cannot reach each other, but each reach their consistency level, continue
+//!    separately. No region is lost, but their writes diverge. The group reports that (`sides`),
+//!    and its regions keep their standing.
+//! 8. A region that was lost has recovered once no node keeps hints for its members any more.
 
-mod notes;
+mod history;
+mod reads;
 mod region;
 mod tally;
 #[cfg(test)]
@@ -34,193 +35,199 @@ mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) use self::notes::Notes;
+use pointsman_config::{CassandraOptions, SilentMeans};
+
+pub(super) use self::history::ReplicasHistory;
 use self::tally::Tally;
 use self::view::ReplicaView;
 use super::absent::{Absent, Turnout, may_have_hidden_quorum, standing_without_answers};
 use super::case::Case;
 use super::past::Past;
-use super::same_cluster::of_one_cluster;
+use super::same_cluster::retain_largest_cluster;
+use super::standing::{RegionStandings, best_measured};
 use super::{Evidence, Facts, Judgement, ReplicaFacts, Standing};
-use pointsman_base::RegionId;
-use pointsman_config::{CassandraOptions, SilentMeans};
 
 pub(super) fn judge(
     options: &CassandraOptions,
     case: &Case<'_>,
     past: &mut Past,
-    notes: &mut Notes,
+    history: &mut ReplicasHistory,
 ) -> Judgement {
-    let answered = answered(case);
-    notes.learn(options, case, &answered);
-    let view_of_ring = ReplicaView {
+    let answered = answers_by_position(case);
+    history.record(options, case, &answered);
+    let view = ReplicaView {
         options,
         case: *case,
         answered: &answered,
-        notes,
+        history,
     };
 
-    let mut regions = BTreeMap::new();
-    let mut worst: Option<Tally> = None;
+    let mut regions = RegionStandings::new();
+    let mut worst_tally: Option<Tally> = None;
     for (region, local) in case.group.by_region() {
-        let (standing, description, tally) = region::stands(&view_of_ring, past, region, &local);
+        let tally = view.best_tally(&local);
+        let standing = region::judge(&view, past, region, &local, tally.as_ref());
+        regions.insert(region, standing);
+
         if let Some(tally) = tally
-            && worst
+            && worst_tally
                 .as_ref()
                 .is_none_or(|worst| worst.badness() < tally.badness())
         {
-            worst = Some(tally);
-        }
-
-        if standing.serves()
-            && past.losses.includes(region)
-            && view_of_ring.has_untested_heartbeat()
-        {
-            let description = "it was lost, and not all heartbeats have been seen to advance since";
-            regions.insert(region, (Standing::Unknown, description.to_owned()));
-        } else {
-            regions.insert(region, (standing, description));
+            worst_tally = Some(tally);
         }
     }
+    lower_regions_without_answers(&view, &mut regions);
 
-    where_nobody_is_left(case, &answered, &mut regions);
+    let sides = view.sides();
+    let evidence = collect_evidence(&view, &sides, worst_tally.as_ref());
+    let (verdict, reason) = group_standing(&view, &regions, &sides);
 
-    let sides = view_of_ring.sides();
+    let mut judgement = Judgement::of_group(verdict, reason, evidence);
+    if case.spans_regions() {
+        judgement.regions = regions;
+    }
+
+    judgement
+}
+
+/// The answers of the cluster that most answers come from.
+fn answers_by_position<'a>(case: &Case<'a>) -> BTreeMap<usize, &'a ReplicaFacts> {
+    let mut answers = case.answers(Facts::as_replica);
+    retain_largest_cluster(&mut answers, |answer| &answer.facts.cluster);
+    answers
+        .into_iter()
+        .map(|answer| (answer.position, answer.facts))
+        .collect()
+}
+
+/// Lowers each degraded region in which no member answers to the best standing among the other
+/// regions, if that is worse. The clients of such a region use members elsewhere, so it can be no
+/// better than those.
+fn lower_regions_without_answers(view: &ReplicaView<'_>, regions: &mut RegionStandings) {
+    let (answering, without_answers): (Vec<_>, Vec<_>) = view
+        .case
+        .group
+        .by_region()
+        .into_iter()
+        .partition(|(_, local)| local.iter().any(|member| view.is_answering(*member)));
+
+    let Some(best) = answering
+        .iter()
+        .map(|(region, _)| &regions[region])
+        .min()
+        .cloned()
+    else {
+        return;
+    };
+    let (best_standing, _) = best;
+    if best_standing.serves() {
+        return;
+    }
+
+    for (region, _) in without_answers {
+        if matches!(regions[&region], (Standing::Degraded, _)) {
+            regions.insert(region, best.clone());
+        }
+    }
+}
+
+fn collect_evidence(
+    view: &ReplicaView<'_>,
+    sides: &[BTreeSet<usize>],
+    worst_tally: Option<&Tally>,
+) -> Evidence {
     let mut evidence = Evidence {
-        voters: case.group.members.len(),
-        reached: answered.len(),
+        voters: view.case.group.members.len(),
+        reached: view.answered.len(),
         agreeing: sides.iter().map(BTreeSet::len).max().unwrap_or(0),
         sides: (!sides.is_empty()).then_some(sides.len() as u64),
         ..Evidence::default()
     };
-    if let Some(tally) = worst {
+
+    if let Some(tally) = worst_tally {
         evidence.margin = tally.margin;
         evidence.parts_total = Some(tally.shards.total);
         evidence.parts_lost = Some(tally.shards.lost);
         evidence.parts_critical = Some(tally.shards.critical);
     }
 
-    let absent = Absent::count(&case.round.views);
-    let (verdict, reason) =
-        if answered.is_empty() && regions.values().all(|(it, _)| !it.is_measured()) {
-            standing_without_answers("voter", &absent, &case.round.views)
-        } else {
-            whole(case, (&absent, answered.len()), &regions, &sides)
-        };
-    let regions = if case.group.inside.is_none() {
-        regions
-    } else {
-        BTreeMap::new()
-    };
-    Judgement {
-        verdict,
-        reason,
-        evidence,
-        regions,
-    }
+    evidence
 }
 
 /// The group has the standing of its best region, but is degraded if another region has a problem.
-fn whole(
-    case: &Case<'_>,
-    (absent, answered): (&Absent, usize),
-    regions: &BTreeMap<RegionId, (Standing, String)>,
+fn group_standing(
+    view: &ReplicaView<'_>,
+    regions: &RegionStandings,
     sides: &[BTreeSet<usize>],
 ) -> (Standing, String) {
-    let stands = |standing: Standing| standing <= Standing::Degraded;
-    let best = regions
-        .values()
-        .filter(|(standing, _)| standing.is_measured())
-        .min();
-    let worst = regions.values().max();
-    match (best, worst) {
-        (Some(best), Some(worst)) if stands(best.0) => {
-            let worst = if stands(worst.0) {
-                worst.1.clone()
-            } else {
-                format!("not in every region: {}", worst.1)
-            };
-            // The first member of each of the first two sides, to name them.
-            match sides
-                .get(1)
-                .and_then(|other| Some((sides[0].first()?, other.first()?)))
-            {
-                Some((one, other)) => {
-                    let one = case.place(*one);
-                    let other = case.place(*other);
-                    let description =
-                        "do not hear each other: each side misses the writes of the other";
-                    (
-                        Standing::Degraded,
-                        format!("{one} and {other} {description}; {worst}"),
-                    )
-                }
-                None if regions
-                    .values()
-                    .all(|(standing, _)| *standing == Standing::Quorum) =>
-                {
-                    (Standing::Quorum, worst)
-                }
-                None => (Standing::Degraded, worst),
-            }
-        }
-        // Where it was measured it fails. A region that could not be measured may still be working,
-        // and the group with it.
-        (Some(best), Some(worst)) if may_work_unseen(case) && !worst.0.is_measured() => {
-            (worst.0, format!("{}; elsewhere: {}", best.1, worst.1))
-        }
-        (Some(best), _)
-            if may_have_hidden_quorum(
-                case,
-                absent,
-                Turnout::of(case.group.members.len(), answered),
-            ) =>
-        {
-            (
-                Standing::Unknown,
-                format!("{}; the others may still have a quorum", best.1),
-            )
-        }
-        (Some(best), _) => best.clone(),
-        (None, Some(worst)) => worst.clone(),
-        _ => (Standing::Unknown, "no members".to_owned()),
+    let case = &view.case;
+    let absent = Absent::count(&case.round.views);
+    let best = best_measured(regions);
+    if view.answered.is_empty() && best.is_none() {
+        return standing_without_answers("voter", &absent, &case.round.views);
     }
+
+    let Some((worst_standing, worst_reason)) = regions.values().max() else {
+        return (Standing::Unknown, "no members".to_owned());
+    };
+    let Some((best_standing, best_reason)) = best else {
+        return (*worst_standing, worst_reason.clone());
+    };
+    if best_standing.serves() {
+        return standing_while_serving(case, *worst_standing, worst_reason, sides);
+    }
+
+    // No measured region serves. But a region that could not be measured may still be working, and
+    // the group with it.
+    let silent_means = case.cluster.silent_means.unwrap_or_default();
+    if !worst_standing.is_measured() && case.spans_regions() && silent_means == SilentMeans::Unknown
+    {
+        return (
+            *worst_standing,
+            format!("{best_reason}; elsewhere: {worst_reason}"),
+        );
+    }
+
+    let turnout = Turnout::simple_majority(case.group.members.len(), view.answered.len());
+    if may_have_hidden_quorum(case, &absent, turnout) {
+        let reason = format!("{best_reason}; the others may still have a quorum");
+        return (Standing::Unknown, reason);
+    }
+
+    (*best_standing, best_reason.clone())
 }
 
-/// If all members of a region refuse connections, its clients go elsewhere: the region stands no
-/// better than the best one where a member answers.
-fn where_nobody_is_left(
+/// The standing of a group in which some region serves. It is `quorum` only if even the worst
+/// region has that standing, and the members form a single side.
+fn standing_while_serving(
     case: &Case<'_>,
-    answered: &BTreeMap<usize, &ReplicaFacts>,
-    regions: &mut BTreeMap<RegionId, (Standing, String)>,
-) {
-    let (answering, gone): (Vec<_>, Vec<_>) = (case.group.by_region().into_iter())
-        .partition(|(_, local)| local.iter().any(|member| answered.contains_key(member)));
-    let best = answering
+    worst_standing: Standing,
+    worst_reason: &str,
+    sides: &[BTreeSet<usize>],
+) -> (Standing, String) {
+    let description = if worst_standing.serves() {
+        worst_reason.to_owned()
+    } else {
+        format!("not in every region: {worst_reason}")
+    };
+
+    // A side is named by its first member.
+    let mut side_names = sides
         .iter()
-        .map(|(region, _)| regions[region].clone())
-        .min();
-    for (region, _) in gone {
-        if let Some(best) = best.as_ref().filter(|best| best.0 > Standing::Degraded)
-            && regions[&region].0 == Standing::Degraded
-        {
-            regions.insert(region, best.clone());
-        }
+        .filter_map(BTreeSet::first)
+        .map(|member| case.endpoint(*member));
+    if let (Some(first), Some(second)) = (side_names.next(), side_names.next()) {
+        let reason = format!(
+            "{first} and {second} do not hear each other: each side misses the writes of the \
+             other; {description}"
+        );
+        return (Standing::Degraded, reason);
     }
-}
 
-/// Whether a silent region may still be working.
-fn may_work_unseen(case: &Case<'_>) -> bool {
-    case.group.inside.is_none()
-        && case.cluster.silent_means.unwrap_or_default() == SilentMeans::Unknown
-}
-
-/// Members of the cluster that most answers come from.
-fn answered<'a>(case: &Case<'a>) -> BTreeMap<usize, &'a ReplicaFacts> {
-    let mut answers: Vec<(usize, &ReplicaFacts)> = case.answers(|facts| match facts {
-        Facts::Replica(facts) => Some(&**facts),
-        _ => None,
-    });
-    of_one_cluster(&mut answers, |(_, facts)| &facts.cluster);
-    answers.into_iter().collect()
+    if worst_standing == Standing::Quorum {
+        (Standing::Quorum, description)
+    } else {
+        (Standing::Degraded, description)
+    }
 }

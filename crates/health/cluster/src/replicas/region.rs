@@ -8,255 +8,262 @@ use super::tally::Tally;
 use super::view::ReplicaView;
 use crate::absent::{Absent, standing_without_reports};
 use crate::past::{CatchUp, Past};
-use crate::shards::{Found, found};
-use crate::{HostId, NodeView, Replication, Standing};
+use crate::shards::{PartsState, classify_parts};
+use crate::{HostId, NodeView, Shards, Standing};
 
-/// The keyspace where Cassandra keeps the roles.
-pub(super) const ROLES: &str = "system_auth";
-
-pub(super) fn stands(
-    view_of_ring: &ReplicaView<'_>,
+/// Judges the region whose members are at the positions `local`. `tally` is the best count of token
+/// ranges among them; `None` if the ranges are not known.
+pub(super) fn judge(
+    view: &ReplicaView<'_>,
     past: &mut Past,
     region: RegionId,
     local: &[usize],
-) -> (Standing, String, Option<Tally>) {
-    let case = &view_of_ring.case;
-    let coordinators: Vec<usize> = local
-        .iter()
-        .copied()
-        .filter(|member| view_of_ring.answered.contains_key(member))
-        .collect();
-    let tally = if coordinators.is_empty() {
-        // No member there answers. Others may still hear them, and ranges that are not kept there
-        // may continue.
-        view_of_ring.tally(None, local)
-    } else {
-        coordinators
-            .iter()
-            .filter_map(|member| view_of_ring.tally(Some(*member), local))
-            .min_by_key(Tally::badness)
-    };
-
-    let absent = Absent::count(case.views_of(local)).describe();
-    let absent = if absent.is_empty() {
-        absent
-    } else {
-        format!("; {absent}")
-    };
-    let noun = "token ranges";
-    let lost_max = view_of_ring.options.parts_lost_max;
-    let lost = tally
-        .as_ref()
-        .map(|tally| found(&tally.shards, noun, lost_max));
-    let worst_case = tally
-        .as_ref()
-        .map(|tally| found(&tally.worst_case, noun, lost_max));
-
-    if let (Some(Found::TooMany(description)), Some(tally)) = (&lost, &tally) {
-        let began = *past.cut_off.entry(region).or_insert(case.now);
-        let all = tally.shards.lost == tally.shards.total;
-        if all && let Some(member) = view_of_ring.proven(&coordinators, Some(began)) {
-            let description = format!(
-                "a read passes through {}, though {description}",
-                case.place(member)
-            );
-            return (Standing::Degraded, description, Some(tally.clone()));
-        }
-
-        let description = format!("{description} at {}{absent}", view_of_ring.levels());
-        let (standing, description) = lost_since(view_of_ring, past, region, began, description);
-        return (standing, description, Some(tally.clone()));
-    }
-
-    let refuses = |view: &NodeView| matches!(view, NodeView::Refused(_));
-    if tally.is_none() && past.seen_well && case.round.views.iter().all(refuses) {
-        // The cluster is lost whichever ranges there are.
-        let began = *past.cut_off.entry(region).or_insert(case.now);
-        let description = format!(
-            "all {} members refuse connections",
-            case.group.members.len()
-        );
-        let (standing, description) = lost_since(view_of_ring, past, region, began, description);
-        return (standing, description, None);
-    }
-
-    if view_of_ring.disproved(&coordinators) {
-        past.rejoining.insert(region, CatchUp::ToBeSeen);
-        let description = format!(
-            "{} of {} members answer, but {}",
-            coordinators.len(),
-            local.len(),
-            view_of_ring.notes.error
-        );
-        return (Standing::NoQuorum, description, tally);
-    }
-
-    let doubt = match worst_case {
-        Some(Found::TooMany(description)) => Some(format!(
-            "if the members in doubt are down, {description} at {}",
-            view_of_ring.levels()
-        )),
-        None => Some(
-            "no majority of the members reports the same ring with the configured keyspaces"
-                .to_owned(),
-        ),
-        _ => None,
-    };
-
-    if let Some(doubt) = doubt {
-        past.cut_off.entry(region).or_insert(case.now);
-        if let Some(member) = view_of_ring.proven(&coordinators, None) {
-            past.cut_off.remove(&region);
-            let description = format!("a read passes through {}{absent}", case.place(member));
-            return (Standing::Degraded, description, tally);
-        }
-
-        if tally.is_some() && view_of_ring.all_locked_out(&coordinators) {
-            past.rejoining.insert(region, CatchUp::ToBeSeen);
-            let description = format!(
-                "its members accept no logins, because replicas of the roles are missing; {doubt}"
-            );
-            return (Standing::NoQuorum, description, tally);
-        }
-
-        return (Standing::Unknown, format!("{doubt}{absent}"), tally);
-    }
-
-    past.cut_off.remove(&region);
-    if coordinators.is_empty() {
-        let (standing, description) =
-            standing_without_reports(local.iter().map(|member| &case.round.views[*member]));
-        return (standing, description, tally);
-    }
-
-    let hints = view_of_ring.hints(local);
-    if past.rejoining.contains_key(&region) && hints > 0 {
-        let description = format!(
-            "its members are back; {hints} hint files with writes that they missed are still to be \
-             delivered"
-        );
-        return (Standing::Recovering, description, tally);
-    }
-
-    past.rejoining.remove(&region);
-    let whole = format!(
-        "{} of {} members answer{absent}",
-        coordinators.len(),
-        local.len()
-    );
-    match lost {
-        Some(Found::Some(description)) => (
-            Standing::Degraded,
-            format!("{description} at {}; {whole}", view_of_ring.levels()),
-            tally,
-        ),
-        _ => (
-            Standing::Quorum,
-            format!("every token range has {}; {whole}", view_of_ring.levels()),
-            tally,
-        ),
-    }
-}
-
-/// Standing of a region that has lost more ranges than is tolerated since `began`: electing for the
-/// time to truth, then lost, and to catch up before it counts as back.
-fn lost_since(
-    view_of_ring: &ReplicaView<'_>,
-    past: &mut Past,
-    region: RegionId,
-    began: Mono,
-    description: String,
+    tally: Option<&Tally>,
 ) -> (Standing, String) {
-    let stands = view_of_ring.case.in_time(
-        view_of_ring.case.now.since(began),
-        description,
-        Standing::NoQuorum,
-    );
-    if stands.0 == Standing::NoQuorum {
-        past.rejoining.insert(region, CatchUp::ToBeSeen);
+    let judge = RegionJudge {
+        view,
+        region,
+        local,
+        coordinators: view.answering(local).collect(),
+        absent_suffix: Absent::count(view.case.views_of(local)).after_semicolon(),
+    };
+    let (standing, reason) = judge.standing(past, tally);
+
+    // After a restart of this site, every heartbeat looks recent because it is seen for the first
+    // time. That must not end a proven loss.
+    if standing.serves() && past.losses.includes(region) && view.has_untested_heartbeat() {
+        let reason = "it was lost, and not all heartbeats have been seen to advance since";
+        return (Standing::Unknown, reason.to_owned());
     }
 
-    stands
+    (standing, reason)
 }
 
-/// Evidence from reads and logins.
-impl ReplicaView<'_> {
-    /// The consistency levels of the keyspaces, such as "LOCAL_QUORUM".
-    fn levels(&self) -> String {
-        let levels: BTreeSet<&str> = self
-            .options
-            .keyspaces
-            .values()
-            .map(|keyspace| keyspace.level.as_str())
-            .collect();
-        levels.into_iter().collect::<Vec<_>>().join(", ")
-    }
+/// One region in one round.
+struct RegionJudge<'a> {
+    view: &'a ReplicaView<'a>,
+    region: RegionId,
+    /// The positions of the region's members.
+    local: &'a [usize],
+    /// The positions of the region's members that answer.
+    coordinators: Vec<usize>,
+    /// The members that do not answer, as text to append to a reason.
+    absent_suffix: String,
+}
 
-    /// The one of these members through which a read has passed recently, and later than `after`.
-    /// Recently means within one turn of all members, or within the time to truth if that is
-    /// longer.
-    fn proven(&self, local: &[usize], after: Option<Mono>) -> Option<usize> {
-        let turn = self.case.cluster.schedule.interval * (self.case.group.members.len() as u32 + 1);
-        let within = turn.max(self.case.cluster.time_to_truth);
-        local.iter().copied().find(|member| {
-            let passed = self.notes.passed.get(member);
-            passed.is_some_and(|at| {
-                self.case.ended().since(*at) <= within && after.is_none_or(|after| *at > after)
-            })
-        })
-    }
-
-    /// Whether reads have failed for longer than the time to truth through each of these members
-    /// that answers.
-    fn disproved(&self, local: &[usize]) -> bool {
-        let answering = local
-            .iter()
-            .copied()
-            .filter(|member| self.answered.contains_key(member));
-        self.notes
-            .proofs
-            .fail_among(&self.case, answering)
-            .is_some()
-    }
-
-    /// Whether, for longer than the time to truth, none of these members could authenticate us,
-    /// although the roles have at least three replicas everywhere: at least two of these must be
-    /// gone then.
-    fn all_locked_out(&self, local: &[usize]) -> bool {
-        let roles = self
-            .notes
-            .ring
-            .as_ref()
-            .and_then(|ring| ring.keyspaces.get(ROLES));
-        let safe = match roles {
-            Some(Replication::Simple(n)) => *n >= 3,
-            Some(Replication::ByDatacenter(each)) => {
-                each.values().all(|n| *n >= 3 || *n == 0) && each.values().any(|n| *n > 0)
-            }
-            _ => false,
+impl RegionJudge<'_> {
+    fn standing(&self, past: &mut Past, tally: Option<&Tally>) -> (Standing, String) {
+        let Some(tally) = tally else {
+            return self.standing_without_ring(past);
         };
 
-        safe && self.lasting(local, |member| self.notes.locked_out.get(member).copied())
+        let tolerated_loss = match self.classify(&tally.shards) {
+            PartsState::TooManyLost(description) => {
+                return self.standing_with_lost_ranges(past, &tally.shards, &description);
+            }
+            PartsState::Degraded(description) => Some(description),
+            PartsState::Healthy => None,
+        };
+
+        // Failing reads disprove even a ring that looks complete.
+        if self.view.are_reads_failing(&self.coordinators) {
+            return self.standing_with_failing_reads(past);
+        }
+
+        if let PartsState::TooManyLost(description) = self.classify(&tally.worst_case) {
+            return self.standing_with_doubtful_ranges(past, &description);
+        }
+
+        self.standing_with_enough_ranges(past, tolerated_loss)
     }
 
-    fn lasting(&self, local: &[usize], since: impl Fn(&usize) -> Option<Mono>) -> bool {
-        let answering = local
-            .iter()
-            .filter(|member| self.answered.contains_key(member));
-        let since: Option<Vec<Mono>> = answering.map(since).collect();
-        let first = since.and_then(|since| since.into_iter().min());
-        first.is_some_and(|first| self.case.has_lasted(first))
+    /// The standing of a region while the token ranges are not known.
+    fn standing_without_ring(&self, past: &mut Past) -> (Standing, String) {
+        let case = &self.view.case;
+
+        // If every member of the cluster is dead, it does not matter which ranges there are.
+        if past.seen_well && case.round.views.iter().all(NodeView::is_refused) {
+            let lost_since = past.mark_cut_off(self.region, case.now);
+            let description = format!(
+                "all {} members refuse connections",
+                case.group.members.len()
+            );
+            return self.electing_then_lost(past, lost_since, description);
+        }
+
+        if self.view.are_reads_failing(&self.coordinators) {
+            return self.standing_with_failing_reads(past);
+        }
+        if let Some(standing) = self.resolve_doubt_by_read(past) {
+            return standing;
+        }
+
+        let doubt =
+            "no majority of the members reports the same ring with the configured keyspaces";
+        (Standing::Unknown, format!("{doubt}{}", self.absent_suffix))
     }
 
-    /// Number of hint files that other nodes keep for members of a region that answer again.
-    fn hints(&self, local: &[usize]) -> u64 {
-        let back = local
+    /// The standing of a region that has lost more ranges than is tolerated.
+    fn standing_with_lost_ranges(
+        &self,
+        past: &mut Past,
+        ranges: &Shards,
+        description: &str,
+    ) -> (Standing, String) {
+        let case = &self.view.case;
+        let lost_since = past.mark_cut_off(self.region, case.now);
+
+        // A read goes through only one range, so it excuses no other. But if all ranges are
+        // reported as lost, a read that has passed since proves the reports wrong.
+        if ranges.lost == ranges.total
+            && let Some(member) = self
+                .view
+                .find_passed_read(&self.coordinators, Some(lost_since))
+        {
+            let endpoint = case.endpoint(member);
+            let reason = format!("a read passes through {endpoint}, though {description}");
+            return (Standing::Degraded, reason);
+        }
+
+        let description = format!("{description} at {}{}", self.levels(), self.absent_suffix);
+        self.electing_then_lost(past, lost_since, description)
+    }
+
+    fn standing_with_failing_reads(&self, past: &mut Past) -> (Standing, String) {
+        past.rejoining.insert(self.region, CatchUp::Undetermined);
+
+        let reason = format!(
+            "{} of {} members answer, but {}",
+            self.coordinators.len(),
+            self.local.len(),
+            self.view.history.read_error
+        );
+        (Standing::NoQuorum, reason)
+    }
+
+    /// The standing of a region that has lost too many ranges if the replicas in doubt are down.
+    fn standing_with_doubtful_ranges(
+        &self,
+        past: &mut Past,
+        description: &str,
+    ) -> (Standing, String) {
+        if let Some(standing) = self.resolve_doubt_by_read(past) {
+            return standing;
+        }
+
+        let doubt = format!(
+            "if the members in doubt are down, {description} at {}",
+            self.levels()
+        );
+        if self.view.do_logins_prove_loss(&self.coordinators) {
+            past.rejoining.insert(self.region, CatchUp::Undetermined);
+            let reason = format!(
+                "its members accept no logins, because replicas of the roles are missing; {doubt}"
+            );
+            return (Standing::NoQuorum, reason);
+        }
+
+        (Standing::Unknown, format!("{doubt}{}", self.absent_suffix))
+    }
+
+    /// `degraded` if a recent read shows that a region in doubt works. Otherwise the time in doubt
+    /// counts towards a later loss.
+    fn resolve_doubt_by_read(&self, past: &mut Past) -> Option<(Standing, String)> {
+        let case = &self.view.case;
+        let Some(member) = self.view.find_passed_read(&self.coordinators, None) else {
+            past.mark_cut_off(self.region, case.now);
+            return None;
+        };
+
+        past.cut_off.remove(&self.region);
+        let endpoint = case.endpoint(member);
+        let reason = format!("a read passes through {endpoint}{}", self.absent_suffix);
+        Some((Standing::Degraded, reason))
+    }
+
+    /// The standing of a region that has enough ranges even if the replicas in doubt are down.
+    /// `tolerated_loss` describes the ranges that are lost or critical, if there are any.
+    fn standing_with_enough_ranges(
+        &self,
+        past: &mut Past,
+        tolerated_loss: Option<String>,
+    ) -> (Standing, String) {
+        past.cut_off.remove(&self.region);
+        if self.coordinators.is_empty() {
+            return standing_without_reports(&self.view.case, self.local);
+        }
+
+        let hints = self.count_hint_files();
+        if past.rejoining.contains_key(&self.region) && hints > 0 {
+            let reason = format!(
+                "its members are back; {hints} hint files with writes that they missed are still \
+                 to be delivered"
+            );
+            return (Standing::Recovering, reason);
+        }
+        past.rejoining.remove(&self.region);
+
+        let levels = self.levels();
+        let turnout = format!(
+            "{} of {} members answer{}",
+            self.coordinators.len(),
+            self.local.len(),
+            self.absent_suffix
+        );
+        match tolerated_loss {
+            Some(description) => (
+                Standing::Degraded,
+                format!("{description} at {levels}; {turnout}"),
+            ),
+            None => (
+                Standing::Quorum,
+                format!("every token range has {levels}; {turnout}"),
+            ),
+        }
+    }
+
+    /// `electing` until `time_to_truth` has passed since `lost_since`, and then `no_quorum`. A
+    /// region that gets that far must catch up before it counts as recovered.
+    fn electing_then_lost(
+        &self,
+        past: &mut Past,
+        lost_since: Mono,
+        description: String,
+    ) -> (Standing, String) {
+        let case = &self.view.case;
+        let (standing, reason) =
+            case.electing_then(case.now.since(lost_since), description, Standing::NoQuorum);
+        if standing == Standing::NoQuorum {
+            past.rejoining.insert(self.region, CatchUp::Undetermined);
+        }
+
+        (standing, reason)
+    }
+
+    fn classify(&self, ranges: &Shards) -> PartsState {
+        classify_parts(ranges, "token ranges", self.view.options.parts_lost_max)
+    }
+
+    /// The consistency levels of the keyspaces, such as "LOCAL_QUORUM".
+    fn levels(&self) -> String {
+        let keyspaces = self.view.options.keyspaces.values();
+        let levels: BTreeSet<&str> = keyspaces.map(|keyspace| keyspace.level.as_str()).collect();
+        Vec::from_iter(levels).join(", ")
+    }
+
+    /// The number of hint files that other nodes keep for the region's answering members.
+    fn count_hint_files(&self) -> u64 {
+        let hosts: BTreeSet<HostId> = self
+            .coordinators
             .iter()
-            .filter(|member| self.answered.contains_key(member));
-        let back: BTreeSet<HostId> = back.filter_map(|member| self.host(*member)).collect();
-        let hints = self.answered.values().flat_map(|facts| &facts.hints);
-        hints
-            .filter(|(host, _)| back.contains(host))
+            .filter_map(|member| self.view.host_of(*member))
+            .collect();
+
+        self.view
+            .answered
+            .values()
+            .flat_map(|facts| &facts.hints)
+            .filter(|(host, _)| hosts.contains(host))
             .map(|(_, files)| files)
             .sum()
     }

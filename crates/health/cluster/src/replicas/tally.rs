@@ -1,148 +1,214 @@
 //! Counts the token ranges whose replicas are too few for the consistency level.
 
+use std::collections::BTreeMap;
+
 use pointsman_config::Level;
 
 use super::view::{ReplicaState, ReplicaView};
+use crate::facts::shards::NAMES_MAX;
 use crate::ring::Ranges;
 use crate::{HostId, Replication, Ring, Shards};
-
-/// Most names of ranges that are kept for the reason of a judgement.
-const NAMES_MAX: usize = 3;
 
 /// The state of all token ranges, as seen by one member.
 #[derive(Clone, Debug)]
 pub(super) struct Tally {
+    /// The ranges. They count as lost only if they are lost even with all replicas in doubt up.
     pub(super) shards: Shards,
-    /// The same, if all replicas that are in doubt are lost.
+    /// The ranges if all replicas in doubt are down.
     pub(super) worst_case: Shards,
     /// Replicas that the worst range can spare, without those in doubt; negative if it has too few.
     pub(super) margin: i64,
 }
 
+/// Orders tallies from good to bad. The fields are numbers of ranges, and are compared in order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct TallyBadness {
+    lost: u64,
+    possibly_lost: u64,
+    critical: u64,
+}
+
 impl Tally {
-    /// A sort key: greater is worse.
-    pub(super) fn badness(&self) -> (u64, u64, u64) {
-        (self.shards.lost, self.worst_case.lost, self.shards.critical)
+    pub(super) fn badness(&self) -> TallyBadness {
+        TallyBadness {
+            lost: self.shards.lost,
+            possibly_lost: self.worst_case.lost,
+            critical: self.shards.critical,
+        }
     }
 }
 
 impl ReplicaView<'_> {
-    /// Counts the ranges of all configured keyspaces, as seen by `from`. `None`: the ring is not
-    /// known.
-    pub(super) fn tally(&self, from: Option<usize>, local: &[usize]) -> Option<Tally> {
-        let ring = self.notes.ring.as_ref()?;
-        let seen = self.seen(from, ring);
-        let own = local
-            .iter()
-            .copied()
-            .filter(|member| from.is_none_or(|from| from == *member));
-        let own = own
-            .filter_map(|member| self.notes.hosts.get(&member))
-            .map(|(_, own)| own)
-            .next();
-        let mut tally = Tally {
-            shards: Shards::default(),
-            worst_case: Shards::default(),
-            margin: i64::MAX,
-        };
-        let mut critical = Vec::new();
-        for (name, keyspace) in &self.options.keyspaces {
-            let (replication, ranges) = self.notes.keyspaces.get(name)?;
-            let datacenter = keyspace.datacenter.as_ref().or(own);
-            for range in ranges {
-                let sets = needed(
-                    keyspace.level,
-                    replication,
-                    ring,
-                    range,
-                    datacenter.map(String::as_str),
-                );
-                let mut up_margin = i64::MAX;
-                let mut doubt_margin = i64::MAX;
-                for (required, hosts) in sets {
-                    let count = |state: ReplicaState| {
-                        hosts.iter().filter(|host| seen[*host] == state).count() as i64
-                    };
-                    let up = count(ReplicaState::Up) - i64::from(required);
-                    up_margin = up_margin.min(up);
-                    doubt_margin = doubt_margin.min(up + count(ReplicaState::Doubt));
-                }
+    /// The tally of the member among `local` that reaches the most replicas; `None` if the ranges
+    /// are not known.
+    pub(super) fn best_tally(&self, local: &[usize]) -> Option<Tally> {
+        let mut coordinators = self.answering(local).peekable();
+        if coordinators.peek().is_none() {
+            // Other nodes may still receive the heartbeats of these members, and ranges that are
+            // kept elsewhere may still work.
+            let datacenter = local.iter().find_map(|member| self.datacenter_of(*member));
+            return self.tally(None, datacenter);
+        }
 
-                let part = || format!("{name} up to {}", range.first);
-                tally.shards.total += range.count;
-                tally.margin = tally.margin.min(up_margin);
-                if doubt_margin < 0 {
-                    tally.shards.lost += range.count;
-                    tally.shards.names.push(part());
+        coordinators
+            .filter_map(|member| self.tally(Some(member), self.datacenter_of(member)))
+            .min_by_key(Tally::badness)
+    }
+
+    /// Counts the ranges of all configured keyspaces, as seen by `coordinator`. `local_datacenter`
+    /// applies to the keyspaces for which no datacenter is configured.
+    fn tally(&self, coordinator: Option<usize>, local_datacenter: Option<&str>) -> Option<Tally> {
+        let ring = self.history.ring.as_ref()?;
+        let states = self.replica_states(coordinator, ring);
+
+        let mut shards = Shards::default();
+        let mut worst_case = Shards::default();
+        let mut margin = i64::MAX;
+        let mut critical_names = Vec::new();
+        for (name, keyspace) in &self.options.keyspaces {
+            let layout = self.history.keyspaces.get(name)?;
+            let datacenter = keyspace
+                .datacenter
+                .as_deref()
+                .or(local_datacenter)
+                .unwrap_or_default();
+
+            for ranges in &layout.ranges {
+                let requirements = requirements(
+                    keyspace.level,
+                    &layout.replication,
+                    ring,
+                    ranges,
+                    datacenter,
+                );
+                let spare = SpareReplicas::count(&requirements, &states);
+                let ranges_name = || format!("{name} up to {}", ranges.first);
+
+                shards.total += ranges.count;
+                margin = margin.min(spare.certain);
+                if spare.possible < 0 {
+                    shards.lost += ranges.count;
+                    shards.names.push(ranges_name());
                 }
-                if up_margin < 0 {
-                    tally.worst_case.lost += range.count;
-                    tally.worst_case.names.push(part());
+                if spare.certain < 0 {
+                    worst_case.lost += ranges.count;
+                    worst_case.names.push(ranges_name());
                 }
-                if up_margin == 0 {
-                    tally.shards.critical += range.count;
-                    critical.push(part());
+                if spare.certain == 0 {
+                    shards.critical += ranges.count;
+                    critical_names.push(ranges_name());
                 }
             }
         }
 
-        tally.worst_case.total = tally.shards.total;
-        if tally.shards.lost == 0 {
-            tally.shards.names = critical;
+        if shards.total == 0 {
+            return None;
         }
 
-        for names in [&mut tally.shards.names, &mut tally.worst_case.names] {
-            names.truncate(NAMES_MAX);
+        if shards.lost == 0 {
+            shards.names = critical_names;
         }
-
-        (tally.shards.total > 0).then_some(tally)
+        shards.names.truncate(NAMES_MAX);
+        worst_case.names.truncate(NAMES_MAX);
+        worst_case.total = shards.total;
+        Some(Tally {
+            shards,
+            worst_case,
+            margin,
+        })
     }
 }
 
-/// The replicas that a consistency level takes: how many, and out of which hosts
-/// (`ConsistencyLevel.blockFor` and `InOurDc` of Cassandra).
-fn needed(
+/// A consistency level needs `count` replicas among `hosts`.
+struct Requirement {
+    count: u32,
+    hosts: Vec<HostId>,
+}
+
+/// How many more replicas a range has than its tightest requirement needs; negative if too few.
+struct SpareReplicas {
+    /// Counts only the replicas that are up.
+    certain: i64,
+    /// Counts the replicas in doubt too.
+    possible: i64,
+}
+
+impl SpareReplicas {
+    fn count(requirements: &[Requirement], states: &BTreeMap<HostId, ReplicaState>) -> Self {
+        let mut spare = Self {
+            certain: i64::MAX,
+            possible: i64::MAX,
+        };
+        for Requirement { count, hosts } in requirements {
+            let in_state =
+                |state| hosts.iter().filter(|host| states[*host] == state).count() as i64;
+            let certain = in_state(ReplicaState::Up) - i64::from(*count);
+            spare.certain = spare.certain.min(certain);
+            spare.possible = spare.possible.min(certain + in_state(ReplicaState::Doubt));
+        }
+
+        spare
+    }
+}
+
+/// The replicas of `ranges` that a consistency level needs, for a client in `local_datacenter`.
+/// This follows Cassandra's `ConsistencyLevel.blockFor` and `InOurDc`.
+fn requirements(
     level: Level,
     replication: &Replication,
     ring: &Ring,
-    range: &Ranges,
-    datacenter: Option<&str>,
-) -> Vec<(u32, Vec<HostId>)> {
-    let majority = |n: u32| n / 2 + 1;
-    let within = |name: &str| -> Vec<HostId> {
-        let inside = |host: &&HostId| {
-            ring.hosts
-                .get(host)
-                .is_some_and(|host| host.datacenter == name)
-        };
-        range.hosts.iter().filter(inside).copied().collect()
+    ranges: &Ranges,
+    local_datacenter: &str,
+) -> Vec<Requirement> {
+    let anywhere = |count| Requirement {
+        count,
+        hosts: ranges.hosts.iter().copied().collect(),
     };
-
-    let all = || range.hosts.iter().copied().collect::<Vec<_>>();
-    let local = || within(datacenter.unwrap_or_default());
-    let local_majority = || match replication {
-        Replication::ByDatacenter(each) => majority(
-            each.get(datacenter.unwrap_or_default())
-                .copied()
-                .unwrap_or(0),
-        ),
-        other => majority(other.total()),
+    let within = |datacenter, count| Requirement {
+        count,
+        hosts: replicas_in(ring, ranges, datacenter),
     };
 
     match (level, replication) {
-        (Level::One, _) => vec![(1, all())],
-        (Level::Two, _) => vec![(2, all())],
-        (Level::Three, _) => vec![(3, all())],
-        (Level::All, _) => vec![(replication.total(), all())],
-        (Level::LocalOne, _) => vec![(1, local())],
-        (Level::LocalQuorum | Level::LocalSerial, _) => vec![(local_majority(), local())],
-        (Level::EachQuorum, Replication::ByDatacenter(each)) => each
+        (Level::One, _) => vec![anywhere(1)],
+        (Level::Two, _) => vec![anywhere(2)],
+        (Level::Three, _) => vec![anywhere(3)],
+        (Level::All, _) => vec![anywhere(replication.total())],
+        (Level::LocalOne, _) => vec![within(local_datacenter, 1)],
+        (Level::LocalQuorum | Level::LocalSerial, _) => {
+            let factor = match replication {
+                Replication::ByDatacenter(factors) => {
+                    factors.get(local_datacenter).copied().unwrap_or(0)
+                }
+                _ => replication.total(),
+            };
+            vec![within(local_datacenter, majority_of(factor))]
+        }
+        (Level::EachQuorum, Replication::ByDatacenter(factors)) => factors
             .iter()
-            .filter(|(_, n)| **n > 0)
-            .map(|(datacenter, n)| (majority(*n), within(datacenter)))
+            .filter(|(_, factor)| **factor > 0)
+            .map(|(datacenter, factor)| within(datacenter.as_str(), majority_of(*factor)))
             .collect(),
         (Level::Quorum | Level::Serial | Level::EachQuorum, _) => {
-            vec![(majority(replication.total()), all())]
+            vec![anywhere(majority_of(replication.total()))]
         }
     }
+}
+
+/// The hosts in `datacenter` that have a replica of `ranges`.
+fn replicas_in(ring: &Ring, ranges: &Ranges, datacenter: &str) -> Vec<HostId> {
+    ranges
+        .hosts
+        .iter()
+        .copied()
+        .filter(|id| {
+            ring.hosts
+                .get(id)
+                .is_some_and(|host| host.datacenter == datacenter)
+        })
+        .collect()
+}
+
+fn majority_of(replicas: u32) -> u32 {
+    replicas / 2 + 1
 }

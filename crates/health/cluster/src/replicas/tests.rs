@@ -1,9 +1,9 @@
-use pointsman_base::{GroupId, Mono};
+use pointsman_base::{GroupId, Mono, RegionId};
 use pointsman_config::{
     Cluster, ClusterKind, Endpoint, Group, HostPort, Keyspace, Level, LostMax, Member,
 };
 
-use super::region::ROLES;
+use super::reads::ROLES;
 use super::*;
 use crate::bench::{self, SECOND};
 use crate::ring::Ranges;

@@ -1,11 +1,11 @@
 use pointsman_base::{GroupId, RegionId};
 use pointsman_config::{
-    Cluster, ClusterKind, Group, HostPort, Member, RedisSentinelOptions, RedisTarget,
+    Cluster, ClusterKind, Endpoint, Group, HostPort, Member, RedisSentinelOptions, RedisTarget,
 };
 
 use super::*;
 use crate::bench::{self, SECOND};
-use crate::{Memory, RedisFacts, Round, SentinelFacts, judge};
+use crate::{Facts, Memory, NodeView, RedisFacts, Round, SentinelFacts, judge};
 
 /// Hosts with a Sentinel and a server each; all Sentinels are listed first.
 struct Bench {

@@ -1,137 +1,93 @@
-//! The parts of a sharded system: queues, partitions, tablets, ranges.
+//! Judges the parts of a sharded system: queues, partitions, tablets, ranges.
 //!
-//! A system that has its quorum as a whole may still have lost it for some of its parts: each is a
-//! small group of its own, on its own choice of members. What members report about the parts is
-//! judged on top of the judgement of the whole:
-//! 1. Only while the whole can commit: what a minority reports about the parts is old.
-//! 2. Only members that take part in the quorum count, and of their reports the worst. All stale
-//!    answers that were recorded are too good, never too bad: an isolated leader keeps calling its
-//!    queues running. A report that is bad for a moment only, as while the leaders of many parts
-//!    are re-elected, does not outlast the time to truth.
-//! 3. More parts lost than the configuration tolerates: electing, and lost after the time to
-//!    truth. Fewer, or some that one more loss would end: degraded.
-//! 4. If the members leave open whether any part takes a write: electing, and unknown after the
-//!    time to truth.
-//! 5. A linearizable probe proves only the one part that it went through, so that it excuses no
-//!    other.
-//! 6. A loss ends only if it would also end with every part lost whose state is not reported.
+//! A system that has its overall quorum may still have lost the quorum of some parts, because each
+//! part is a small group on its own choice of members. The reports about the parts can lower the
+//! judgement of the whole group:
+//! 1. They count only while the group can commit, because a minority's reports are out of date.
+//! 2. Only members in the quorum count, and the worst of their reports applies. All stale answers
+//!    that were recorded are too good, never too bad: an isolated leader keeps calling its queues
+//!    running. A report that is bad only for a moment, as while the leaders of many parts are
+//!    re-elected, does not outlast `time_to_truth`.
+//! 3. If more parts are lost than the configuration tolerates, the group is electing, and lost
+//!    after `time_to_truth`. It is degraded if fewer are lost, or if some would not survive another
+//!    loss.
+//! 4. If the members leave open whether any part takes writes, the group is electing, and unknown
+//!    after `time_to_truth`.
+//! 5. A linearizable probe proves only the part that it went through, so it excuses no other part.
+//! 6. A loss ends only if it would also end when every part of unknown state counts as lost.
 
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use pointsman_base::Mono;
 use pointsman_config::LostMax;
 
 use super::case::Case;
 use super::losses::{Extent, LossProof, Losses};
-use super::{Evidence, Facts, Judgement, NodeView, PeerFacts, Round, Standing};
+use super::{Evidence, Facts, Judgement, Round, Standing};
 use crate::facts::shards::{ShardScope, Shards};
 
 /// What is remembered of the parts between rounds.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct PartsHistory {
-    /// Since when more parts are lost than is tolerated.
+    /// Since when more parts are lost than is tolerated, or their state is unknown.
     lost_since: Option<Mono>,
-    /// The members that have counted lost parts of their own since too many were lost.
-    witnesses: BTreeSet<usize>,
-    /// The number of all parts before that; `None` if the loss began before this process did.
-    total: Option<u64>,
+    /// The members that have reported lost parts during the current loss.
+    loss_reporters: BTreeSet<usize>,
+    /// The number of all parts before the loss; `None` if the loss began before this process did.
+    total_before_loss: Option<u64>,
 }
 
 impl PartsHistory {
-    fn note_loss(&mut self, round: &Round, evidence: &Evidence) {
-        let witnesses = reports(round, evidence).filter(|(_, shards)| shards.lost > 0);
-        self.witnesses
-            .extend(witnesses.map(|(position, _)| position));
+    /// How long the loss has lasted. The first call starts the timer.
+    fn lost_for(&mut self, now: Mono) -> Duration {
+        now.since(*self.lost_since.get_or_insert(now))
+    }
+
+    fn record_loss_reporters(&mut self, round: &Round, evidence: &Evidence) {
+        for (position, shards) in quorum_reports(round, evidence) {
+            if shards.lost > 0 {
+                self.loss_reporters.insert(position);
+            }
+        }
     }
 
     /// How many lost parts may be missing from a sum of reports, because the members that counted
-    /// them do not report.
-    fn uncounted(&self, round: &Round, evidence: &Evidence, sum: &Shards) -> u64 {
+    /// them no longer report.
+    fn uncounted_parts(&self, round: &Round, evidence: &Evidence, sum: &Shards) -> u64 {
         if sum.scope == ShardScope::Whole {
             return 0;
         }
 
-        let reporting: BTreeSet<usize> = reports(round, evidence)
+        let reporting: BTreeSet<usize> = quorum_reports(round, evidence)
             .map(|(position, _)| position)
             .collect();
 
-        match self.total {
-            Some(_) if self.witnesses.is_subset(&reporting) => 0,
-            // Other members take over the counting of the parts that they share.
-            Some(total) => total.saturating_sub(sum.total),
-            // After a restart, any member that may be running could have been the witness.
-            None => {
-                let views = round.views.iter();
-                let running = views
-                    .filter(|view| !matches!(view, NodeView::Refused(_)))
-                    .count();
-                if reporting.len() < running {
-                    sum.total
-                } else {
-                    0
-                }
-            }
+        // After a restart of this site, any member that may be running could have reported the
+        // loss.
+        let Some(total_before_loss) = self.total_before_loss else {
+            let maybe_running = round.views.iter().filter(|view| !view.is_refused()).count();
+            return if reporting.len() < maybe_running {
+                sum.total
+            } else {
+                0
+            };
+        };
+
+        if self.loss_reporters.is_subset(&reporting) {
+            return 0;
         }
+
+        // Other members take over the counting of the parts that they share with a missing member.
+        total_before_loss.saturating_sub(sum.total)
     }
 }
 
-/// Whether the member that reported these facts takes part in the quorum that was found.
-fn within(facts: &Facts, evidence: &Evidence) -> bool {
-    match facts {
-        // Not every member of a system reports a term, and the verdict may have none to compare it
-        // with.
-        Facts::Raft(raft) => {
-            raft.leader.is_some()
-                && (raft.term == 0 || evidence.term.is_none_or(|term| raft.term == term))
-        }
-        Facts::Peer(PeerFacts {
-            live: Some(live), ..
-        }) => *live > 0,
-        Facts::Peer(peer) => peer.sees.len() > evidence.voters / 2,
-        _ => true,
-    }
-}
-
-/// The reports of the members in the quorum, by position.
-fn reports<'a>(round: &'a Round, evidence: &Evidence) -> impl Iterator<Item = (usize, &'a Shards)> {
-    round
-        .views
-        .iter()
-        .enumerate()
-        .filter_map(|(position, view)| match view {
-            NodeView::Answered(facts) if within(facts, evidence) => {
-                Some((position, facts.shards()?))
-            }
-            _ => None,
-        })
-}
-
-/// The reports of the members in the quorum, put together. `None`: none of them reports about
-/// parts.
-fn gather(round: &Round, evidence: &Evidence) -> Option<Shards> {
-    let mut whole: Option<&Shards> = None;
-    let mut own: Option<Shards> = None;
-    for (_, shards) in reports(round, evidence) {
-        match shards.scope {
-            ShardScope::Whole if whole.is_none_or(|worst| worst.badness() < shards.badness()) => {
-                whole = Some(shards);
-            }
-            ShardScope::Whole => {}
-            ShardScope::Own => match &mut own {
-                Some(sum) => sum.add(shards),
-                None => own = Some(shards.clone()),
-            },
-        }
-    }
-
-    own.or_else(|| whole.cloned())
-}
-
-/// Lowers the judgement of the whole to what the state of the parts allows.
-pub(super) fn weigh(
+/// Lowers the judgement of the group and its regions to what the state of the parts allows.
+pub(super) fn judge_parts(
     case: &Case<'_>,
     history: &mut PartsHistory,
     losses: &mut Losses,
@@ -143,126 +99,184 @@ pub(super) fn weigh(
     if !judgement.verdict.commits() {
         return;
     }
-    let Some(shards) = gather(case.round, &judgement.evidence) else {
+    let Some(shards) = combine_reports(case.round, &judgement.evidence) else {
         return;
     };
 
-    if let Some(why) = shards.unknown_reason {
-        let lasting = case.now.since(*history.lost_since.get_or_insert(case.now));
-        let (standing, description) = case.in_time(lasting, why.to_owned(), Standing::Unknown);
-        return worsen_all(judgement, standing, &description);
+    if let Some(reason) = shards.unknown_reason {
+        let (standing, description) = case.electing_then(
+            history.lost_for(case.now),
+            reason.to_owned(),
+            Standing::Unknown,
+        );
+        lower_all(judgement, standing, &description);
+        return;
     }
 
     judgement.evidence.parts_total = Some(shards.total);
     judgement.evidence.parts_lost = Some(shards.lost);
     judgement.evidence.parts_critical = Some(shards.critical);
 
-    let uncounted = history.uncounted(case.round, &judgement.evidence, &shards);
-    if !lost_max.exceeded(
-        shards.lost + shards.doubtful + uncounted,
-        shards.total + uncounted,
-    ) {
+    // An earlier loss ends only if it would also end when every part of unknown state is lost.
+    let uncounted = history.uncounted_parts(case.round, &judgement.evidence, &shards);
+    let lost_at_worst = shards.lost + shards.doubtful + uncounted;
+    if !lost_max.exceeded(lost_at_worst, shards.total + uncounted) {
         losses.refute(Extent::Group, LossProof::LostParts);
     }
 
-    if !losses.has(LossProof::LostParts) && !lost_max.exceeded(shards.lost, shards.total) {
-        history.witnesses.clear();
-        history.total = Some(shards.total);
+    let has_loss = losses.has(LossProof::LostParts) || lost_max.exceeded(shards.lost, shards.total);
+    if !has_loss {
+        history.loss_reporters.clear();
+        history.total_before_loss = Some(shards.total);
     }
 
-    let (standing, description) = match found(&shards, noun, lost_max) {
-        Found::Well => {
+    match classify_parts(&shards, noun, lost_max) {
+        PartsState::Healthy => history.lost_since = None,
+        PartsState::Degraded(description) => {
             history.lost_since = None;
-            return;
+            judgement.evidence.margin = judgement.evidence.margin.min(0);
+            lower_all(judgement, Standing::Degraded, &description);
         }
-        Found::Some(description) => {
-            history.lost_since = None;
-            (Standing::Degraded, description)
-        }
-        Found::TooMany(description) => {
+        PartsState::TooManyLost(description) => {
             losses.cite(Extent::Group, LossProof::LostParts);
-            history.note_loss(case.round, &judgement.evidence);
-            let lasting = case.now.since(*history.lost_since.get_or_insert(case.now));
-            case.in_time(lasting, description, Standing::NoQuorum)
-        }
-    };
+            history.record_loss_reporters(case.round, &judgement.evidence);
 
-    let margin = &mut judgement.evidence.margin;
-    *margin = (*margin).min(if standing == Standing::Degraded {
-        0
-    } else {
-        -1
-    });
-    worsen_all(judgement, standing, &description);
+            let (standing, description) =
+                case.electing_then(history.lost_for(case.now), description, Standing::NoQuorum);
+            judgement.evidence.margin = judgement.evidence.margin.min(-1);
+            lower_all(judgement, standing, &description);
+        }
+    }
 }
 
-fn worsen_all(judgement: &mut Judgement, standing: Standing, description: &str) {
-    worsen(
+/// Whether the member that reported `facts` takes part in the quorum that `evidence` describes.
+fn is_in_quorum(facts: &Facts, evidence: &Evidence) -> bool {
+    match facts {
+        Facts::Raft(facts) => {
+            // Not every member reports a term, and the verdict may have none to compare it with.
+            let has_matching_term =
+                facts.term == 0 || evidence.term.is_none_or(|term| facts.term == term);
+            facts.leader.is_some() && has_matching_term
+        }
+        Facts::Peer(facts) => facts.claims_quorum(evidence.voters / 2 + 1),
+        _ => true,
+    }
+}
+
+/// The reports of the members in the quorum, each with the member's position.
+fn quorum_reports<'a>(
+    round: &'a Round,
+    evidence: &Evidence,
+) -> impl Iterator<Item = (usize, &'a Shards)> {
+    round
+        .views
+        .iter()
+        .enumerate()
+        .filter_map(|(position, view)| {
+            let facts = view.facts()?;
+            let shards = facts.shards()?;
+            is_in_quorum(facts, evidence).then_some((position, shards))
+        })
+}
+
+/// Combines the reports of the members in the quorum; `None` if no member reports about parts.
+///
+/// If members report their own parts, the result is the sum. Otherwise it is the worst report about
+/// the whole system.
+fn combine_reports(round: &Round, evidence: &Evidence) -> Option<Shards> {
+    let mut worst: Option<&Shards> = None;
+    let mut sum: Option<Shards> = None;
+    for (_, shards) in quorum_reports(round, evidence) {
+        match shards.scope {
+            ShardScope::Whole => {
+                if worst.is_none_or(|worst| worst.badness() < shards.badness()) {
+                    worst = Some(shards);
+                }
+            }
+            ShardScope::Own => match &mut sum {
+                Some(sum) => sum.add(shards),
+                None => sum = Some(shards.clone()),
+            },
+        }
+    }
+
+    sum.or_else(|| worst.cloned())
+}
+
+/// Lowers the standings of the group and of all regions to `lowered`.
+fn lower_all(judgement: &mut Judgement, lowered: Standing, description: &str) {
+    lower(
         &mut judgement.verdict,
         &mut judgement.reason,
-        standing,
+        lowered,
         description,
     );
-    for (known, reason) in judgement.regions.values_mut() {
-        worsen(known, reason, standing, description);
+    for (standing, reason) in judgement.regions.values_mut() {
+        lower(standing, reason, lowered, description);
     }
 }
 
-/// Lowers the standing of a region, or of the group, to that of the parts.
-fn worsen(known: &mut Standing, reason: &mut String, standing: Standing, description: &str) {
-    let worse = match standing {
-        Standing::Degraded => matches!(*known, Standing::Quorum | Standing::Degraded),
-        _ => known.commits(),
-    };
-    if worse {
-        *reason = match standing {
-            // The reason why it was degraded before still holds.
-            Standing::Degraded => format!("{description}; {reason}"),
-            _ => description.to_owned(),
-        };
-        *known = standing;
+/// Lowers one standing to `lowered`, unless it already shows a worse problem.
+fn lower(standing: &mut Standing, reason: &mut String, lowered: Standing, description: &str) {
+    if lowered == Standing::Degraded {
+        if standing.serves() {
+            // An earlier reason for being degraded still holds.
+            *reason = format!("{description}; {reason}");
+            *standing = lowered;
+        }
+    } else if standing.commits() {
+        *reason = description.to_owned();
+        *standing = lowered;
     }
 }
 
-/// How the lost parts compare with the tolerated number, with the reason.
-pub(super) enum Found {
+/// How the number of lost parts compares with the tolerated number. The text describes the parts.
+pub(super) enum PartsState {
     /// No part is lost, and none is critical.
-    Well,
-    /// Some parts are lost or critical, and that is tolerated.
-    Some(String),
+    Healthy,
+    /// Some parts are lost or critical, but that is tolerated.
+    Degraded(String),
     /// More parts are lost than is tolerated.
-    TooMany(String),
+    TooManyLost(String),
 }
 
-/// Compares the lost parts with what is tolerated.
-pub(super) fn found(shards: &Shards, noun: &str, lost_max: LostMax) -> Found {
+/// Compares the lost parts with what is tolerated. `noun` is what the system calls its parts.
+pub(super) fn classify_parts(shards: &Shards, noun: &str, lost_max: LostMax) -> PartsState {
     let Shards {
         total,
         lost,
         critical,
-        names,
         ..
-    } = shards;
-    let names = match names.len() as u64 {
-        0 => String::new(),
-        shown => {
-            let more = if *(if *lost > 0 { lost } else { critical }) > shown {
-                ", …"
-            } else {
-                ""
-            };
-            format!(" ({}{more})", names.join(", "))
-        }
+    } = *shards;
+
+    let description = if lost > 0 {
+        let names = list_names(&shards.names, lost);
+        format!("{lost} of {total} {noun} cannot take a write{names}")
+    } else if critical > 0 {
+        let names = list_names(&shards.names, critical);
+        format!("{critical} of {total} {noun} can lose no further member{names}")
+    } else {
+        return PartsState::Healthy;
     };
 
-    let description = match (lost, critical) {
-        (0, 0) => return Found::Well,
-        (0, _) => format!("{critical} of {total} {noun} can lose no further member{names}"),
-        _ => format!("{lost} of {total} {noun} cannot take a write{names}"),
-    };
-    if lost_max.exceeded(*lost, *total) {
-        Found::TooMany(description)
+    if lost_max.exceeded(lost, total) {
+        PartsState::TooManyLost(description)
     } else {
-        Found::Some(description)
+        PartsState::Degraded(description)
     }
+}
+
+/// The known `names` of `count` parts in brackets, to append to another text; empty if there are
+/// none.
+fn list_names(names: &[String], count: u64) -> String {
+    if names.is_empty() {
+        return String::new();
+    }
+
+    let more = if count > names.len() as u64 {
+        ", …"
+    } else {
+        ""
+    };
+    format!(" ({}{more})", names.join(", "))
 }

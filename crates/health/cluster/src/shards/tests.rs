@@ -6,7 +6,7 @@ use pointsman_config::{Cluster, ClusterKind, Endpoint, Group, HostPort, KafkaOpt
 
 use super::*;
 use crate::bench::{self, SECOND};
-use crate::{Memory, Part, RaftFacts, judge};
+use crate::{Memory, NodeView, Part, RaftFacts, judge};
 
 fn shards(total: u64, lost: u64, critical: u64) -> Shards {
     let names = if lost > 0 {
@@ -96,7 +96,7 @@ impl Bench {
             now: self.now,
             decides_at: &Cell::new(None),
         };
-        weigh(
+        judge_parts(
             &case,
             &mut self.history,
             &mut Losses::default(),
@@ -256,13 +256,13 @@ fn a_system_without_terms_has_parts_too() {
         term,
         ..RaftFacts::default()
     };
-    assert!(within(&Facts::Raft(facts(0)), &evidence(None)));
-    assert!(within(&Facts::Raft(facts(5)), &evidence(Some(5))));
-    assert!(!within(&Facts::Raft(facts(4)), &evidence(Some(5))));
+    assert!(is_in_quorum(&Facts::Raft(facts(0)), &evidence(None)));
+    assert!(is_in_quorum(&Facts::Raft(facts(5)), &evidence(Some(5))));
+    assert!(!is_in_quorum(&Facts::Raft(facts(4)), &evidence(Some(5))));
 
     // While it is upgraded, some members report a term and others do not.
-    assert!(within(&Facts::Raft(facts(0)), &evidence(Some(5))));
-    assert!(within(&Facts::Raft(facts(5)), &evidence(None)));
+    assert!(is_in_quorum(&Facts::Raft(facts(0)), &evidence(Some(5))));
+    assert!(is_in_quorum(&Facts::Raft(facts(5)), &evidence(None)));
 }
 
 #[test]

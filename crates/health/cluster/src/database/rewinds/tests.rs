@@ -1,7 +1,8 @@
 use pointsman_base::{GroupId, Mono, Now};
 
+use super::end::PAGE;
 use super::*;
-use crate::WriterLog;
+use crate::{GtidSet, WriterLog};
 
 #[derive(Clone)]
 struct Site {

@@ -1,59 +1,55 @@
-//! Leaders that cannot commit: where some voters have no data, a majority of votes is not a
-//! majority of copies (a MongoDB primary with an arbiter and no secondary).
+//! Finds leaders that cannot commit. Where some voters have no data, a majority of votes is not a
+//! majority of copies. An example is a MongoDB primary with an arbiter and no secondary.
 //!
-//! 1. How many more voters can be lost depends on both majorities: the smaller margin counts.
+//! 1. How many more voters can be lost depends on both majorities. The smaller margin counts.
 //! 2. Whether the leader commits is taken from its own report, since it may reach voters that we do
-//!    not: the index that a majority has must not stand still for the time to truth while the
+//!    not. The index that a majority has must not stay the same for `time_to_truth` while the
 //!    leader's log grows.
-//! 3. A new leader has the whole time to truth. If too few members with data follow it, the time of
-//!    its election counts too, because nothing was committed then either.
+//! 3. A new leader gets the whole `time_to_truth`. If too few members with data follow it, the time
+//!    of its election counts too, because nothing was committed then either.
 
 use std::collections::BTreeSet;
 
 use pointsman_base::Mono;
 
-use super::leader::Voter;
+use super::votes::Votes;
 use crate::RaftFacts;
 
-/// How many more of the voters that follow the leader can be lost; where not all voters have data,
-/// also how many more of those that do.
-pub(super) fn margin(
-    answered: &[Voter<'_>],
-    voting: &BTreeSet<usize>,
-    voters: usize,
-    majority: usize,
-) -> i64 {
-    let votes = voting.len() as i64 - majority as i64;
-    if answered.iter().all(|(_, facts)| facts.has_data()) {
-        votes
-    } else {
-        votes.min(spare_copies(answered, voting, voters, majority).max(0))
+/// How many of the leader's `followers` can be lost before the group cannot commit. If some voters
+/// have no data, the spare copies limit this number too.
+pub(super) fn margin(votes: &Votes<'_>, followers: &BTreeSet<usize>) -> i64 {
+    let spare_votes = followers.len() as i64 - votes.majority as i64;
+    if votes.answered.iter().all(|voter| voter.facts.has_data()) {
+        return spare_votes;
     }
+
+    spare_votes.min(spare_copies(votes, followers).max(0))
 }
 
-/// How many more members with data follow the leader than a write needs; negative if too few do.
-pub(super) fn spare_copies(
-    answered: &[Voter<'_>],
-    voting: &BTreeSet<usize>,
-    voters: usize,
-    majority: usize,
-) -> i64 {
-    let without = answered
+/// How many more of the leader's `followers` have data than a write needs; negative if too few do.
+pub(super) fn spare_copies(votes: &Votes<'_>, followers: &BTreeSet<usize>) -> i64 {
+    let without_data = votes
+        .answered
         .iter()
-        .filter(|(_, facts)| !facts.has_data())
+        .filter(|voter| !voter.facts.has_data())
         .count();
-    let with = answered
+    let needed = votes
+        .majority
+        .min(votes.voters.saturating_sub(without_data));
+
+    let copies = votes
+        .answered
         .iter()
-        .filter(|(position, facts)| voting.contains(position) && facts.has_data());
-    with.count() as i64 - majority.min(voters.saturating_sub(without)) as i64
+        .filter(|voter| followers.contains(&voter.position) && voter.facts.has_data())
+        .count();
+    copies as i64 - needed as i64
 }
 
-/// Whether what the leader writes reaches a majority.
+/// Tracks whether the leader's writes reach a majority.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Stall {
-    /// The leader's term and the index that a majority has, and since when that has stood still
-    /// short of the end of the leader's log.
-    standing: Option<((u64, u64), Mono)>,
+pub(super) struct CommitProgress {
+    /// Set while the committed index is short of the end of the leader's log.
+    stall: Option<Stall>,
     /// The index that a majority had when a leader last reported it.
     committed: Option<u64>,
     /// The leader's newest report shows that a majority has all its writes, or more of them than
@@ -61,23 +57,48 @@ pub(super) struct Stall {
     pub(super) is_committing: bool,
 }
 
-impl Stall {
-    /// Since when a leader that keeps writing has brought none of it to a majority. `began`: the
-    /// moment that counts if this is the first report of it.
-    pub(super) fn since(&mut self, leader: Option<&RaftFacts>, began: Mono) -> Option<Mono> {
-        let behind = leader
-            .and_then(|facts| Some((facts.term, facts.committed.filter(|at| *at < facts.index)?)));
+/// A committed index that is short of the end of the leader's log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Stall {
+    term: u64,
+    committed: u64,
+    /// Since when `term` and `committed` have stayed the same.
+    since: Mono,
+}
 
-        let committed = leader.and_then(|facts| facts.committed);
-        let has_advanced = self.committed.is_some() && committed > self.committed;
-        self.is_committing = leader.is_some() && (behind.is_none() || has_advanced);
-        self.committed = committed.or(self.committed);
+impl CommitProgress {
+    /// Records the leader's own report, if there is one. If the leader has uncommitted writes,
+    /// returns since when the committed index has stayed the same. A new stall counts from `start`.
+    pub(super) fn record(&mut self, leader: Option<&RaftFacts>, start: Mono) -> Option<Mono> {
+        let Some(leader) = leader else {
+            self.is_committing = false;
+            self.stall = None;
+            return None;
+        };
 
-        self.standing = behind.map(|behind| match self.standing {
-            Some((known, since)) if known == behind => (known, since),
-            _ => (behind, began),
+        let has_advanced = self.committed.is_some() && leader.committed > self.committed;
+        self.committed = leader.committed.or(self.committed);
+
+        let Some(committed) = leader
+            .committed
+            .filter(|committed| *committed < leader.index)
+        else {
+            self.is_committing = true;
+            self.stall = None;
+            return None;
+        };
+
+        let since = match self.stall {
+            Some(stall) if stall.term == leader.term && stall.committed == committed => stall.since,
+            _ => start,
+        };
+        self.is_committing = has_advanced;
+        self.stall = Some(Stall {
+            term: leader.term,
+            committed,
+            since,
         });
-        self.standing.map(|(_, since)| since)
+        Some(since)
     }
 }
 
