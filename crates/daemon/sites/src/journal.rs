@@ -217,7 +217,7 @@ impl RecordKey {
     }
 }
 
-/// If a key holds an operator's order to an execution, returns the order's time and the order.
+/// If a key holds an order to an execution, returns the order's time and the order.
 pub(super) fn parse_execution_order(key: &str, text: &str) -> Option<(Timestamp, ExecutionOrder)> {
     if !key.starts_with(OPEN) {
         return None;

@@ -170,7 +170,7 @@ impl ExecutionView {
             return Some(promotion.clone());
         }
 
-        // Release 0.1 recorded only that the move was done, and its target region.
+        // An earlier release recorded only that the move was done, and its target region.
         let (Some(_), Some(region)) = (movement.done, movement.to.first()) else {
             return None;
         };

@@ -12,8 +12,8 @@ use crate::situation::nodes::facts;
 /// region. Within a tier, the workflow's own order of regions decides.
 ///
 /// Among the regions that serve, the caller's preference counts most, then having the newest
-/// commits of a lost writer, and then health. A region that fails for lack of a writer is the last
-/// resort.
+/// commits of a lost writer, and then health. If the caller prefers none of them, only health
+/// counts. A region that fails for lack of a writer is the last resort.
 const TARGET_TIERS: [(TargetHealth, Requirement); 8] = [
     (TargetHealth::Healthy, Requirement::PreferredAndUpToDate),
     (TargetHealth::Serving, Requirement::PreferredAndUpToDate),

@@ -51,7 +51,7 @@ impl Engine {
             return Err(Refusal::Closed(why));
         }
 
-        // With parallel returns, only an execution for the same region conflicts with this one.
+        // With parallel returns, the returns of other regions may share the workflow.
         let parallel_return = self.parallel_returns.then_some(&returned);
         self.check_unclaimed(claims_of(&plan, parallel_return))?;
 

@@ -141,7 +141,8 @@ fn judge_without_writer(
 }
 
 /// Judges a group whose writer waits for a missing synchronous standby. The loss applies to all
-/// regions: the writer has the lease, so no member that we cannot see has replaced it.
+/// regions: the writer has the lease, or needs none in failsafe mode or during a pause, so no
+/// member that we cannot see has replaced it.
 fn judge_waiting_commits(
     case: &Case<'_>,
     past: &mut Past,

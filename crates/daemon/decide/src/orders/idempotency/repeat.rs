@@ -284,8 +284,8 @@ impl ReplyCache {
     ) -> bool {
         match result {
             Pending::Write(accepted, _) => {
-                // A generated key is looked up only at the leader. If the leader's write has no
-                // room for the reply, the time of the order still reveals a repetition.
+                // Only the leader stores the reply for a generated key. If the leader's write has
+                // no room for the reply, the time of the order still reveals a repetition.
                 let must_store =
                     claim.is_chosen() || (storage.decides() && storage.has_room_for_reply());
                 if must_store {
