@@ -1,20 +1,19 @@
-//! One call to an agent, and how it ended.
+//! One call to an agent. `outcome` has the ways in which a call ends, and `owed` the obligations
+//! that it may leave.
 
-use std::collections::BTreeMap;
+mod outcome;
+mod owed;
+
 use std::fmt;
 use std::time::Duration;
 
 use pointsman_base::Timestamp;
-use pointsman_config::HostPort;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Approval, DatabaseNode, DatabaseOp, DatabaseRole, Hazard, Op, OwedFence, PromotionRequest,
-};
-use crate::TookOver;
-use crate::agents::approval::ApprovalOp;
-use crate::agents::database::op::Lowered;
+use super::{Approval, DatabaseRole, Hazard, Op};
 
+pub use self::outcome::{Effect, Outcome, Promoted, RetryAdvice, Shut};
+pub use self::owed::{ObligationId, Owed};
 pub use pointsman_base::Token;
 
 /// Id of one execution: the workflow's name, the journal index of the execution's first record, and
@@ -83,10 +82,13 @@ impl Call {
 
     /// What an operator has approved.
     pub fn approval(&self) -> Approval<'_> {
-        match (self.approved, &self.hazards) {
-            (false, _) => Approval::None,
-            (true, Some(hazards)) => Approval::Hazards(hazards),
-            (true, None) => Approval::Text(&self.asked),
+        if !self.approved {
+            return Approval::None;
+        }
+
+        match &self.hazards {
+            Some(hazards) => Approval::Hazards(hazards),
+            None => Approval::Text(&self.asked),
         }
     }
 
@@ -99,23 +101,26 @@ impl Call {
     /// may be the very cause of the failure, and applications have no writer until the fence is
     /// undone.
     pub fn undo_time(&self) -> Duration {
-        let promotes =
-            |op: &DatabaseOp| op.role == DatabaseRole::Writer && op.spanning_patroni().is_none();
-        match self.op.database() {
-            Some(op) if self.act == Act::Apply && promotes(op) => UNDO_TIME,
-            _ => Duration::ZERO,
+        if self.act == Act::Apply
+            && let Some(op) = self.op.database()
+            && op.role == DatabaseRole::Writer
+            && op.spanning_patroni().is_none()
+        {
+            UNDO_TIME
+        } else {
+            Duration::ZERO
         }
     }
 
-    /// Time after which an agent that has not ended is aborted, so that it cannot act after a check
-    /// has found nothing done.
+    /// How long after its start a call that is still running is aborted. Otherwise the agent could
+    /// act after a later check has found that the call had no effect.
     pub fn aborted_after(&self) -> Duration {
         self.timeout + self.undo_time() + CLOSE_MAX
     }
 }
 
-/// Enough to log in at all servers again, lock them, and wait until an earlier promotion would
-/// show.
+/// The time for undoing a fence. It suffices to log in to all servers again, to lock them, and to
+/// wait until an earlier promotion would be visible.
 const UNDO_TIME: Duration = Duration::from_secs(15);
 
 /// The time that an agent has, after its timeout, to close what it has opened.
@@ -128,355 +133,6 @@ pub enum Act {
     /// Perform the operation.
     Apply,
     /// Check whether an earlier call with an unknown outcome took effect. Changes nothing, except
-    /// that it completes a [`PromotionRequest`].
+    /// that it completes a [`PromotionRequest`](crate::PromotionRequest).
     Observe,
-}
-
-/// How a call ended.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Outcome {
-    /// The operation took effect.
-    Applied {
-        /// What was done, for operators.
-        detail: String,
-        /// Further results by name, such as log positions, for operators.
-        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-        outputs: BTreeMap<String, String>,
-        /// An obligation: work that could not be done now and must be done later.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        owed: Option<Box<Owed>>,
-        /// Further obligations. A record opens only one, so each of these gets a record of its own.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        also_owed: Vec<Owed>,
-    },
-    /// The operation did not take effect, and can no longer do so.
-    NotApplied {
-        /// Reason shown to operators.
-        reason: String,
-        /// Whether to try again.
-        retry: RetryAdvice,
-        /// Applications that the attempt leaves shut out of their database.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        shut: Option<Box<Shut>>,
-        /// How far an attempt to change the roles of a database has come.
-        #[serde(default, skip_serializing_if = "Effect::is_possible")]
-        effect: Effect,
-    },
-    /// The target is unreachable, and nothing was sent. A stage that can become an obligation is
-    /// deferred; any other stage is retried.
-    Unreachable {
-        /// Reason shown to operators.
-        reason: String,
-        /// Applications that the attempt leaves shut out of their database.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        shut: Option<Box<Shut>>,
-    },
-    /// The operation may have taken effect, or may still do so. Only a check or an operator can
-    /// resolve this.
-    Unknown {
-        /// Reason shown to operators.
-        reason: String,
-        /// Applications that the attempt leaves shut out of their database.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        shut: Option<Box<Shut>>,
-    },
-    /// The target has seen a newer token: another owner controls it now.
-    Stale {
-        /// Reason shown to operators.
-        reason: String,
-    },
-    /// The agent needs an operator's approval to continue.
-    Ask {
-        /// The question to the operator.
-        question: String,
-        /// The risks that an approval accepts.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        hazards: Vec<Hazard>,
-        /// Applications that the attempt leaves shut out of their database.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        shut: Option<Box<Shut>>,
-    },
-}
-
-/// What an unfinished attempt has done to a database. Earlier releases neither write nor read this.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Effect {
-    /// It may have fenced, barred or promoted a server.
-    #[default]
-    Possible,
-    /// It ended before any such step.
-    None,
-    /// It stopped before any such step, because the outage may be over.
-    Yielded,
-}
-
-impl Effect {
-    pub(super) fn is_possible(&self) -> bool {
-        *self == Self::Possible
-    }
-}
-
-impl Outcome {
-    /// Every kind of outcome, as a metric label.
-    pub const KINDS: [&str; 6] = [
-        "applied",
-        "not_applied",
-        "unreachable",
-        "unknown",
-        "stale",
-        "ask",
-    ];
-
-    /// A failure that says nothing about fences.
-    pub fn not_applied(reason: impl Into<String>, retry: RetryAdvice) -> Self {
-        Self::NotApplied {
-            reason: reason.into(),
-            retry,
-            shut: None,
-            effect: Effect::Possible,
-        }
-    }
-
-    /// The outcome of an attempt that has changed nothing, because the outage may be over.
-    pub fn yielded(reason: String) -> Self {
-        Self::NotApplied {
-            reason,
-            retry: RetryAdvice::Backoff,
-            shut: None,
-            effect: Effect::Yielded,
-        }
-    }
-
-    pub(super) fn has_yielded(&self) -> bool {
-        matches!(
-            self,
-            Self::NotApplied {
-                effect: Effect::Yielded,
-                ..
-            }
-        )
-    }
-
-    /// A successful outcome that leaves these obligations. An obligation within the new writer's
-    /// region is never put first, because release 0.1 sees only the first obligation.
-    pub fn applied_owing(
-        detail: String,
-        outputs: BTreeMap<String, String>,
-        mut owed: Vec<Owed>,
-    ) -> Self {
-        let first = owed
-            .iter()
-            .position(|owed| owed.fence().is_none_or(|fence| fence.within.is_none()));
-        Self::Applied {
-            detail,
-            outputs,
-            owed: first.map(|first| Box::new(owed.remove(first))),
-            also_owed: owed,
-        }
-    }
-
-    /// Applications that an unfinished attempt leaves shut out of their database.
-    pub fn shut(&self) -> Option<&Shut> {
-        match self {
-            Self::NotApplied { shut, .. }
-            | Self::Unreachable { shut, .. }
-            | Self::Unknown { shut, .. }
-            | Self::Ask { shut, .. } => shut.as_deref(),
-            Self::Applied { .. } | Self::Stale { .. } => None,
-        }
-    }
-
-    /// The promotion that an unfinished attempt has seen.
-    pub fn promoted(&self) -> Option<&Promoted> {
-        self.shut()?.promoted.as_ref()
-    }
-
-    /// The request to a provider that an unfinished attempt leaves.
-    pub fn request(&self) -> Option<&PromotionRequest> {
-        self.shut()?.request.as_ref()
-    }
-
-    /// The kind of outcome (a metric label), and its text.
-    pub fn kind_and_text(&self) -> (&'static str, &str) {
-        match self {
-            Self::Applied { detail, .. } => ("applied", detail),
-            Self::NotApplied { reason, .. } => ("not_applied", reason),
-            Self::Unreachable { reason, .. } => ("unreachable", reason),
-            Self::Unknown { reason, .. } => ("unknown", reason),
-            Self::Stale { reason } => ("stale", reason),
-            Self::Ask { question, .. } => ("ask", question),
-        }
-    }
-}
-
-/// Whether to try again.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum RetryAdvice {
-    /// Try again after the stage's backoff.
-    Backoff,
-    /// Try again after this long, as the target asked (`Retry-After`), or after the backoff if that
-    /// is longer.
-    After(Duration),
-    /// Do not retry: another attempt would fail in the same way.
-    Never,
-}
-
-/// An obligation: work that must be done before a region may serve again.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Owed {
-    /// The region that is quarantined until the obligation is met.
-    pub region: String,
-    /// A description of the obligation, for operators.
-    pub what: String,
-    /// The operation that meets the obligation.
-    pub op: Op,
-}
-
-impl Owed {
-    /// The fence that is owed, if the obligation names its promotion or its server.
-    pub fn fence(&self) -> Option<&OwedFence> {
-        self.op.database()?.owed.as_deref()
-    }
-
-    /// Whether `other` is about the same server, or about its whole region.
-    pub(super) fn is_met_by(&self, other: &Self) -> bool {
-        let server = |owed: &'_ Self| owed.fence().and_then(|fence| fence.server.clone());
-        self.region == other.region && server(other).is_none_or(|other| server(self) == Some(other))
-    }
-}
-
-/// Applications that an attempt has shut out of their database.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Shut {
-    /// The latest time at which the applications were shut out.
-    pub since: Timestamp,
-    /// Region of the database node, if the agent reported it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub region: Option<String>,
-    /// SQL statements that let the applications write again, if the agent reported them.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub way_back: String,
-    /// The agent has confirmed that applications can write again. An answer that merely mentions no
-    /// fence does not prove that.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub lifted: bool,
-    /// The new writer is promoted, and the attempt could not verify it. The other fields then mean
-    /// nothing.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub promoted: Option<Promoted>,
-    /// The request to a provider that the attempt leaves. Without a `region`, it reports no fence.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub request: Option<PromotionRequest>,
-}
-
-impl Shut {
-    /// A report without details.
-    pub fn since(since: Timestamp) -> Self {
-        Self {
-            since,
-            region: None,
-            way_back: String::new(),
-            lifted: false,
-            promoted: None,
-            request: None,
-        }
-    }
-}
-
-impl DatabaseOp {
-    /// The obligation to fence `node`, which this promotion has replaced. Under Patroni it covers
-    /// the whole region, because any of its servers may become the leader.
-    ///
-    /// An obligation quarantines the region that it names, and release 0.1 fences all servers of
-    /// that region. So a server in the new writer's region is given a region of its own, named
-    /// after the server.
-    pub fn fence_of(&self, node: &DatabaseNode, mut fence: OwedFence) -> Owed {
-        let name = if self.patroni.is_some() {
-            node.region.clone()
-        } else {
-            self.name_of(node)
-        };
-        let mut op = Self {
-            role: DatabaseRole::Reader,
-            ..self.planned()
-        };
-        fence.server = self.patroni.is_none().then(|| node.target.address.clone());
-        fence.within = (node.region == self.region).then(|| node.region.clone());
-        op.region = if fence.within.is_some() {
-            name.clone()
-        } else {
-            node.region.clone()
-        };
-        for own in op.nodes.iter_mut().filter(|own| *own == node) {
-            own.region.clone_from(&op.region);
-        }
-
-        op.owed = Some(Box::new(fence));
-        let what = format!(
-            "fence the old writer of `{}` in {name}, which {} has replaced",
-            op.cluster, self.region
-        );
-        Owed {
-            region: op.region.clone(),
-            what,
-            op: Op::Database(op),
-        }
-    }
-}
-
-/// Number of an obligation: the index of the record that opened it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct ObligationId(pub u64);
-
-impl fmt::Display for ObligationId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
-/// What an attempt that has not completed reports about a server that it has seen promoted.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Promoted {
-    /// The token under which the database records the promotion; `None` if it has no record yet.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub token: Option<Token>,
-    /// The servers that may be writers, and could not be fenced.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub unfenced: Vec<HostPort>,
-    /// Where the new writer took over.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub took_over: Option<TookOver>,
-    /// The setting that was changed so that the new writer can commit.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub lowered: Option<Lowered>,
-}
-
-impl ApprovalOp {
-    /// The outcome of the stage: it asks until it is approved.
-    pub fn outcome(&self, approved: bool) -> Outcome {
-        let more = if self.persons > 1 {
-            format!(" {} persons must approve", self.persons)
-        } else {
-            String::new()
-        };
-        if approved {
-            Outcome::Applied {
-                detail: "it was approved".to_owned(),
-                outputs: BTreeMap::new(),
-                owed: None,
-                also_owed: Vec::new(),
-            }
-        } else {
-            Outcome::Ask {
-                question: format!("{}{more}", self.question),
-                hazards: Vec::new(),
-                shut: None,
-            }
-        }
-    }
 }
