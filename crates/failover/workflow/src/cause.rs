@@ -7,6 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use super::identity::Identity;
 
+/// The value of [`By::who`] for the daemon's own orders.
+pub(crate) const DAEMON: &str = "pointsman";
+
+/// The value of [`By::who`] for an execution that a trigger has started without a flip.
+const TRIGGER: &str = "trigger";
+
 /// Why an execution was started.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -22,7 +28,8 @@ pub enum Cause {
         /// What was found, for operators.
         why: String,
     },
-    /// An operator started the execution.
+    /// An operator started the execution. A trigger without a flip also uses this variant, because
+    /// earlier releases could not read a new one; see [`By::trigger`].
     Person(By),
 }
 
@@ -39,12 +46,13 @@ impl By {
     /// The daemon itself gives the order, because of what it observes.
     pub fn daemon(why: &str) -> Self {
         Self {
-            who: "pointsman".to_owned(),
+            who: DAEMON.to_owned(),
             why: why.to_owned(),
         }
     }
 
-    /// A return or a promotion has started the execution.
+    /// A trigger has started the execution, because a replaced writer has returned or another
+    /// execution has promoted a database.
     pub fn trigger(why: String) -> Self {
         Self {
             who: TRIGGER.to_owned(),
@@ -58,12 +66,13 @@ impl By {
     }
 }
 
-const TRIGGER: &str = "trigger";
-
 impl Cause {
     /// Whether a trigger has started the execution.
     pub fn is_automatic(&self) -> bool {
-        !matches!(self, Self::Person(by) if by.who != TRIGGER)
+        match self {
+            Self::Flip { .. } => true,
+            Self::Person(by) => by.who == TRIGGER,
+        }
     }
 }
 

@@ -7,15 +7,15 @@ use super::{OrderVerb, QuestionId};
 /// Placeholder for the reason; the command also works if it is left as it is.
 const REASON: &str = "--reason \"…\"";
 
-/// The command that gives this order to an execution, to one of its stages, or to an obligation.
-pub(super) fn command(order: OrderVerb, of: &str, stage: Option<&str>) -> String {
-    command_on(order, of, stage, None)
+/// The command that gives an order. `subject` is the id of an execution or of an obligation.
+pub(super) fn command(order: OrderVerb, subject: &str, stage: Option<&str>) -> String {
+    command_on(order, subject, stage, None)
 }
 
 /// Like [`command`], for an order that answers a question.
 pub(super) fn command_on(
     order: OrderVerb,
-    of: &str,
+    subject: &str,
     stage: Option<&str>,
     question: Option<QuestionId>,
 ) -> String {
@@ -26,9 +26,10 @@ pub(super) fn command_on(
     };
     let stage = stage.map_or_else(String::new, |stage| format!(" {}", quoted(stage)));
     let question = question.map_or_else(String::new, |question| format!(" --question {question}"));
+
     format!(
         "pointsman workflow {verb} {}{stage}{resolution}{question} {REASON}",
-        quoted(of)
+        quoted(subject)
     )
 }
 
@@ -40,7 +41,8 @@ pub(super) fn run(workflow: &str, from: &str, to: &str) -> String {
     format!("pointsman workflow run {workflow} --from {from} --to {to} {REASON}")
 }
 
-/// Adds options to every `pointsman` command in a text.
+/// Adds options to every command in a text that talks to the daemon. Unless `options` is empty, it
+/// must end with a space.
 pub fn with_options(description: &str, options: &str) -> String {
     /// Subcommands that talk to the daemon.
     const VERBS: [&str; 7] = [
@@ -52,19 +54,22 @@ pub fn with_options(description: &str, options: &str) -> String {
         "automation",
         "channel",
     ];
-    let with = |description: String, verb: &&str| {
-        description.replace(
+
+    let mut text = description.to_owned();
+    for verb in VERBS {
+        text = text.replace(
             &format!("pointsman {verb} "),
             &format!("pointsman {options}{verb} "),
-        )
-    };
-    VERBS.iter().fold(description.to_owned(), with)
+        );
+    }
+
+    text
 }
 
 /// Quotes a word for the shell if it needs that.
 pub fn quoted(word: &str) -> Cow<'_, str> {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=@%+,".contains(c);
-    if !word.is_empty() && word.chars().all(plain) {
+    let is_shell_safe = |c: char| c.is_ascii_alphanumeric() || "-_./:=@%+,".contains(c);
+    if !word.is_empty() && word.chars().all(is_shell_safe) {
         Cow::Borrowed(word)
     } else {
         Cow::Owned(format!("'{}'", word.replace('\'', r"'\''")))

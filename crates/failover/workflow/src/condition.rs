@@ -92,20 +92,21 @@ impl Only {
 
     /// Why the stage is skipped if the source region has this health; `None` if the stage runs.
     pub fn unless(&self, region: &str, health: Health) -> Option<String> {
-        let wanted = self.health.is_empty() || self.health.contains(&health);
-        (!wanted).then(|| {
-            format!(
-                "only if {region} is {}, and it is {health}",
-                self.describe_health()
-            )
-        })
+        if self.health.is_empty() || self.health.contains(&health) {
+            return None;
+        }
+
+        let required = self.describe_health();
+        Some(format!(
+            "only if {region} is {required}, and it is {health}"
+        ))
     }
 
-    /// Describes the condition. `stage` returns the name of the stage at a position.
-    pub fn describe(&self, stage: impl Fn(usize) -> String) -> String {
-        let mut description = Vec::new();
+    /// Describes the condition. `stage_name` returns the name of the stage at a position.
+    pub fn describe(&self, stage_name: impl Fn(usize) -> String) -> String {
+        let mut clauses = Vec::new();
         if !self.health.is_empty() {
-            description.push(format!(
+            clauses.push(format!(
                 "the region that is left is {}",
                 self.describe_health()
             ));
@@ -115,22 +116,22 @@ impl Only {
             let names: Vec<String> = self
                 .failed
                 .iter()
-                .map(|at| format!("`{}`", stage(*at)))
+                .map(|position| format!("`{}`", stage_name(*position)))
                 .collect();
-            description.push(format!("{} has failed", names.join(" or ")));
+            clauses.push(format!("{} has failed", names.join(" or ")));
         }
 
         if !self.ended.is_empty() {
-            let direction: Vec<&str> = self.ended.iter().map(|end| end.as_str()).collect();
-            description.push(format!("the execution has {}", direction.join(" or ")));
+            let ends: Vec<&str> = self.ended.iter().map(|end| end.as_str()).collect();
+            clauses.push(format!("the execution has {}", ends.join(" or ")));
         }
 
-        format!("only if {}", description.join(" and "))
+        format!("only if {}", clauses.join(" and "))
     }
 
     fn describe_health(&self) -> String {
-        let description: Vec<&str> = self.health.iter().map(|health| health.as_str()).collect();
-        description.join(" or ")
+        let states: Vec<&str> = self.health.iter().map(|health| health.as_str()).collect();
+        states.join(" or ")
     }
 }
 

@@ -29,27 +29,28 @@ impl Plan {
     /// Stages that work against the move: they promote the source region, demote the target region,
     /// or send clients or capacity to the source region.
     pub fn contradictions(&self, config: &Config) -> Vec<Contradiction> {
-        let all: Vec<&Op> = self.stages.iter().map(|stage| &stage.op).collect();
-        let each = self
-            .stages
-            .iter()
-            .enumerate()
-            .filter_map(|(position, stage)| {
-                let later = &all[position + 1..];
-                let plan = PlanContext {
-                    config,
-                    from: &self.deactivate,
-                    to: &self.activate,
-                    all: &all,
-                    later,
-                };
-                let Conflict { what, harms } = stage.op.operation().directed()?.conflict(&plan)?;
-                Some(Contradiction {
+        let ops: Vec<&Op> = self.stages.iter().map(|stage| &stage.op).collect();
+
+        let mut contradictions = Vec::new();
+        for (position, stage) in self.stages.iter().enumerate() {
+            let context = PlanContext {
+                config,
+                from: &self.deactivate,
+                to: &self.activate,
+                all: &ops,
+                later: &ops[position + 1..],
+            };
+            if let Some(op) = stage.op.operation().directed()
+                && let Some(Conflict { what, harms }) = op.conflict(&context)
+            {
+                contradictions.push(Contradiction {
                     stage: position,
                     description: format!("`{}` {what}", stage.name),
                     harms,
-                })
-            });
-        each.collect()
+                });
+            }
+        }
+
+        contradictions
     }
 }

@@ -85,41 +85,48 @@ impl Approval<'_> {
 }
 
 impl Hazard {
-    fn includes(&self, other: &Self) -> bool {
-        let within = |approved: Option<u64>, now: Option<u64>| {
-            approved.is_none_or(|approved| now.is_some_and(|now| now <= approved))
-        };
-        match (self, other) {
-            (Self::Loss { at_least: approved }, Self::Loss { at_least: now }) => {
-                within(*approved, *now)
+    /// Whether an approval of this hazard also covers `current`, which the agent has found since.
+    fn includes(&self, current: &Self) -> bool {
+        match (self, current) {
+            (Self::Loss { at_least: approved }, Self::Loss { at_least: amount }) => {
+                is_within_approved(*amount, *approved)
             }
             (
                 Self::Ahead {
-                    server,
+                    server: approved_server,
                     by: approved,
                 },
-                Self::Ahead {
-                    server: other,
-                    by: now,
-                },
+                Self::Ahead { server, by: amount },
             )
             | (
                 Self::Discards {
-                    server,
+                    server: approved_server,
                     commits: approved,
                 },
                 Self::Discards {
-                    server: other,
-                    commits: now,
+                    server,
+                    commits: amount,
                 },
-            ) => server == other && within(*approved, *now),
+            ) => server == approved_server && is_within_approved(*amount, *approved),
+            // The operator has accepted a greater risk of the same kind.
             (Self::UnknownLoss, Self::Loss { .. }) | (Self::WriterAlive, Self::StillConnected) => {
                 true
             }
-            // This is how a daemon that predates these kinds sends them back.
-            (Self::Other, other) => matches!(other, Self::Unfit { .. } | Self::LowersDurability),
-            _ => self == other,
+            // A daemon that predates these two kinds reads them as `Other`, and so sends `Other`
+            // back with the approval.
+            (Self::Other, _) => matches!(current, Self::Unfit { .. } | Self::LowersDurability),
+            _ => self == current,
         }
+    }
+}
+
+/// Whether an amount is at most the approved amount. `None` stands for an amount without a known
+/// bound, so its approval covers any amount, and no number covers it.
+fn is_within_approved(amount: Option<u64>, approved: Option<u64>) -> bool {
+    match (amount, approved) {
+        (_, None) => true,
+        (None, Some(_)) => false,
+        (Some(amount), Some(approved)) => amount <= approved,
     }
 }
 
@@ -165,12 +172,13 @@ pub mod text {
         text
     }
 
+    /// Whether the text of a question names this hazard.
     pub(super) fn mentions(question: &str, hazard: &Hazard) -> bool {
         match hazard {
             Hazard::Loss { .. } => question.contains(LOSS) || question.contains(UNKNOWN_LOSS),
             Hazard::Bootstrap { member, stopped } => {
                 question.contains(&format!(" at {member}?"))
-                    && stopped.iter().all(|stopped| question.contains(stopped))
+                    && stopped.iter().all(|name| question.contains(name))
             }
             Hazard::Discards { .. } | Hazard::WithoutDemotion | Hazard::Other => false,
             _ => phrases(hazard)

@@ -5,7 +5,8 @@ use std::fmt;
 
 use pointsman_base::percent_encoded;
 
-/// No configured credential has a colon in its name.
+/// The prefix of credentials from single sign-on. It cannot clash with a configured credential,
+/// whose name has no colon.
 const SSO: &str = "sso:";
 
 /// Who gives an order, and how that is known.
@@ -49,41 +50,34 @@ impl Identity {
         format!("{SSO}{}", percent_encoded(subject, b"@"))
     }
 
-    /// Reads a stored owner. Only the last parenthesis counts: the daemon appends it, so a name
-    /// cannot imitate it.
+    /// Parses the stored text of an identity. A text in no known form is only a name.
     pub fn parse(owner: &str) -> Self {
-        let known = owner
-            .strip_suffix(')')
-            .and_then(|rest| rest.rsplit_once(" ("))
-            .and_then(|(name, proof)| {
-                let name = name.to_owned();
-                if let Some(uid) = proof.strip_prefix("uid ") {
-                    return Some(Self::Local {
-                        name,
-                        uid: uid.parse().ok()?,
-                    });
-                }
+        Self::parse_authenticated(owner).unwrap_or_else(|| Self::Named(owner.to_owned()))
+    }
 
-                if let Some(credential) = proof.strip_prefix("credential ") {
-                    return Some(Self::Person {
-                        name,
-                        credential: credential.to_owned(),
-                    });
-                }
+    /// Parses `NAME (PROOF)`. Only the last parenthesis counts: the daemon appends it, so a name
+    /// cannot imitate it.
+    fn parse_authenticated(owner: &str) -> Option<Self> {
+        let (name, proof) = owner.strip_suffix(')')?.rsplit_once(" (")?;
+        let name = name.to_owned();
 
-                if let Some(credential) = proof.strip_prefix("unlinked, ") {
-                    return Some(Self::Unlinked {
-                        name,
-                        credential: credential.to_owned(),
-                    });
-                }
+        if let Some(uid) = proof.strip_prefix("uid ") {
+            let uid = uid.parse().ok()?;
+            return Some(Self::Local { name, uid });
+        }
 
-                Some(Self::Program {
-                    name,
-                    credential: proof.strip_prefix("program, credential ")?.to_owned(),
-                })
-            });
-        known.unwrap_or_else(|| Self::Named(owner.to_owned()))
+        if let Some(credential) = proof.strip_prefix("credential ") {
+            let credential = credential.to_owned();
+            return Some(Self::Person { name, credential });
+        }
+
+        if let Some(credential) = proof.strip_prefix("unlinked, ") {
+            let credential = credential.to_owned();
+            return Some(Self::Unlinked { name, credential });
+        }
+
+        let credential = proof.strip_prefix("program, credential ")?.to_owned();
+        Some(Self::Program { name, credential })
     }
 
     /// The name, without the uid or the credential.
@@ -111,43 +105,69 @@ impl Identity {
         }
     }
 
-    fn sso(&self) -> Option<&str> {
+    /// The credential, if it comes from single sign-on. It identifies a subject of the provider.
+    fn sso_subject(&self) -> Option<&str> {
         self.credential()
             .filter(|credential| credential.starts_with(SSO))
     }
 
-    /// Why this identity cannot add its approval to these, where several persons must approve.
+    fn is_unlinked(&self) -> bool {
+        matches!(self, Self::Unlinked { .. })
+    }
+
+    /// Why an approval by this identity would not count in addition to those of `approvers`, for a
+    /// stage that several persons must approve.
     pub fn blocker_to_approving(&self, approvers: &[Self]) -> Option<NotAnotherPerson> {
-        let may_be_same = |one: &Self, other: &Self| {
-            matches!(one, Self::Unlinked { .. }) && other.sso().is_none()
-        };
         if approvers
             .iter()
-            .any(|other| may_be_same(self, other) || may_be_same(other, self))
+            .any(|approver| self.is_indistinguishable_from(approver))
         {
-            Some(NotAnotherPerson::Unproven)
-        } else if approvers.iter().any(|other| self.is_same_person(other)) {
-            Some(NotAnotherPerson::Same)
-        } else {
-            matches!(self, Self::Program { .. }).then_some(NotAnotherPerson::Program)
+            return Some(NotAnotherPerson::Unproven);
         }
+
+        if approvers
+            .iter()
+            .any(|approver| self.is_same_person(approver))
+        {
+            return Some(NotAnotherPerson::Same);
+        }
+
+        matches!(self, Self::Program { .. }).then_some(NotAnotherPerson::Program)
+    }
+
+    /// Whether nothing shows that these are two persons. An unlinked user may also hold a token, a
+    /// certificate or a local account, and can be told apart only from other users of single
+    /// sign-on.
+    fn is_indistinguishable_from(&self, other: &Self) -> bool {
+        (self.is_unlinked() && other.sso_subject().is_none())
+            || (other.is_unlinked() && self.sso_subject().is_none())
     }
 
     /// Whether two approvals must count as one.
-    ///
-    /// Users of the control socket can claim any name, so between them the uid counts. Root is
-    /// trusted to give orders on behalf of others, as with sudo. A credential has no uid, so it is
-    /// compared by name.
     fn is_same_person(&self, other: &Self) -> bool {
-        match (self, other) {
-            _ if self.sso().is_some() && self.sso() == other.sso() => true,
-            (Self::Unlinked { .. }, _) | (_, Self::Unlinked { .. }) => false,
-            _ if self.has_credential() || other.has_credential() => {
-                self.name().trim().to_lowercase() == other.name().trim().to_lowercase()
-            }
-            (Self::Local { uid, .. }, Self::Local { uid: other, .. }) if *uid != 0 => uid == other,
-            _ => self == other,
+        if self.sso_subject().is_some() && self.sso_subject() == other.sso_subject() {
+            return true;
         }
+
+        // Unlinked users may choose their names, so only their subjects count.
+        if self.is_unlinked() || other.is_unlinked() {
+            return false;
+        }
+
+        // A credential has no uid, so it is compared by the name of its person.
+        if self.has_credential() || other.has_credential() {
+            return self.name().trim().to_lowercase() == other.name().trim().to_lowercase();
+        }
+
+        // Users of the control socket can claim any name, so between them the uid counts. Root is
+        // trusted to give orders on behalf of others, as with sudo.
+        if let (Self::Local { uid, .. }, Self::Local { uid: other_uid, .. }) = (self, other)
+            && *uid != 0
+        {
+            return uid == other_uid;
+        }
+
+        self == other
     }
 }
 
@@ -158,7 +178,7 @@ pub enum NotAnotherPerson {
     Same,
     /// An unlinked user of single sign-on may also hold a token, a certificate or a local account.
     Unproven,
-    /// A program is no person.
+    /// The approver is a program.
     Program,
 }
 
@@ -166,7 +186,7 @@ pub enum NotAnotherPerson {
 /// whole text. All releases count by this rule, so it must not change.
 pub(super) fn approver_key(owner: &str) -> &str {
     match owner.rfind(" (uid ") {
-        Some(uid) if !owner.ends_with(" (uid 0)") => &owner[uid..],
+        Some(uid_start) if !owner.ends_with(" (uid 0)") => &owner[uid_start..],
         _ => owner,
     }
 }

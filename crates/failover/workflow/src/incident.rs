@@ -1,69 +1,80 @@
-//! The facts of an incident report. They are part of the execution, so every site has the same,
-//! also one that was down.
+//! The timeline of an incident report. It is part of the execution, so every site has the same
+//! timeline, even a site that was down during the incident.
 
 use pointsman_base::Timestamp;
 
-use super::By;
+use crate::cause::DAEMON;
 use crate::record::{Record, Then};
 use crate::subject::Subject;
 use crate::view::Turn;
 
-/// Most turns that an execution keeps. All of them are stored with its summary.
+/// The maximum number of turns of an execution. All of them are stored with its summary.
 const TURNS_MAX: usize = 32;
-/// Most characters of the text of one.
+/// The maximum number of characters in the text of a turn.
 const TEXT_MAX: usize = 240;
 
 impl Turn {
-    /// Adds the turn that a record describes, if any. The first and the last attempts say most, so
-    /// one between them makes room.
+    /// Appends the turn that a record describes, if any. A full timeline drops another turn first.
     pub(super) fn note(turns: &mut Vec<Self>, record: &Record, at: Timestamp) {
-        let (of, order, what) = match record {
-            Record::Order(order) => (
-                &order.of,
-                Some((order.what, order.by.who.clone())),
-                order.by.why.clone(),
-            ),
-            Record::Answer(answer) if answer.then != Then::Done => {
-                let (kind, text) = answer.outcome.kind_and_text();
-                (
-                    &answer.of,
-                    None,
-                    format!("{}: {text}", kind.replace('_', " ")),
-                )
-            }
-            Record::Expired(expired) => (&expired.of, None, "has timed out".to_owned()),
-            _ => return,
+        let Some(turn) = Self::from_record(record, at) else {
+            return;
         };
 
         if turns.len() >= TURNS_MAX {
-            let spare = (0..turns.len())
-                .filter(|at| turns[*at].person().is_none())
-                .min_by_key(|at| at.abs_diff(TURNS_MAX / 2));
-            turns.remove(spare.unwrap_or(TURNS_MAX / 2));
+            turns.remove(least_informative(turns));
         }
+        turns.push(turn);
+    }
 
-        let stage = if let Subject::Stage { stage, .. } = of {
-            Some(stage.clone())
-        } else {
-            None
+    /// The turn for an order, a timeout, or an answer that does not complete its subject.
+    fn from_record(record: &Record, at: Timestamp) -> Option<Self> {
+        match record {
+            Record::Order(order) => Some(Self {
+                order: Some((order.what, order.by.who.clone())),
+                ..Self::new(at, &order.of, &order.by.why)
+            }),
+            Record::Answer(answer) if answer.then != Then::Done => {
+                let (kind, text) = answer.outcome.kind_and_text();
+                let description = format!("{}: {text}", kind.replace('_', " "));
+                Some(Self::new(at, &answer.of, &description))
+            }
+            Record::Expired(expired) => Some(Self::new(at, &expired.of, "has timed out")),
+            _ => None,
+        }
+    }
+
+    /// A turn that is not an order. A long description is truncated.
+    fn new(at: Timestamp, subject: &Subject, description: &str) -> Self {
+        let stage = match subject {
+            Subject::Stage { stage, .. } => Some(stage.clone()),
+            Subject::Execution(_) | Subject::Obligation(_) => None,
         };
-        let what = match what.char_indices().nth(TEXT_MAX) {
-            Some((end, _)) => format!("{}…", &what[..end]),
-            None => what,
+        let what = match description.char_indices().nth(TEXT_MAX) {
+            Some((end, _)) => format!("{}…", &description[..end]),
+            None => description.to_owned(),
         };
-        turns.push(Self {
+
+        Self {
             at,
             stage,
-            order,
+            order: None,
             what,
-        });
+        }
     }
 
     /// Who gave the order, unless the daemon did.
     pub fn person(&self) -> Option<&str> {
-        self.order
-            .as_ref()
-            .map(|(_, who)| who.as_str())
-            .filter(|who| *who != By::daemon("").who)
+        let (_, who) = self.order.as_ref()?;
+        (who != DAEMON).then_some(who.as_str())
     }
+}
+
+/// The position of the turn that a full timeline drops. The first and the last attempts explain an
+/// incident best, so this is the turn nearest to the middle. Orders of persons are dropped last.
+fn least_informative(turns: &[Turn]) -> usize {
+    let middle = TURNS_MAX / 2;
+    (0..turns.len())
+        .filter(|position| turns[*position].person().is_none())
+        .min_by_key(|position| position.abs_diff(middle))
+        .unwrap_or(middle)
 }

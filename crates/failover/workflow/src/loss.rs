@@ -30,11 +30,14 @@ impl CountedLoss {
     /// Whether this count duplicates an earlier one. A stage and an obligation may both count at
     /// the same server.
     pub fn repeats(&self, earlier: &Self) -> bool {
-        fn overlap<T: PartialEq>(one: &Option<T>, other: &Option<T>) -> bool {
-            one.is_none() || other.is_none() || one == other
+        /// `None` stands for all regions or all servers, and so overlaps with each of them.
+        fn overlap<T: PartialEq>(left: &Option<T>, right: &Option<T>) -> bool {
+            left.is_none() || right.is_none() || left == right
         }
-        (&self.cluster, self.transactions, self.at_least)
-            == (&earlier.cluster, earlier.transactions, earlier.at_least)
+
+        self.cluster == earlier.cluster
+            && self.transactions == earlier.transactions
+            && self.at_least == earlier.at_least
             && overlap(&self.region, &earlier.region)
             && overlap(&self.server, &earlier.server)
     }

@@ -64,8 +64,8 @@ pub struct Promotion {
 }
 
 impl Promotion {
-    /// Whether this is a later promotion of the same cluster. Executions hold a cluster one after
-    /// the other.
+    /// Whether this promotion was made after `other`, in the same cluster. Only one execution holds
+    /// a cluster at a time, so the numbers of the executions give the order.
     pub fn follows(&self, other: &Self) -> bool {
         if self.execution == other.execution {
             self.stage != other.stage

@@ -42,8 +42,8 @@ pub(super) fn has_fenced(outputs: &BTreeMap<String, String>) -> bool {
 }
 
 impl Shut {
-    /// What an outcome says about applications that are shut out, whether the attempt succeeded or
-    /// not.
+    /// What an outcome reports about applications that are shut out, whether the attempt succeeded
+    /// or not. `description` is the outcome's text.
     pub(super) fn reported(
         outcome: &Outcome,
         op: &Op,
@@ -51,78 +51,98 @@ impl Shut {
         at: Timestamp,
     ) -> Option<Self> {
         let database = op.database()?;
+
+        // Of the stages that succeed, only a demotion leaves applications shut out.
         if let Outcome::Applied { outputs, .. } = outcome {
-            let fenced = database.role == DatabaseRole::Reader && has_fenced(outputs);
-            let region = Some(database.region.clone());
-            return fenced.then(|| Self {
-                region,
+            let is_fenced = database.role == DatabaseRole::Reader && has_fenced(outputs);
+            return is_fenced.then(|| Self {
+                region: Some(database.region.clone()),
                 ..Self::since(at)
             });
         }
 
-        match outcome.shut() {
-            Some(Self {
-                request: Some(_),
-                region: None,
-                ..
-            }) => None,
-            Some(shut) => shut.promoted.is_none().then(|| shut.clone()),
-            None => Self::from_text(database, description, at),
+        let Some(shut) = outcome.shut() else {
+            return Self::from_text(database, description, at);
+        };
+
+        // Agents also use this report to pass on a promotion or a request to a provider.
+        let has_only_request = shut.request.is_some() && shut.region.is_none();
+        if has_only_request || shut.promoted.is_some() {
+            return None;
         }
+
+        Some(shut.clone())
     }
 
-    /// Journals and agents of release 0.1 report a fence only in the outcome's text.
+    /// Finds a fence in the text of an outcome, which is the only place where journals and agents
+    /// of release 0.1 report it.
     fn from_text(database: &DatabaseOp, description: &str, at: Timestamp) -> Option<Self> {
-        let statements = description.split(ALTER).skip(1).filter_map(|rest| {
-            let role = &rest[..identifier(rest)];
-            rest[role.len()..]
-                .starts_with(LOGIN)
-                .then(|| format!("{ALTER}{role}{LOGIN}"))
-        });
-        let unlocked = description
-            .contains(WRITES_ON)
-            .then(|| WRITES_ON.to_owned());
-        let way_back = statements.chain(unlocked).collect::<Vec<_>>().join("; ");
-        let named = |region: &&str| {
-            let before = |statement: &&str| description.contains(&format!("{region}: {statement}"));
-            [ALTER, WRITES_ON].iter().any(before) || description.contains(&format!("on {region} ("))
-        };
-        let regions = database.nodes.iter().map(|node| node.region.as_str());
-        let region = regions.into_iter().find(named).map(str::to_owned);
-        (!way_back.is_empty()).then_some(Self {
-            since: at,
-            region,
-            way_back,
-            lifted: false,
-            promoted: None,
-            request: None,
+        let statements = unfencing_statements(description);
+        if statements.is_empty() {
+            return None;
+        }
+
+        let region = database
+            .nodes
+            .iter()
+            .map(|node| &node.region)
+            .find(|region| mentions_fence_in(description, region));
+        Some(Self {
+            region: region.cloned(),
+            way_back: statements.join("; "),
+            ..Self::since(at)
         })
     }
 }
 
-/// Start and end of a statement that gives a role its login back.
-const ALTER: &str = "ALTER ROLE ";
+/// The start of the statement that lets a PostgreSQL role log in again.
+const ALTER_ROLE: &str = "ALTER ROLE ";
 
+/// The end of that statement.
 const LOGIN: &str = " LOGIN";
 
 /// The statement that lets applications of MySQL or MariaDB write again.
 const WRITES_ON: &str = "SET GLOBAL read_only = OFF";
 
-/// The length of the SQL identifier that a text begins with.
-fn identifier(text: &str) -> usize {
+/// The SQL statements in a text that undo a fence.
+fn unfencing_statements(description: &str) -> Vec<String> {
+    let mut statements = Vec::new();
+    for rest in description.split(ALTER_ROLE).skip(1) {
+        let (role, after_role) = rest.split_at(identifier_length(rest));
+        if after_role.starts_with(LOGIN) {
+            statements.push(format!("{ALTER_ROLE}{role}{LOGIN}"));
+        }
+    }
+
+    if description.contains(WRITES_ON) {
+        statements.push(WRITES_ON.to_owned());
+    }
+
+    statements
+}
+
+/// Whether a text names this region as the place of a fence.
+fn mentions_fence_in(description: &str, region: &str) -> bool {
+    let precedes = |statement: &str| description.contains(&format!("{region}: {statement}"));
+    precedes(ALTER_ROLE) || precedes(WRITES_ON) || description.contains(&format!("on {region} ("))
+}
+
+/// The length of the SQL identifier that a text begins with, including any quotes around it.
+fn identifier_length(text: &str) -> usize {
     let Some(quoted) = text.strip_prefix('"') else {
         return text
             .find(|c: char| !c.is_alphanumeric() && c != '_')
             .unwrap_or(text.len());
     };
 
-    // A quote within it is doubled.
-    let mut ends = quoted.match_indices('"').map(|(at, _)| at);
-    while let Some(at) = ends.next() {
-        if !quoted[at + 1..].starts_with('"') {
-            return at + 2;
+    let mut quotes = quoted.match_indices('"').map(|(offset, _)| offset);
+    while let Some(offset) = quotes.next() {
+        // A doubled quote is part of the identifier.
+        let is_doubled = quoted[offset + 1..].starts_with('"');
+        if !is_doubled {
+            return offset + 2;
         }
-        ends.next();
+        quotes.next();
     }
 
     text.len()

@@ -1,10 +1,16 @@
 //! A promotion that a cloud provider performs. It takes minutes, and cannot be withdrawn.
 //!
 //! ```text
-//!  an attempt passes ──► Announced ──the next attempt passes too,──► Accepted or ──a check sees the──► the stage
-//!  all rules                 │       and runs the program            Unconfirmed   new writer commit   is applied
-//!                            ▼ refused                                    ▼ an operator resolves it
-//!                        no request                                   no request
+//!  no request
+//!      │ an attempt passes all rules
+//!      ▼
+//!  Announced ──────────────── the next attempt is refused ──► no request
+//!      │ the next attempt passes too, and runs the program
+//!      ▼
+//!  Accepted or Unconfirmed ── an operator resolves it ──────► no request
+//!      │ a check sees the new writer commit
+//!      ▼
+//!  the stage is applied
 //! ```
 //!
 //! Only an attempt that follows a journaled announcement runs the program, so a new leader knows
@@ -19,18 +25,19 @@ use pointsman_base::{Timestamp, show_span};
 use crate::agents::database::request::{PromotionRequest, RequestState};
 use crate::{Act, Outcome, RetryAdvice, Then};
 
-/// The wait after a check that has not waited itself.
+/// The pause before the next check, if the last call returned without waiting for the promotion.
 const CHECK_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 /// The wait after a provider has refused a failover for now.
 const REQUEST_AGAIN_AFTER: Duration = Duration::from_secs(15);
 
-/// What a stage's journal says about its request.
+/// The state of a stage's request, as derived from the journal.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RequestProgress {
     request: Option<PromotionRequest>,
+    /// When the journal first showed that the request may have been sent.
     sent_at: Option<Timestamp>,
-    /// It does not change, so that operators are paged once.
+    /// The question to an operator. It is set only once, so that operators are paged only once.
     question: Option<String>,
 }
 
@@ -51,54 +58,68 @@ impl RequestProgress {
 
     /// Whether an attempt has ended only so that its announcement is journaled.
     pub fn is_announced_by(&self, outcome: &Outcome) -> bool {
-        self.request.is_none()
-            && outcome
-                .request()
-                .is_some_and(|it| it.state == RequestState::Announced)
+        let reported_state = outcome.request().map(|request| request.state);
+        self.request.is_none() && reported_state == Some(RequestState::Announced)
     }
 
-    fn after(&self, act: Act, outcome: &Outcome) -> Option<PromotionRequest> {
-        match (outcome.request(), outcome, act) {
-            (_, Outcome::Applied { .. }, _) => None,
-            (Some(reported), ..) => Some(reported.clone()),
-            (None, _, Act::Observe) => self.request.clone(),
-            (None, Outcome::Unknown { .. }, Act::Apply) => {
-                self.request.clone().map(|it| PromotionRequest {
-                    state: RequestState::Unconfirmed,
-                    ..it
-                })
+    /// The request that remains after a call with this outcome.
+    fn request_after(&self, act: Act, outcome: &Outcome) -> Option<PromotionRequest> {
+        if matches!(outcome, Outcome::Applied { .. }) {
+            return None;
+        }
+        if let Some(reported) = outcome.request() {
+            return Some(reported.clone());
+        }
+
+        match act {
+            // A check that reports nothing about the request does not end it.
+            Act::Observe => self.request.clone(),
+            // The attempt may have sent the announced request.
+            Act::Apply if matches!(outcome, Outcome::Unknown { .. }) => {
+                let mut request = self.request.clone()?;
+                request.state = RequestState::Unconfirmed;
+                Some(request)
             }
-            (None, _, Act::Apply) => None,
+            Act::Apply => None,
         }
     }
 
     /// What follows from an outcome; `None` if the stage's own policy decides.
     pub fn judge(&self, act: Act, outcome: &Outcome) -> Option<Then> {
-        match (self.after(act, outcome)?.state, outcome) {
-            (RequestState::Announced, _) => self.is_announced_by(outcome).then_some(Then::Again {
+        let request = self.request_after(act, outcome)?;
+
+        // Once a new announcement is journaled, the next attempt may send the request at once.
+        if request.state == RequestState::Announced {
+            let retry_at_once = Then::Again {
                 after: Duration::ZERO,
-            }),
-            (_, Outcome::Unknown { .. }) => Some(Then::Look {
-                after: Duration::ZERO,
-            }),
-            _ => Some(Then::Look {
-                after: CHECK_AGAIN_AFTER,
-            }),
+            };
+            return self.is_announced_by(outcome).then_some(retry_at_once);
         }
+
+        // The request may have been sent and cannot be withdrawn, so only checks follow.
+        let after = match outcome {
+            Outcome::Unknown { .. } => Duration::ZERO,
+            _ => CHECK_AGAIN_AFTER,
+        };
+        Some(Then::Look { after })
     }
 
-    /// Outwaits a provider that is busy, for example with a backup. That takes longer than a
-    /// stage's usual attempts.
+    /// Retries until the stage's timeout while the provider is busy, for example with a backup. A
+    /// provider can stay busy for longer than a stage's usual attempts take.
     pub fn outwait(&self, outcome: &Outcome, tries: u32, timeout: Duration) -> Option<Then> {
-        let is_busy = self.request.is_some()
-            && matches!(
-                outcome,
-                Outcome::NotApplied {
-                    retry: RetryAdvice::Backoff,
-                    ..
-                }
-            );
-        (is_busy && REQUEST_AGAIN_AFTER * tries < timeout).then_some(Then::Again {
+        let is_retryable = matches!(
+            outcome,
+            Outcome::NotApplied {
+                retry: RetryAdvice::Backoff,
+                ..
+            }
+        );
+        let is_provider_busy = self.request.is_some() && is_retryable;
+        if !is_provider_busy || REQUEST_AGAIN_AFTER * tries >= timeout {
+            return None;
+        }
+
+        Some(Then::Again {
             after: REQUEST_AGAIN_AFTER,
         })
     }
@@ -106,37 +127,35 @@ impl RequestProgress {
     /// Applies a journaled outcome. `timeout`: how long an accepted request may take before an
     /// operator is asked.
     pub fn note(&mut self, act: Act, outcome: &Outcome, at: Timestamp, timeout: Duration) {
-        let request = self.after(act, outcome);
-        let Some(state) = request
-            .as_ref()
-            .map(|it| it.state)
-            .filter(|it| *it != RequestState::Announced)
-        else {
-            return *self = Self {
-                request,
-                ..Self::default()
-            };
+        self.request = self.request_after(act, outcome);
+        let state = self.request.as_ref().map(|request| request.state);
+
+        // No request is under way at the provider.
+        if matches!(state, None | Some(RequestState::Announced)) {
+            self.sent_at = None;
+            self.question = None;
+            return;
+        }
+
+        let sent_at = *self.sent_at.get_or_insert(at);
+        if self.question.is_some() {
+            return;
+        }
+
+        let elapsed = Duration::try_from(at.duration_since(sent_at)).unwrap_or_default();
+        let doubt = if state == Some(RequestState::Unconfirmed) {
+            "it is unknown whether the provider has accepted the promotion".to_owned()
+        } else if elapsed >= timeout {
+            format!("the promotion is not complete after {}", show_span(timeout))
+        } else {
+            return;
         };
 
-        self.request = request;
-        let taken = Duration::try_from(at.duration_since(*self.sent_at.get_or_insert(at)))
-            .unwrap_or_default();
-        let doubt = match state {
-            _ if self.question.is_some() => return,
-            RequestState::Unconfirmed => {
-                "it is unknown whether the provider has accepted the promotion".to_owned()
-            }
-            _ if taken >= timeout => {
-                format!("the promotion is not complete after {}", show_span(timeout))
-            }
-            _ => return,
-        };
-
+        let (_, detail) = outcome.kind_and_text();
         self.question = Some(format!(
-            "{doubt} ({}). The stage continues automatically once the replica is promoted, also if \
-             you promote it yourself. Resolve it as `not-applied` only if the provider shows that \
-             no promotion is under way",
-            outcome.kind_and_text().1
+            "{doubt} ({detail}). The stage continues automatically once the replica is promoted, \
+             also if you promote it yourself. Resolve it as `not-applied` only if the provider \
+             shows that no promotion is under way"
         ));
     }
 }

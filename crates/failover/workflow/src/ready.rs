@@ -48,7 +48,7 @@ pub struct ReadinessFinding {
     /// The only target region that it concerns; `None`: it concerns every direction.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
-    /// The copy of old data that it is about.
+    /// The copy of old data that the finding is about.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept: Option<Box<KeptCopy>>,
     /// Set if this entry only carries facts for a rehearsal. It is then not shown.
@@ -82,15 +82,16 @@ pub struct Statement {
     pub database: String,
     /// The SQL, with its semicolon.
     pub sql: String,
-    /// It is a command for Redis or Valkey.
+    /// Whether `sql` is a command for Redis or Valkey.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub redis: bool,
 }
 
 impl Statement {
-    /// A statement for each logical subscriber of a database. It has no field of its own, because
-    /// an earlier release would ignore that field, and tell the operator to run the statement on
-    /// the publisher.
+    /// A statement to run on each logical subscriber of a database.
+    ///
+    /// The subscribers are described in `region`, and not in a new field. An earlier release would
+    /// ignore a new field, and tell the operator to run the statement on the publisher.
     pub fn on_subscribers(published_database: &str, sql: &str) -> Self {
         Self {
             region: format!("each subscriber of database {published_database}"),
@@ -101,7 +102,7 @@ impl Statement {
         }
     }
 
-    /// The comment that says where to paste it.
+    /// The comment that tells the operator where to run the statement.
     fn heading(&self) -> String {
         let Self {
             region,
@@ -124,7 +125,8 @@ impl Statement {
         format!("-- {region}, {address}{database}, as a superuser\n")
     }
 
-    /// `redis-cli` accepts neither comments nor semicolons, so its commands are for a shell.
+    /// The statement as a line of the script. For Redis this is a shell command, because
+    /// `redis-cli` accepts neither comments nor semicolons.
     fn line(&self) -> String {
         if self.redis {
             format!(
@@ -146,10 +148,13 @@ impl Readiness {
         mut findings: Vec<ReadinessFinding>,
         targets: &BTreeSet<String>,
     ) -> Self {
+        // Blockers come before advice.
         findings.sort_by_key(|finding| !finding.stops);
-        let concerns =
+
+        let concerns_a_target =
             |finding: &ReadinessFinding| finding.to.as_ref().is_none_or(|to| targets.contains(to));
-        let (findings, other_targets) = findings.into_iter().partition(concerns);
+        let (findings, other_targets) = findings.into_iter().partition(concerns_a_target);
+
         Self {
             workflow,
             at,
@@ -173,14 +178,16 @@ impl Readiness {
 
     /// Everything that would stop the workflow, in one line.
     pub fn describe_blockers(&self) -> String {
-        let stops = self.findings.iter().filter(|finding| finding.stops);
-        let description: Vec<String> = stops
+        let blockers: Vec<String> = self
+            .findings
+            .iter()
+            .filter(|finding| finding.stops)
             .map(|finding| match finding.stage.as_str() {
                 "" => finding.what.clone(),
                 stage => format!("{stage}: {}", finding.what),
             })
             .collect();
-        description.join("; ")
+        blockers.join("; ")
     }
 }
 
@@ -215,10 +222,12 @@ impl ReadinessFinding {
             contents,
             expires,
         } = &copy;
-        let contents = contents
-            .as_ref()
-            .map_or_else(String::new, |what| format!(", which alone has {what}"));
-        let end = match expires {
+
+        let contents = match contents {
+            Some(contents) => format!(", which alone has {contents}"),
+            None => String::new(),
+        };
+        let removal = match expires {
             Some(at) => format!("It is removed by {}", moment(*at)),
             None => format!(
                 "To remove it, run on that host: pointsman agent discard {}",
@@ -227,7 +236,7 @@ impl ReadinessFinding {
         };
 
         let what = format!(
-            "{server} keeps {} of old data in {path}{contents}. {end}",
+            "{server} keeps {} of old data in {path}{contents}. {removal}",
             Lag::Bytes(*bytes)
         );
         Self {
@@ -253,25 +262,26 @@ pub fn script<'a>(findings: impl IntoIterator<Item = &'a ReadinessFinding>) -> S
         }
     }
 
-    // Each database once, in order of appearance.
-    let mut places: Vec<String> = Vec::new();
+    // Each database gets one heading, in the order of appearance.
+    let mut headings: Vec<String> = Vec::new();
     for statement in &statements {
-        let place = statement.heading();
-        if !places.contains(&place) {
-            places.push(place);
+        let heading = statement.heading();
+        if !headings.contains(&heading) {
+            headings.push(heading);
         }
     }
 
-    let block = |at: &String| {
-        let here = statements
-            .iter()
-            .filter(|statement| statement.heading() == *at);
-        std::iter::once(at.clone())
-            .chain(here.map(|statement| statement.line()))
-            .collect::<String>()
-    };
+    let mut script = String::new();
+    for heading in headings {
+        script.push_str(&heading);
+        for statement in &statements {
+            if statement.heading() == heading {
+                script.push_str(&statement.line());
+            }
+        }
+    }
 
-    places.iter().map(block).collect()
+    script
 }
 
 #[cfg(test)]

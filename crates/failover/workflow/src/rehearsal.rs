@@ -23,7 +23,7 @@ pub struct Rehearsal {
     /// is needed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub within_seconds: Option<u64>,
-    /// Why it does not recover unattended.
+    /// Why the clients do not recover without an operator.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub why: String,
     /// The configuration asks for this result, as with an approval stage, or a loss for which there
@@ -38,7 +38,7 @@ pub struct Rehearsal {
     pub trusted: Vec<String>,
 }
 
-/// A region, or the host of a writer, that falls silent.
+/// The outage that a rehearsal assumes: a region, or the host of a writer, stops responding.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct AssumedLoss {
     /// The region.
@@ -52,13 +52,13 @@ pub struct AssumedLoss {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Survival {
-    /// They do, without an operator.
+    /// Clients recover without an operator.
     Recovers,
-    /// They do once an operator has answered a question.
+    /// Clients recover once an operator has answered a question.
     Asks,
-    /// It cannot be predicted.
+    /// The result cannot be predicted.
     Unknown,
-    /// They do not.
+    /// Clients do not recover.
     Fails,
 }
 
@@ -87,7 +87,7 @@ impl Rehearsal {
         }
     }
 
-    /// Replaces a better result.
+    /// Downgrades the rehearsal to `result`, unless its result is already as bad or worse.
     pub fn limit_to(&mut self, result: Survival, why: &str) {
         if self.result < result {
             *self = Self {
@@ -102,17 +102,19 @@ impl Rehearsal {
         self.result == Survival::Fails && !self.by_design
     }
 
-    /// The one that matters most. A result that is intended never hides one that is not.
+    /// The rehearsal that most needs an operator's attention.
     pub fn worst<'a>(all: impl IntoIterator<Item = &'a Self>) -> Option<&'a Self> {
-        all.into_iter().max_by_key(|it| {
-            (
-                it.result > Survival::Asks && !it.by_design,
-                it.result,
-                !it.by_design,
-                it.within_seconds,
-                it.lost.writer_of.is_none(),
-            )
-        })
+        all.into_iter().max_by_key(|rehearsal| rehearsal.urgency())
+    }
+
+    fn urgency(&self) -> Urgency {
+        Urgency {
+            may_fail_unintentionally: self.result > Survival::Asks && !self.by_design,
+            result: self.result,
+            is_unintended: !self.by_design,
+            recovery_seconds: self.within_seconds,
+            loses_whole_region: self.lost.writer_of.is_none(),
+        }
     }
 
     /// The result in metrics.
@@ -140,6 +142,17 @@ impl Rehearsal {
             Survival::Fails => "will not recover".to_owned(),
         }
     }
+}
+
+/// How much attention a rehearsal needs. The fields are compared in this order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Urgency {
+    /// This comes first, so that a failure by design never hides an unintended problem.
+    may_fail_unintentionally: bool,
+    result: Survival,
+    is_unintended: bool,
+    recovery_seconds: Option<u64>,
+    loses_whole_region: bool,
 }
 
 impl fmt::Display for Rehearsal {
@@ -172,7 +185,7 @@ pub struct Takeovers {
     pub standby_timeout: Duration,
     /// Patroni, Sentinels or a provider replace a lost writer within its region.
     pub is_managed: bool,
-    /// One for each loss and each target region.
+    /// The predicted promotion for each loss and each target region.
     pub each: Vec<Takeover>,
 }
 
@@ -192,7 +205,7 @@ pub struct Takeover {
 /// What a site has found by testing the stages of its workflows.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StageTests {
-    /// By workflow.
+    /// The stages that would fail, by workflow.
     pub blockers: BTreeMap<String, Vec<StageBlocker>>,
     /// By database, and by the remote agent that has tested it. An agent of an earlier release
     /// reports none.
@@ -200,7 +213,7 @@ pub struct StageTests {
 }
 
 impl StageTests {
-    /// Keeps what the test of a `database` operation has reported.
+    /// Stores what the test of a `database` operation has reported.
     pub fn add_takeovers(&mut self, op: &Op, takeovers: Takeovers) {
         if let Some(database) = op.database() {
             self.takeovers
@@ -210,8 +223,8 @@ impl StageTests {
         }
     }
 
-    /// What the agent of this operation has reported. Another one may have other passwords and
-    /// routes.
+    /// What the agent of this operation has reported. The report of another agent does not count,
+    /// because that agent may have other passwords and network routes.
     pub fn takeovers_for(&self, op: &Op) -> Option<&Takeovers> {
         self.takeovers
             .get(&op.database()?.cluster)?
@@ -224,11 +237,11 @@ impl StageTests {
     }
 }
 
+/// The name of the remote agent that performs an operation; `None` for the daemon itself.
 fn remote_agent(op: &Op) -> Option<String> {
-    if let Op::Remote(remote) = op {
-        Some(remote.agent.clone())
-    } else {
-        None
+    match op {
+        Op::Remote(remote) => Some(remote.agent.clone()),
+        _ => None,
     }
 }
 
@@ -243,7 +256,7 @@ pub struct StageBlocker {
     pub stage: String,
     /// What its test has found.
     pub what: String,
-    /// The test has also reported [`Takeovers`], which decide instead: the blocker may stop only a
-    /// planned move.
+    /// The test has also reported [`Takeovers`]. A rehearsal then follows those and ignores this
+    /// blocker, which may stop only a planned move.
     pub is_ruled: bool,
 }

@@ -45,7 +45,8 @@ impl Subject {
     }
 }
 
-/// How a record belongs to a thread, which tells the store what must be read back.
+/// How a record belongs to a thread. A thread consists of the records of one execution or
+/// obligation, and tells the store which records a replay needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Thread {

@@ -1,6 +1,6 @@
 //! What ties an execution to other workflows: a scope, a shared database, an evacuation.
 //!
-//! Earlier releases ignore all of it, and can still read and finish such an execution.
+//! Earlier releases ignore these ties, and can still read and finish such an execution.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,12 +14,12 @@ use crate::moves::Occasion;
 pub type DatabaseUsers = BTreeMap<String, BTreeSet<String>>;
 
 impl Plan {
-    /// The name of the health that a region has for this plan.
+    /// The key under which the plan looks up the health of a region. It includes the plan's scope.
     pub fn health_key(&self, region: &str) -> String {
         health_key(self.ties.scope.as_deref(), region)
     }
 
-    /// Makes the start store this mark.
+    /// Has this mark stored together with the start, so that the execution starts only once.
     pub fn start_once(&mut self, mark: Mark) {
         self.ties.once = Some((mark.region, mark.generation));
     }
@@ -42,25 +42,25 @@ impl Plan {
                 ));
             }
         }
-        self.ties.follows.insert(
-            cluster.to_owned(),
-            promotion.execution.number().unwrap_or_default(),
-        );
+
+        let promoted_by = promotion.execution.number().unwrap_or_default();
+        self.ties.follows.insert(cluster.to_owned(), promoted_by);
     }
 }
 
 impl Execution {
-    /// `None` if a release has started it that did not record the health of the source.
+    /// Why the execution moves a writer. `None` if it was started by a release that did not record
+    /// the health of the source region.
     pub(super) fn occasion(&self) -> Option<Occasion> {
         let incident = self.plan.incident.as_ref()?;
-        Some(
-            if incident.known.is_some() || matches!(self.cause, Cause::Flip { .. }) {
-                Occasion::Failover
-            } else if incident.is_routine {
-                Occasion::Routine
-            } else {
-                Occasion::Planned
-            },
-        )
+        let source_had_failed = incident.known.is_some();
+
+        if source_had_failed || matches!(self.cause, Cause::Flip { .. }) {
+            Some(Occasion::Failover)
+        } else if incident.is_routine {
+            Some(Occasion::Routine)
+        } else {
+            Some(Occasion::Planned)
+        }
     }
 }

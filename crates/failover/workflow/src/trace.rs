@@ -3,12 +3,20 @@
 //! The ids are derived from the execution's id. An agent can therefore be given its span while the
 //! stage runs, also after a restart, without any stored state.
 
-use std::collections::BTreeMap;
+use std::ops::Range;
 
 use pointsman_base::{Timestamp, stable_hash};
 use serde_json::{Value, json};
 
 use super::{ExecutionId, ExecutionView, StageState, StageView, State};
+
+/// The stage name that stands for the whole execution in the id of a span.
+const WHOLE_EXECUTION: &str = "";
+
+// Values of OTLP's enums.
+const SPAN_KIND_INTERNAL: u8 = 1;
+const STATUS_CODE_OK: u8 = 1;
+const STATUS_CODE_ERROR: u8 = 2;
 
 /// The trace context of a stage, for its agent (W3C Trace Context, `traceparent`).
 pub fn traceparent(execution: &ExecutionId, stage: &str) -> String {
@@ -24,7 +32,7 @@ fn trace_id(execution: &ExecutionId) -> String {
     format!("{:016x}{:016x}", half("one"), half("two"))
 }
 
-/// The id of a stage's span; the whole execution's has an empty name.
+/// The id of a stage's span, or with [`WHOLE_EXECUTION`] that of the execution's span.
 fn span_id(execution: &ExecutionId, stage: &str) -> String {
     format!(
         "{:016x}",
@@ -35,29 +43,17 @@ fn span_id(execution: &ExecutionId, stage: &str) -> String {
 /// A finished execution as the body of a request to a collector (OTLP over HTTP, JSON).
 pub fn spans(view: &ExecutionView, site: &str) -> Value {
     let ended = view.ended.unwrap_or(view.started);
-    let mut attributes = vec![
-        text("pointsman.execution", &view.id.0),
-        text("pointsman.from", &view.deactivate),
-        text("pointsman.to", &view.activate),
-        text("pointsman.state", view.state.describe()),
-        text("pointsman.cause", &view.cause.to_string()),
-    ];
-    attributes.extend(view.why.as_ref().map(|why| text("pointsman.why", why)));
-    let failed = (view.state == State::Failed).then_some(view.why.as_deref().unwrap_or_default());
-    let mut whole = span(view, "", &view.workflow, (view.started, ended), attributes);
-    whole["status"] = status(failed);
-    let stages = view.stages.iter().filter_map(|stage| {
-        let times = (stage.began?, stage.ended.unwrap_or(ended));
-        let mut span = span(view, &stage.name, &stage.name, times, of_stage(stage));
-        span["parentSpanId"] = span_id(&view.id, "").into();
-        span["status"] = status((stage.state == StageState::Failed).then_some(&stage.why));
-        Some(span)
-    });
-    let spans: Vec<Value> = std::iter::once(whole).chain(stages).collect();
+    let mut spans = vec![execution_span(view, ended)];
+    spans.extend(
+        view.stages
+            .iter()
+            .filter_map(|stage| stage_span(view, stage, ended)),
+    );
+
     let resource = [
-        text("service.name", "pointsman"),
-        text("service.version", env!("CARGO_PKG_VERSION")),
-        text("service.instance.id", site),
+        attribute("service.name", "pointsman"),
+        attribute("service.version", env!("CARGO_PKG_VERSION")),
+        attribute("service.instance.id", site),
     ];
     json!({"resourceSpans": [{
         "resource": {"attributes": resource},
@@ -65,19 +61,62 @@ pub fn spans(view: &ExecutionView, site: &str) -> Value {
     }]})
 }
 
-fn of_stage(stage: &StageView) -> Vec<Value> {
-    let outputs: BTreeMap<String, &String> = stage
-        .outputs
-        .iter()
-        .map(|(name, value)| (format!("pointsman.output.{name}"), value))
-        .collect();
+fn execution_span(view: &ExecutionView, ended: Timestamp) -> Value {
     let mut attributes = vec![
-        text("pointsman.agent", &stage.agent),
-        text("pointsman.state", stage.state.as_str()),
-        json!({"key": "pointsman.attempts", "value": {"intValue": stage.attempts.to_string()}}),
-        text("pointsman.why", &stage.why),
+        attribute("pointsman.execution", &view.id.0),
+        attribute("pointsman.from", &view.deactivate),
+        attribute("pointsman.to", &view.activate),
+        attribute("pointsman.state", view.state.describe()),
+        attribute("pointsman.cause", &view.cause.to_string()),
     ];
-    attributes.extend(outputs.iter().map(|(name, value)| text(name, value)));
+    if let Some(why) = &view.why {
+        attributes.push(attribute("pointsman.why", why));
+    }
+
+    let error = (view.state == State::Failed).then_some(view.why.as_deref().unwrap_or_default());
+    let mut span = span(
+        view,
+        WHOLE_EXECUTION,
+        &view.workflow,
+        view.started..ended,
+        attributes,
+    );
+    span["status"] = status(error);
+    span
+}
+
+/// `None` if the stage never began. A stage that has not ended lasts until the execution's end.
+fn stage_span(
+    view: &ExecutionView,
+    stage: &StageView,
+    execution_ended: Timestamp,
+) -> Option<Value> {
+    let period = stage.began?..stage.ended.unwrap_or(execution_ended);
+    let error = (stage.state == StageState::Failed).then_some(stage.why.as_str());
+
+    let mut span = span(
+        view,
+        &stage.name,
+        &stage.name,
+        period,
+        stage_attributes(stage),
+    );
+    span["parentSpanId"] = span_id(&view.id, WHOLE_EXECUTION).into();
+    span["status"] = status(error);
+    Some(span)
+}
+
+fn stage_attributes(stage: &StageView) -> Vec<Value> {
+    let mut attributes = vec![
+        attribute("pointsman.agent", &stage.agent),
+        attribute("pointsman.state", stage.state.as_str()),
+        json!({"key": "pointsman.attempts", "value": {"intValue": stage.attempts.to_string()}}),
+        attribute("pointsman.why", &stage.why),
+    ];
+    for (name, value) in &stage.outputs {
+        attributes.push(attribute(&format!("pointsman.output.{name}"), value));
+    }
+
     attributes
 }
 
@@ -85,30 +124,28 @@ fn span(
     view: &ExecutionView,
     stage: &str,
     name: &str,
-    (began, ended): (Timestamp, Timestamp),
+    period: Range<Timestamp>,
     attributes: Vec<Value>,
 ) -> Value {
     json!({
         "traceId": trace_id(&view.id),
         "spanId": span_id(&view.id, stage),
         "name": name,
-        // INTERNAL
-        "kind": 1,
-        "startTimeUnixNano": began.as_nanosecond().to_string(),
-        "endTimeUnixNano": ended.as_nanosecond().to_string(),
+        "kind": SPAN_KIND_INTERNAL,
+        "startTimeUnixNano": period.start.as_nanosecond().to_string(),
+        "endTimeUnixNano": period.end.as_nanosecond().to_string(),
         "attributes": attributes,
     })
 }
 
-/// The status code is 1 for success and 2 for an error.
-fn status(failed: Option<&str>) -> Value {
-    match failed {
-        Some(why) => json!({"code": 2, "message": why}),
-        None => json!({"code": 1}),
+fn status(error: Option<&str>) -> Value {
+    match error {
+        Some(message) => json!({"code": STATUS_CODE_ERROR, "message": message}),
+        None => json!({"code": STATUS_CODE_OK}),
     }
 }
 
-fn text(key: &str, value: &str) -> Value {
+fn attribute(key: &str, value: &str) -> Value {
     json!({"key": key, "value": {"stringValue": value}})
 }
 

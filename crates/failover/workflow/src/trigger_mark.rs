@@ -1,4 +1,4 @@
-//! What a trigger has handled already.
+//! The record of the flips that a trigger has already handled.
 
 /// The newest flip of a region that a workflow has run for. It outlives the execution, so that no
 /// flip is ever acted on twice.

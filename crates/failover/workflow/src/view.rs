@@ -98,10 +98,11 @@ pub struct ExecutionView {
     /// The reason for the state, unless it is obvious.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
-    /// Why it stays open although the reason for its start is gone.
+    /// Why the execution stays open although the reason for its start is gone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stays_because: Option<String>,
-    /// The other services that it takes a database away from, and the command that moves them too.
+    /// A warning that names the other services that would lose their database through this move,
+    /// and the command that moves them too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub strands: Option<String>,
     /// What an operator must decide.
@@ -117,16 +118,17 @@ pub struct ExecutionView {
     /// The databases and services that it moves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<Move>,
-    /// Its part in a whole drill.
+    /// The execution's role in a whole drill.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<Drill>,
     /// Lost transactions that agents have counted, also after its end.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<CountedLoss>,
-    /// The facts for its report; `None` if an earlier release has started or ended it.
+    /// The facts for the incident report; `None` if an earlier release started or ended the
+    /// execution.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incident: Option<Box<Incident>>,
-    /// Its orders, questions and failed attempts, the oldest first.
+    /// The timeline of orders, questions and failed attempts, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub turns: Vec<Turn>,
 }
@@ -162,13 +164,15 @@ impl Decision {
             return None;
         }
 
-        let text = self
-            .declined_question
-            .as_deref()
-            .or_else(|| Some(self.what.split_once(": ")?.1))?;
-        match text.rfind('?') {
-            Some(end) => text[..=end].rsplit(". ").next(),
-            None => text.lines().next(),
+        // In `what`, the question follows a prefix that ends with a colon.
+        let question = match &self.declined_question {
+            Some(question) => question.as_str(),
+            None => self.what.split_once(": ")?.1,
+        };
+
+        match question.rfind('?') {
+            Some(end) => question[..=end].rsplit(". ").next(),
+            None => question.lines().next(),
         }
     }
 
@@ -242,8 +246,8 @@ impl StageState {
     }
 }
 
-impl std::fmt::Display for StageState {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl fmt::Display for StageState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
     }
 }
@@ -271,7 +275,7 @@ pub struct StageView {
     /// Who has approved its newest question.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub approved_by: Vec<String>,
-    /// It undoes another stage or is in `finally`, and so runs after the main stages.
+    /// The stage is a rollback or is in `finally`, and so runs after the main stages.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub runs_last: bool,
     /// When its first call was made.
@@ -339,32 +343,34 @@ impl ExecutionView {
         }
     }
 
-    /// Whether it sends a share of the clients to another region for a while.
+    /// Whether this is a drill that sends a share of the clients to another region for a while.
     pub fn is_partial_drill(&self) -> bool {
-        self.workflow.ends_with(Drill::SUFFIX)
-            && self
-                .stages
-                .iter()
-                .map(|stage| stage.name.as_str())
-                .eq(Drill::STAGES)
+        let stage_names = self.stages.iter().map(|stage| stage.name.as_str());
+        self.workflow.ends_with(Drill::SUFFIX) && stage_names.eq(Drill::STAGES)
     }
 
     /// Whether the two executions are the moves of one whole drill.
     pub fn shares_drill_with(&self, other: &Self) -> bool {
-        let reverts = |back: &Self, there: &Self| matches!(&back.drill, Some(Drill::Back { of, .. }) if *of == there.id);
-        reverts(self, other) || reverts(other, self)
+        self.reverts_drill(other) || other.reverts_drill(self)
+    }
+
+    /// Whether this execution moves back what `outbound` has moved in a whole drill.
+    fn reverts_drill(&self, outbound: &Self) -> bool {
+        matches!(&self.drill, Some(Drill::Back { of, .. }) if *of == outbound.id)
     }
 
     /// Describes when and why the execution ended.
     pub(super) fn describe_end(&self) -> String {
-        let ended = self
-            .ended
-            .map_or_else(String::new, |ended| format!(" since {}", moment(ended)));
-        let why = self
-            .why
-            .as_ref()
-            .map_or_else(String::new, |why| format!(": {why}"));
-        format!("`{}` has been over{ended}{why}", self.id)
+        let since = match self.ended {
+            Some(ended) => format!(" since {}", moment(ended)),
+            None => String::new(),
+        };
+        let why = match &self.why {
+            Some(why) => format!(": {why}"),
+            None => String::new(),
+        };
+
+        format!("`{}` has been over{since}{why}", self.id)
     }
 
     /// Time from its admission to its end, by the wall clock; `None` while it is open.
@@ -373,12 +379,12 @@ impl ExecutionView {
     }
 }
 
-/// An order, a question or a failed attempt.
+/// An entry in the timeline of an execution: an order, a question or a failed attempt.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Turn {
     /// When it was journaled.
     pub at: Timestamp,
-    /// `None`: it concerns the whole execution.
+    /// The stage; `None` if the entry concerns the whole execution.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage: Option<String>,
     /// The order, and who gave it.
