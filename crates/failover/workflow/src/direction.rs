@@ -25,16 +25,22 @@ impl RequestedDirection {
     /// The move that a trigger starts, as far as the configuration defines it: away from a lost
     /// region, or to a recovered region.
     pub fn of(trigger: &Trigger) -> Self {
-        let leaves = trigger.leaves();
-        Self {
-            activate: trigger.activate.or((!leaves).then_some(trigger.region)),
-            deactivate: trigger.deactivate.or(leaves.then_some(trigger.region)),
+        if trigger.leaves() {
+            Self {
+                activate: trigger.activate,
+                deactivate: trigger.deactivate.or(Some(trigger.region)),
+            }
+        } else {
+            Self {
+                activate: trigger.activate.or(Some(trigger.region)),
+                deactivate: trigger.deactivate,
+            }
         }
     }
 }
 
 /// The other region, if there are exactly two.
-pub(super) fn other(config: &Config, region: RegionId) -> Option<RegionId> {
+pub(super) fn other_region(config: &Config, region: RegionId) -> Option<RegionId> {
     let mut others = config.regions.ids().filter(|id| *id != region);
     match (others.next(), others.next()) {
         (Some(only), None) => Some(only),

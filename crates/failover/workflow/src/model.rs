@@ -7,8 +7,8 @@ use std::time::Duration;
 use pointsman_base::{ClusterId, RegionId, ServiceId, SourceSpan};
 use serde::{Deserialize, Serialize};
 
+use super::Spec;
 use super::condition::Condition;
-use super::{DatabaseRole, Spec};
 
 /// A workflow file that was read and found valid.
 #[derive(Clone, Debug)]
@@ -51,15 +51,16 @@ impl Workflow {
         self.all_specs().filter_map(Spec::cluster).collect()
     }
 
-    /// Whether the same file with other parameters names the same services and databases, stage by
-    /// stage.
+    /// Whether each stage names the same services and databases as in `other`, which is the same
+    /// file with other parameters.
     pub fn selects_like(&self, other: &Self) -> bool {
         let mut pairs = self.all_specs().zip(other.all_specs());
-        pairs.all(|(own, other)| {
-            own.services() == other.services() && own.cluster() == other.cluster()
+        pairs.all(|(spec, other_spec)| {
+            spec.services() == other_spec.services() && spec.cluster() == other_spec.cluster()
         })
     }
 
+    /// The specs of all stages, including rollbacks and `finally`.
     fn all_specs(&self) -> impl Iterator<Item = &Spec> {
         let stages = self.stages.iter().chain(&self.finally);
         stages.flat_map(|stage| std::iter::once(&stage.spec).chain(&stage.rollback))
@@ -67,17 +68,9 @@ impl Workflow {
 
     /// The clusters in which the workflow promotes a server.
     pub fn promoted(&self) -> BTreeSet<ClusterId> {
-        let promotions = self.stages.iter().filter(|it| {
-            matches!(
-                it.spec,
-                Spec::Database {
-                    role: DatabaseRole::Writer,
-                    ..
-                }
-            )
-        });
-        promotions
-            .filter_map(|stage| stage.spec.cluster())
+        self.stages
+            .iter()
+            .filter_map(|stage| stage.spec.promoted_cluster())
             .collect()
     }
 
@@ -90,38 +83,44 @@ impl Workflow {
             .collect()
     }
 
-    /// The positions of the stages, in dependency order.
-    pub(super) fn in_order(&self) -> Vec<usize> {
-        let mut order: Vec<usize> = Vec::with_capacity(self.stages.len());
+    /// Whether the failure of any stage starts a rollback.
+    pub(super) fn can_roll_back(&self) -> bool {
+        self.stages
+            .iter()
+            .any(|stage| stage.policy.on_failure == OnFailure::Rollback)
+    }
 
-        // The needs form no cycle, so that each round places at least one stage.
-        while order.len() < self.stages.len() {
-            let next = (0..self.stages.len()).find(|at| {
-                !order.contains(at)
-                    && self.stages[*at]
-                        .needs
-                        .iter()
-                        .all(|need| order.contains(need))
-            });
-            match next {
-                Some(next) => order.push(next),
-                None => break,
-            }
+    /// The positions of the stages, each after the stages that it needs.
+    pub(super) fn dependency_order(&self) -> Vec<usize> {
+        let mut order = Vec::with_capacity(self.stages.len());
+
+        // The needs form no cycle, so some stage is ready until all are placed.
+        while let Some(position) = self.first_ready_stage(&order) {
+            order.push(position);
         }
 
         order
     }
 
-    /// The stages that must be settled before one may start, directly or through others.
+    /// The first stage that is not among `placed`, and needs only stages that are.
+    fn first_ready_stage(&self, placed: &[usize]) -> Option<usize> {
+        (0..self.stages.len()).find(|position| {
+            let needs = &self.stages[*position].needs;
+            !placed.contains(position) && needs.iter().all(|need| placed.contains(need))
+        })
+    }
+
+    /// The stages that must be settled before this stage may start, directly or through others.
     pub(super) fn ancestors(&self, stage: usize) -> BTreeSet<usize> {
-        let mut found = BTreeSet::new();
-        let mut ahead = self.stages[stage].needs.clone();
-        while let Some(next) = ahead.pop() {
-            if found.insert(next) {
-                ahead.extend(&self.stages[next].needs);
+        let mut ancestors = BTreeSet::new();
+        let mut unvisited = self.stages[stage].needs.clone();
+        while let Some(position) = unvisited.pop() {
+            if ancestors.insert(position) {
+                unvisited.extend(&self.stages[position].needs);
             }
         }
-        found
+
+        ancestors
     }
 }
 
@@ -129,7 +128,8 @@ impl Workflow {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Form {
-    /// `stages:` alone, each with `agent` and `spec`: one after the other, in the file's order.
+    /// The short form: only `stages:`, each with `agent` and `spec`. The stages run one after the
+    /// other, in the file's order.
     Article,
     /// The full form, marked `version: 1`.
     Version1,
@@ -174,7 +174,7 @@ pub struct Stage {
 
 impl Stage {
     /// The name of the stage's rollback stage.
-    pub(crate) fn undone_by(&self) -> String {
+    pub(crate) fn rollback_name(&self) -> String {
         format!("{}.rollback", self.name)
     }
 }
@@ -222,7 +222,8 @@ impl RetryPolicy {
     pub fn ceiling(&self, attempts: u32) -> Duration {
         let steps = attempts.saturating_sub(1).min(i32::MAX as u32) as i32;
         let seconds = self.initial_interval.as_secs_f64() * self.multiplier.powi(steps);
-        // Past the range of a Duration it is past `max_interval` as well.
+
+        // A wait that overflows a `Duration` also exceeds `max_interval`.
         Duration::try_from_secs_f64(seconds)
             .map_or(self.max_interval, |wait| wait.min(self.max_interval))
     }

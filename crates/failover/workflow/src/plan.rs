@@ -39,26 +39,26 @@ pub struct Plan {
     /// The execution's role in a whole drill; `None` if this is not a drill.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<Drill>,
-    /// The facts for its report.
+    /// The facts for the incident report.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incident: Option<Box<Incident>>,
-    /// Its place among the other workflows.
+    /// What ties the execution to other workflows.
     #[serde(default, skip_serializing_if = "Ties::is_empty")]
     pub ties: Ties,
 }
 
-/// The part of an execution in a whole drill, which moves everything, and later moves it back.
+/// The role of an execution in a whole drill, which moves everything, and later moves it back.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Drill {
-    /// It moves everything.
+    /// The execution moves everything away.
     There {
         /// When everything moves back.
         until: Timestamp,
     },
-    /// It moves everything back.
+    /// The execution moves everything back.
     Back {
-        /// The execution that has moved it.
+        /// The execution that moved everything away.
         of: ExecutionId,
         /// Whether the drill has lasted for its whole time.
         passed: bool,
@@ -66,8 +66,8 @@ pub enum Drill {
 }
 
 impl Drill {
-    /// Ends the workflow's name in a partial drill, so that the drill never blocks the real
-    /// workflow.
+    /// The suffix of the workflow's name in a partial drill. With a name of its own, the drill
+    /// never blocks the real workflow.
     pub const SUFFIX: &str = "-drill";
     /// The stages of a partial drill.
     pub const STAGES: [&str; 2] = ["send", "watch"];
@@ -160,20 +160,23 @@ impl Plan {
             .chain(finally)
     }
 
-    /// Updates all references to stages for a new one at this position.
-    pub(super) fn make_room(&mut self, at: usize) {
-        let shift = |position: &mut usize| *position += usize::from(*position >= at);
-        self.stages
-            .iter_mut()
-            .flat_map(|stage| &mut stage.needs)
-            .for_each(shift);
-        self.all_stages_mut()
-            .flat_map(|stage| &mut stage.only.failed)
-            .for_each(shift);
-        self.rollback
-            .iter_mut()
-            .map(|undo| &mut undo.of)
-            .for_each(shift);
+    /// Updates all references to stages, so that a new stage can be inserted at this position.
+    pub(super) fn make_room(&mut self, inserted: usize) {
+        let shift = |position: &mut usize| {
+            if *position >= inserted {
+                *position += 1;
+            }
+        };
+
+        for stage in &mut self.stages {
+            stage.needs.iter_mut().for_each(shift);
+        }
+        for stage in self.all_stages_mut() {
+            stage.only.failed.iter_mut().for_each(shift);
+        }
+        for undo in &mut self.rollback {
+            shift(&mut undo.of);
+        }
     }
 
     /// Extends a name by a suffix until no stage has it.
@@ -187,18 +190,17 @@ impl Plan {
 
     /// Skips the stages whose condition excludes this health of the source region.
     pub fn note_health(&mut self, health: Health) {
-        let region = self.deactivate.clone();
-        for stage in self
-            .all_stages_mut()
-            .filter(|stage| stage.left_out.is_none())
-        {
-            stage.left_out = stage.only.unless(&region, health);
-            stage.only.health.clear();
+        let source = self.deactivate.clone();
+        for stage in self.all_stages_mut() {
+            if stage.left_out.is_none() {
+                stage.left_out = stage.only.unless(&source, health);
+                stage.only.health.clear();
+            }
         }
     }
 
-    /// Records that an operator or a schedule moves out of a healthy region, which begins no
-    /// default cooldown.
+    /// Records that an operator or a schedule moves out of a healthy region. Such a move does not
+    /// start the default cooldown.
     pub fn mark_routine(&mut self) {
         self.incident.get_or_insert_default().is_routine = true;
         for stage in &mut self.stages {
@@ -210,12 +212,15 @@ impl Plan {
 
     /// The region that the plan promotes, or else its target region.
     pub fn writer_target(&self) -> &str {
-        let mut ops = self.stages.iter().filter_map(|stage| stage.op.database());
-        ops.find(|op| op.role == DatabaseRole::Writer)
-            .map_or(&self.activate, |op| &op.region)
+        let promotion = self
+            .stages
+            .iter()
+            .filter_map(|stage| stage.op.database())
+            .find(|op| op.role == DatabaseRole::Writer);
+        promotion.map_or(&self.activate, |op| &op.region)
     }
 
-    /// The clusters whose roles it changes.
+    /// The clusters whose roles the plan changes.
     pub fn clusters(&self) -> impl Iterator<Item = &str> {
         self.stages
             .iter()
@@ -225,52 +230,52 @@ impl Plan {
     /// Whether the plan makes a server a standby, and moves nothing. Its target region is then
     /// expected to be unfit.
     pub fn only_rejoins(&self) -> bool {
-        self.moving_stage().is_none()
-            && self
-                .stages
-                .iter()
-                .any(|stage| matches!(stage.op.inner(), Op::Rejoin(_)))
+        let is_rejoin = |stage: &PlannedStage| matches!(stage.op.inner(), Op::Rejoin(_));
+        self.moving_stage().is_none() && self.stages.iter().any(is_rejoin)
     }
 
     /// The regions that the plan uses: the target region, and those that get a writer or traffic.
     pub fn uses(&self) -> impl Iterator<Item = &str> {
-        let directed = self
+        let target = if self.only_rejoins() {
+            None
+        } else {
+            Some(self.activate.as_str())
+        };
+        let used_by_stages = self
             .stages
             .iter()
-            .filter_map(|stage| stage.op.operation().directed());
-        let by_stage = directed.flat_map(|op| op.uses());
-        (!self.only_rejoins())
-            .then_some(self.activate.as_str())
-            .into_iter()
-            .chain(by_stage)
+            .filter_map(|stage| stage.op.operation().directed())
+            .flat_map(|op| op.uses());
+
+        target.into_iter().chain(used_by_stages)
     }
 
-    /// Puts the execution's id into the texts that refer to it. The id is known only once the
-    /// journal has taken the plan, because it contains the index of that record.
+    /// Fills in `${execution}`. This happens after the other placeholders are filled in, because
+    /// the id contains the journal index of the record that stores the plan.
     pub(super) fn name(&mut self, execution: &ExecutionId) {
         let value = |placeholder: &str| (placeholder == "execution").then(|| execution.to_string());
         for stage in self.all_stages_mut() {
             stage
                 .op
                 .operation_mut()
-                .each_text(&mut |text| *text = template::fill(text, &value));
+                .visit_texts(&mut |text| *text = template::fill(text, &value));
         }
     }
 }
 
-/// The ties of one plan.
+/// What ties an execution to other workflows.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Ties {
-    /// The scope whose health stands for that of its regions.
+    /// The scope whose health the plan uses instead of the health of whole regions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scope: Option<String>,
-    /// The databases that another execution has promoted for it, each with the number of that
+    /// The databases that other executions have already promoted, each with the number of that
     /// execution.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub follows: BTreeMap<String, u64>,
-    /// The region and the generation of a [`Mark`](crate::Mark) that is stored with its start, so
-    /// that it starts only once.
+    /// The region and the generation of a [`Mark`](crate::Mark) that is stored with the start, so
+    /// that the execution starts only once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub once: Option<(String, u64)>,
 }
@@ -288,22 +293,22 @@ pub struct Incident {
     /// When the sites first saw the source region fail; `None` if it serves.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub broke: Option<Timestamp>,
-    /// When they agreed on that.
+    /// When the sites agreed that the source region had failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub known: Option<Timestamp>,
-    /// An operator or a schedule has started it while the source region was healthy.
+    /// An operator or a schedule started the execution while the source region was healthy.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_routine: bool,
-    /// The longest TTL of its services' answers when it moves them, in seconds.
+    /// The longest TTL of the services' answers at the time of the move, in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ttl: Option<u32>,
     /// When the answers from before the failure expire.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cached_until: Option<Timestamp>,
-    /// The shortest `objectives.rto` of its services.
+    /// The shortest `objectives.rto` of the services.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rto: Option<Duration>,
-    /// The stages that promote, each with its database and what that may lose.
+    /// For each promotion: the stage, the cluster, and how much the cluster may lose.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rpo: Vec<(String, String, MaximumLag)>,
 }

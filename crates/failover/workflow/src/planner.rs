@@ -7,8 +7,8 @@ use pointsman_config::Config;
 
 use super::agents::database;
 use super::agents::remote::named_agents;
-use super::direction::{Direction, RequestedDirection, other};
-use super::plan::{Plan, PlannedStage, Undo};
+use super::direction::{Direction, RequestedDirection, other_region};
+use super::plan::{Plan, PlannedStage, Ties, Undo};
 use super::{
     DatabaseOp, DatabaseRole, OnFailure, Op, PlannedAgent, RemoteOp, Spec, Stage, StagePolicy,
     TargetChoice, Unplannable, Workflow, template,
@@ -17,7 +17,7 @@ use super::{
 impl Workflow {
     /// Completes the source and the target of a move. Regions that `requested` names take
     /// precedence. A default that equals the opposite end is ignored, so that the same file can
-    /// also move back. `fit` returns whether a region may be the target.
+    /// also move back. `is_fit` returns whether a region may be the target.
     ///
     /// # Errors
     /// An end cannot be determined, or both ends are the same region.
@@ -25,46 +25,64 @@ impl Workflow {
         &self,
         config: &Config,
         requested: RequestedDirection,
-        fit: &dyn Fn(RegionId) -> bool,
+        is_fit: &dyn Fn(RegionId) -> bool,
     ) -> Result<Direction, Unplannable> {
-        let named = match &self.activate {
-            TargetChoice::Named(region) => {
-                Some(*region).filter(|region| Some(*region) != requested.deactivate)
-            }
+        let default_target = match self.activate {
+            TargetChoice::Named(region) if Some(region) != requested.deactivate => Some(region),
             _ => None,
         };
-        let activate = requested.activate.or(named);
-        let deactivate = requested
+        let named_target = requested.activate.or(default_target);
+
+        let default_source = self
             .deactivate
-            .or(self.deactivate.filter(|region| Some(*region) != activate))
-            .or(activate.and_then(|to| other(config, to)));
-        let deactivate = deactivate.ok_or_else(|| {
-            Unplannable::new("the source region is not known").help("name it with `deactivate`")
-        })?;
-        let activate = match (activate, &self.activate) {
-            (Some(region), _) => region,
-            (None, TargetChoice::FirstFit(order)) => {
-                let mut candidates = order.iter().copied().filter(|region| *region != deactivate);
-                candidates.find(|region| fit(*region)).ok_or_else(|| {
-                    Unplannable::new("no possible target region is healthy")
-                        .help("to move anyway, name the target with `activate`")
-                })?
-            }
-            (None, _) => other(config, deactivate).ok_or_else(|| {
-                Unplannable::new("the target region is not known").help("name it with `activate`")
-            })?,
+            .filter(|region| Some(*region) != named_target);
+        let opposite_of_target = named_target.and_then(|target| other_region(config, target));
+        let Some(source) = requested
+            .deactivate
+            .or(default_source)
+            .or(opposite_of_target)
+        else {
+            return Err(Unplannable::new("the source region is not known")
+                .help("name it with `deactivate`"));
         };
 
-        if activate == deactivate {
-            let name = config.regions.name(activate);
+        let target = match named_target {
+            Some(region) => region,
+            None => self.choose_target(config, source, is_fit)?,
+        };
+        if target == source {
+            let name = config.regions.name(target);
             return Err(Unplannable::new(format!(
                 "`{name}` cannot be both the source and the target"
             )));
         }
 
         Ok(Direction {
-            activate,
-            deactivate,
+            activate: target,
+            deactivate: source,
+        })
+    }
+
+    /// Chooses the target of a move from `source`, if nobody has named a target.
+    fn choose_target(
+        &self,
+        config: &Config,
+        source: RegionId,
+        is_fit: &dyn Fn(RegionId) -> bool,
+    ) -> Result<RegionId, Unplannable> {
+        let TargetChoice::FirstFit(order) = &self.activate else {
+            return other_region(config, source).ok_or_else(|| {
+                Unplannable::new("the target region is not known").help("name it with `activate`")
+            });
+        };
+
+        let first_fit = order
+            .iter()
+            .copied()
+            .find(|region| *region != source && is_fit(*region));
+        first_fit.ok_or_else(|| {
+            Unplannable::new("no possible target region is healthy")
+                .help("to move anyway, name the target with `activate`")
         })
     }
 
@@ -73,30 +91,19 @@ impl Workflow {
     /// # Errors
     /// What the configuration lacks for it.
     pub fn plan(&self, config: &Config, direction: Direction) -> Result<Plan, Unplannable> {
-        let planned = |stage: &Stage| -> Result<PlannedStage, Unplannable> {
-            let op = self.op(config, stage, &stage.spec, direction)?;
-            let left_out = stage.when.left_out(config, direction);
-            let only = stage.when.only.clone();
-            let name = stage.name.clone();
-            let needs = stage.needs.clone();
-            Ok(PlannedStage {
-                left_out,
-                only,
-                ..PlannedStage::new(name, needs, stage.policy, op)
-            })
-        };
+        let mut stages = Vec::with_capacity(self.stages.len());
+        for (position, stage) in self.stages.iter().enumerate() {
+            let planned = self.plan_stage(config, stage, direction);
+            stages.push(planned.map_err(|error| error.in_stage(position))?);
+        }
 
-        let each = self.stages.iter().enumerate();
-        let stages: Vec<PlannedStage> = each
-            .map(|(at, stage)| {
-                planned(stage).map_err(|why| Unplannable {
-                    stage: Some(at),
-                    ..why
-                })
-            })
+        let finally = self
+            .finally
+            .iter()
+            .map(|stage| self.plan_stage(config, stage, direction))
             .collect::<Result<_, _>>()?;
-        let finally = self.finally.iter().map(planned).collect::<Result<_, _>>()?;
-        let rollback = self.rollback(config, direction, &stages)?;
+        let rollback = self.plan_rollback(config, direction, &stages)?;
+
         Ok(Plan {
             workflow: self.name.clone(),
             hash: self.hash.clone(),
@@ -108,45 +115,47 @@ impl Workflow {
             finally,
             drill: None,
             incident: None,
-            ties: Default::default(),
+            ties: Ties::default(),
+        })
+    }
+
+    fn plan_stage(
+        &self,
+        config: &Config,
+        stage: &Stage,
+        direction: Direction,
+    ) -> Result<PlannedStage, Unplannable> {
+        let op = self.plan_op(config, stage, &stage.spec, direction)?;
+        Ok(PlannedStage {
+            left_out: stage.when.left_out(config, direction),
+            only: stage.when.only.clone(),
+            ..PlannedStage::new(&stage.name, stage.needs.clone(), stage.policy, op)
         })
     }
 
     /// The rollback stages, in reverse order. Empty if no stage has `on_failure: rollback`.
-    fn rollback(
+    fn plan_rollback(
         &self,
         config: &Config,
         direction: Direction,
         planned: &[PlannedStage],
     ) -> Result<Vec<Undo>, Unplannable> {
-        if self
-            .stages
-            .iter()
-            .all(|stage| stage.policy.on_failure != OnFailure::Rollback)
-        {
+        if !self.can_roll_back() {
             return Ok(Vec::new());
         }
 
+        let source = config.regions.name(direction.deactivate);
         let mut undos = Vec::new();
-        for of in self.in_order().into_iter().rev() {
-            let stage = &self.stages[of];
-            let op = match (&stage.rollback, &planned[of].op) {
-                (Some(spec), _) => {
-                    self.op(config, stage, spec, direction)
-                        .map_err(|why| Unplannable {
-                            stage: Some(of),
-                            ..why
-                        })?
-                }
-                (None, op) => {
-                    match op
-                        .operation()
-                        .undone(&stage.name, config.regions.name(direction.deactivate))
-                    {
-                        Some(op) => op,
-                        None => continue,
-                    }
-                }
+        for position in self.dependency_order().into_iter().rev() {
+            let stage = &self.stages[position];
+            let operation = planned[position].op.operation();
+            let op = if let Some(spec) = &stage.rollback {
+                self.plan_op(config, stage, spec, direction)
+                    .map_err(|error| error.in_stage(position))?
+            } else if let Some(op) = operation.built_in_rollback(&stage.name, source) {
+                op
+            } else {
+                continue;
             };
 
             // A failed rollback must not go unnoticed.
@@ -155,23 +164,24 @@ impl Workflow {
                 ..stage.policy
             };
             undos.push(Undo {
-                of,
-                stage: PlannedStage::new(stage.undone_by(), Vec::new(), policy, op),
+                of: position,
+                stage: PlannedStage::new(stage.rollback_name(), Vec::new(), policy, op),
             });
         }
 
         Ok(undos)
     }
 
-    fn op(
+    /// Resolves the `spec` of a stage or of its rollback, fills in its placeholders, and delegates
+    /// it to a remote agent if the stage or the configuration asks for that.
+    fn plan_op(
         &self,
         config: &Config,
         stage: &Stage,
         spec: &Spec,
         direction: Direction,
     ) -> Result<Op, Unplannable> {
-        let mut op = spec.plan(config, direction, stage.runs_on.as_deref())?;
-        let value = |placeholder: &str| match placeholder {
+        let value_of = |placeholder: &str| match placeholder {
             "activate" => Some(config.regions.name(direction.activate).to_string()),
             "deactivate" => Some(config.regions.name(direction.deactivate).to_string()),
             "stage" => Some(stage.name.clone()),
@@ -179,52 +189,55 @@ impl Workflow {
             _ => None,
         };
 
+        let runs_on = stage.runs_on.as_deref();
+        let mut op = spec.plan(config, direction, runs_on)?;
         op.operation_mut()
-            .each_text(&mut |text| *text = template::fill(text, &value));
+            .visit_texts(&mut |text| *text = template::fill(text, &value_of));
         op.operation().check_filled()?;
-        let Some(agent) = stage
-            .runs_on
-            .as_deref()
-            .or_else(|| config.carrier(op.agent()))
-        else {
-            return Ok(op);
-        };
 
-        let agent = template::fill(agent, &value);
-        let mut agents = named_agents(config, &agent);
-        let Some(PlannedAgent { name, reached }) = agents.next() else {
-            let names: Vec<&str> = config.agents.keys().map(String::as_str).collect();
-            let there_are = if names.is_empty() {
-                "none".to_owned()
-            } else {
-                names.join(", ")
-            };
-            return Err(
-                Unplannable::new(format!("there is no agent `{agent}`")).help(format!(
-                    "`agents` in the configuration lists them; there are {there_are}"
-                )),
-            );
-        };
-
-        Ok(Op::Remote(RemoteOp {
-            agent: name,
-            reached,
-            op: Box::new(op),
-            also: agents.collect(),
-        }))
+        match runs_on.or_else(|| config.carrier(op.agent())) {
+            Some(pattern) => delegate(config, op, &template::fill(pattern, &value_of)),
+            None => Ok(op),
+        }
     }
+}
+
+/// Delegates an operation to the remote agents whose names match `pattern`.
+fn delegate(config: &Config, op: Op, pattern: &str) -> Result<Op, Unplannable> {
+    let mut agents = named_agents(config, pattern);
+    let Some(PlannedAgent { name, reached }) = agents.next() else {
+        return Err(unknown_agent(config, pattern));
+    };
+
+    Ok(Op::Remote(RemoteOp {
+        agent: name,
+        reached,
+        op: Box::new(op),
+        also: agents.collect(),
+    }))
+}
+
+fn unknown_agent(config: &Config, agent: &str) -> Unplannable {
+    let names: Vec<&str> = config.agents.keys().map(String::as_str).collect();
+    let known = if names.is_empty() {
+        "none".to_owned()
+    } else {
+        names.join(", ")
+    };
+
+    Unplannable::new(format!("there is no agent `{agent}`")).help(format!(
+        "`agents` in the configuration lists them; there are {known}"
+    ))
 }
 
 /// The databases whose writer these workflows move, each with all its nodes.
 pub fn databases(config: &Config, workflows: &[Workflow]) -> Vec<DatabaseOp> {
     let clusters: BTreeSet<ClusterId> = workflows.iter().flat_map(Workflow::clusters).collect();
-    let ops = clusters.into_iter().filter_map(|id| {
-        let groups = config.clusters[id]
-            .groups
-            .iter()
-            .map(|group| &config.groups[*group]);
-        let region = groups.flat_map(|group| &group.members).next()?.region;
-        database::plan(config, id, DatabaseRole::Reader, region).ok()
-    });
-    ops.collect()
+    clusters
+        .into_iter()
+        .filter_map(|cluster| {
+            let region = database::first_region(config, cluster)?;
+            database::plan(config, cluster, DatabaseRole::Reader, region).ok()
+        })
+        .collect()
 }

@@ -9,39 +9,36 @@ pub(crate) const PLACEHOLDERS: [&str; 5] =
 
 /// Fills in the placeholders that `value` knows, and leaves the others unchanged.
 pub(crate) fn fill(text: &str, value: &dyn Fn(&str) -> Option<String>) -> String {
-    fill_after(text, &mut |_, placeholder| value(placeholder))
+    fill_in_context(text, &mut |_, placeholder| value(placeholder))
 }
 
 /// Like [`fill`], but `value` also gets the result up to the placeholder.
-pub(crate) fn fill_after(
+pub(crate) fn fill_in_context(
     text: &str,
     value: &mut dyn FnMut(&str, &str) -> Option<String>,
 ) -> String {
-    let mut out = String::with_capacity(text.len());
+    let mut filled = String::with_capacity(text.len());
     let mut rest = text;
-    while let Some((before, after)) = rest.split_once("${") {
-        out.push_str(before);
-        let known = after
-            .split_once('}')
-            .and_then(|(placeholder, after)| Some((value(&out, placeholder)?, after)));
-        match known {
-            Some((value, after)) => {
-                out.push_str(&value);
-                rest = after;
-            }
-            None => {
-                out.push_str("${");
-                rest = after;
-            }
+    while let Some((before, after_opening)) = rest.split_once("${") {
+        filled.push_str(before);
+
+        if let Some((placeholder, after_closing)) = after_opening.split_once('}')
+            && let Some(replacement) = value(&filled, placeholder)
+        {
+            filled.push_str(&replacement);
+            rest = after_closing;
+        } else {
+            filled.push_str("${");
+            rest = after_opening;
         }
     }
 
-    out.push_str(rest);
-    out
+    filled.push_str(rest);
+    filled
 }
 
-/// What is wrong with the `${…}` in a text; `None` if nothing is.
-pub(crate) fn fault(text: &str) -> Option<String> {
+/// Describes the first `${…}` in a text that is unclosed or unknown, if there is one.
+pub(crate) fn find_error(text: &str) -> Option<String> {
     let mut rest = text;
     while let Some((_, after)) = rest.split_once("${") {
         let Some((placeholder, after)) = after.split_once('}') else {
@@ -78,13 +75,16 @@ mod tests {
 
     #[test]
     fn reports_unknown_placeholders() {
-        assert_eq!(fault("to ${activate} from ${deactivate}, $HOME, }"), None);
         assert_eq!(
-            fault("${activat}").as_deref(),
+            find_error("to ${activate} from ${deactivate}, $HOME, }"),
+            None
+        );
+        assert_eq!(
+            find_error("${activat}").as_deref(),
             Some("`${activat}` is not a known placeholder")
         );
         assert_eq!(
-            fault("${stage} ${").as_deref(),
+            find_error("${stage} ${").as_deref(),
             Some("`${` without a `}` after it")
         );
     }

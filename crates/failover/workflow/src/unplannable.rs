@@ -25,4 +25,10 @@ impl Unplannable {
         self.help = Some(help.into());
         self
     }
+
+    /// Attributes the error to the stage at this position.
+    pub(crate) fn in_stage(mut self, position: usize) -> Self {
+        self.stage = Some(position);
+        self
+    }
 }

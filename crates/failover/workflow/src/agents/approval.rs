@@ -30,11 +30,11 @@ struct Approval {
 
 fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     let spec: Approval = read(node, reader.diagnostics)?;
-    reader.template(&spec.question);
+    reader.check_template(&spec.question);
+
     let persons = spec.persons.as_ref().map_or(1, |persons| persons.value);
-    if let Some(written) = spec
-        .persons
-        .filter(|persons| !(1..=PERSONS_MAX).contains(&persons.value))
+    if let Some(written) = &spec.persons
+        && !(1..=PERSONS_MAX).contains(&persons)
     {
         reader.diagnostics.error(
             &written.place,
@@ -69,7 +69,7 @@ impl Operation for ApprovalOp {
         }
     }
 
-    fn each_text(&mut self, visit: &mut dyn FnMut(&mut String)) {
+    fn visit_texts(&mut self, visit: &mut dyn FnMut(&mut String)) {
         visit(&mut self.question);
     }
 
@@ -94,7 +94,7 @@ impl Operation for ApprovalOp {
         None
     }
 
-    fn undone(&self, _stage: &str, _from: &str) -> Option<Op> {
+    fn built_in_rollback(&self, _stage: &str, _from: &str) -> Option<Op> {
         None
     }
 

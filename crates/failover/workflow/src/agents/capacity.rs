@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_base::{RegionId, SecretRef, nearest};
+use pointsman_base::{RegionId, SecretRef};
 use pointsman_config::read::{Placed, read};
 use pointsman_config::schema::{Shape, shape_of};
 use pointsman_config::yaml::{Node, Value};
@@ -12,15 +12,15 @@ use pointsman_config::{Carried, Config, HeaderValue, Kubernetes, is_workload};
 use serde::{Deserialize, Serialize};
 
 use super::definition::{Conflict, Definition, Directed, Operation, PlanContext, Recovery};
-use super::reader::Reader;
-use super::text::{Text, check_url, without_query};
+use super::reader::{Reader, did_you_mean};
+use super::text::{Text, check_url, planned_headers, without_query};
 use super::{Op, Spec};
 use crate::direction::Side;
 use crate::unplannable::Unplannable;
 
 pub(super) const AGENT: Definition = Definition {
     bind,
-    shape: || shape_of::<Capacity>(forms),
+    shape: || shape_of::<Capacity>(node_shape),
     unquoted_keys: &["kubernetes", "namespace"],
     remote: Some(Carried::Capacity),
     may_clean_up: true,
@@ -38,6 +38,13 @@ pub enum CapacitySize {
     Forecast,
     /// What the workloads had before other stages scaled them up.
     Previous,
+}
+
+/// A capacity hook that a stage defines itself.
+#[derive(Clone, PartialEq, Debug)]
+pub struct StageHook {
+    url: String,
+    headers: BTreeMap<String, Text>,
 }
 
 /// Unknown keys are allowed here: they are passed on to the hook.
@@ -60,10 +67,10 @@ struct Hook {
     headers: BTreeMap<String, Node>,
 }
 
-fn forms(owner: &str, key: &str) -> Option<Shape> {
+fn node_shape(owner: &str, key: &str) -> Option<Shape> {
     match (owner, key) {
         ("Capacity", "percent") => Some(Shape::Either(vec![
-            shape_of::<u32>(forms),
+            shape_of::<u32>(node_shape),
             Shape::matching(
                 "^(forecast|previous)$",
                 "a number, `forecast` or `previous`",
@@ -77,39 +84,24 @@ fn forms(owner: &str, key: &str) -> Option<Shape> {
 fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     let spec: Capacity = read(node, reader.diagnostics)?;
     let percent = match &spec.percent {
-        Some(written) => percent(reader, written)?,
+        Some(written) => bind_size(reader, written)?,
         None => CapacitySize::Percent(100),
     };
-    let extra = passed_on(reader, node);
-    let named = spec.region.as_ref().and_then(|name| reader.region(name));
-    let by_cluster = node.get("cluster").and_then(|cluster| {
-        let Value::Text(name) = &cluster.value else {
-            return None;
-        };
-        Some((cluster, reader.config.aliases.get(name)?.region?))
-    });
-    if let (Some(named), Some((cluster, other))) = (named, by_cluster)
-        && named != other
-    {
-        let named = reader.config.regions.name(named);
-        let other = reader.config.regions.name(other);
-        reader.diagnostics.error(
-            &cluster.place,
-            format!("`cluster` stands for region `{other}`, and `region` says `{named}`"),
-        );
-    }
+    let extra = extra_keys(reader, node);
 
-    let default = if percent == CapacitySize::Previous {
-        Side::Deactivated
-    } else {
-        Side::Activated
+    // By default, capacity is added in the target region, and restored in the source region.
+    let region = match bind_region(reader, &spec, node) {
+        Some(region) => Side::Region(region),
+        None if percent == CapacitySize::Previous => Side::Deactivated,
+        None => Side::Activated,
     };
-    let region = named
-        .or(by_cluster.map(|(_, region)| region))
-        .map_or(default, Side::Region);
+
     let hook = spec.hook.map(|hook| {
-        reader.template(&hook.url);
-        (hook.url.value, reader.headers(&hook.headers))
+        reader.check_template(&hook.url);
+        StageHook {
+            url: hook.url.value,
+            headers: reader.headers(&hook.headers),
+        }
     });
     Some(Spec::Capacity {
         region,
@@ -119,48 +111,68 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     })
 }
 
-fn percent(reader: &mut Reader<'_>, written: &Node) -> Option<CapacitySize> {
-    if matches!(&written.value, Value::Text(text) if text == "previous") {
-        return Some(CapacitySize::Previous);
-    }
+/// The region that the stage names, with `region` or with an alias in `cluster`.
+fn bind_region(reader: &mut Reader<'_>, spec: &Capacity, node: &Node) -> Option<RegionId> {
+    let config = reader.config;
+    let named = spec.region.as_ref().and_then(|name| reader.region(name));
 
-    if matches!(&written.value, Value::Text(text) if text == "forecast") {
-        if reader
-            .config
-            .regions
-            .values()
-            .filter(|region| region.load.is_some())
-            .count()
-            < 2
-        {
-            reader
-                .diagnostics
-                .error(
-                    &written.place,
-                    "`percent: forecast` needs the load of the source and the target region",
-                )
-                .help(
-                    "give both regions `capacity` and `load` in the configuration, or write a \
-                     number",
-                );
+    if let Some(cluster) = node.get("cluster")
+        && let Value::Text(name) = &cluster.value
+        && let Some(alias) = config.aliases.get(name)
+        && let Some(alias_region) = alias.region
+    {
+        let Some(named) = named else {
+            return Some(alias_region);
+        };
+        if named != alias_region {
+            reader.report_region_mismatch(&cluster.place, alias_region, named);
         }
-        return Some(CapacitySize::Forecast);
     }
 
-    let percent = read::<u32>(written, reader.diagnostics)?;
-    let most = CapacityOp::PERCENT_MAX;
-    if !(1..=most).contains(&percent) {
-        reader.diagnostics.error(
-            &written.place,
-            format!("{percent} is not between 1 and {most} percent"),
-        );
-    }
+    named
+}
 
-    Some(CapacitySize::Percent(percent))
+/// Reads `percent`, which is a number, `forecast` or `previous`.
+fn bind_size(reader: &mut Reader<'_>, written: &Node) -> Option<CapacitySize> {
+    match &written.value {
+        Value::Text(text) if text == "previous" => Some(CapacitySize::Previous),
+        Value::Text(text) if text == "forecast" => {
+            check_loads_are_measured(reader, written);
+            Some(CapacitySize::Forecast)
+        }
+        _ => {
+            let percent = read::<u32>(written, reader.diagnostics)?;
+            let most = CapacityOp::PERCENT_MAX;
+            if !(1..=most).contains(&percent) {
+                reader.diagnostics.error(
+                    &written.place,
+                    format!("{percent} is not between 1 and {most} percent"),
+                );
+            }
+
+            Some(CapacitySize::Percent(percent))
+        }
+    }
+}
+
+fn check_loads_are_measured(reader: &mut Reader<'_>, percent: &Node) {
+    let regions = reader.config.regions.values();
+    let regions_with_load = regions.filter(|region| region.load.is_some()).count();
+    if regions_with_load < 2 {
+        reader
+            .diagnostics
+            .error(
+                &percent.place,
+                "`percent: forecast` needs the load of the source and the target region",
+            )
+            .help(
+                "give both regions `capacity` and `load` in the configuration, or write a number",
+            );
+    }
 }
 
 /// The keys of a capacity spec that Pointsman does not know, for the hook.
-fn passed_on(reader: &mut Reader<'_>, node: &Node) -> BTreeMap<String, serde_json::Value> {
+fn extra_keys(reader: &mut Reader<'_>, node: &Node) -> BTreeMap<String, serde_json::Value> {
     let Value::Map(entries) = &node.value else {
         return BTreeMap::new();
     };
@@ -171,41 +183,41 @@ fn passed_on(reader: &mut Reader<'_>, node: &Node) -> BTreeMap<String, serde_jso
             continue;
         }
 
-        if let Some(near) = nearest(&key.text, Capacity::KEYS) {
+        if let Some(help) = did_you_mean(&key.text, Capacity::KEYS) {
             reader
                 .diagnostics
                 .warn(
                     &key.place,
                     format!("`{}` is passed on to the hook as it is", key.text),
                 )
-                .help(format!("did you mean `{near}`?"));
+                .help(help);
         }
 
-        let value = json(reader, value);
-        extra.insert(key.text.clone(), value);
+        extra.insert(key.text.clone(), to_json(reader, value));
     }
 
     extra
 }
 
-fn json(reader: &mut Reader<'_>, node: &Node) -> serde_json::Value {
+/// Converts YAML to JSON, and checks the placeholders in its texts.
+fn to_json(reader: &mut Reader<'_>, node: &Node) -> serde_json::Value {
     match &node.value {
         Value::Null => serde_json::Value::Null,
         Value::Bool(value) => (*value).into(),
         Value::Int(value) => (*value).into(),
         Value::Float(value) => (*value).into(),
         Value::Text(text) => {
-            reader.template(&Placed {
+            reader.check_template(&Placed {
                 value: text.clone(),
                 place: node.place.clone(),
             });
             text.clone().into()
         }
-        Value::List(items) => items.iter().map(|item| json(reader, item)).collect(),
+        Value::List(items) => items.iter().map(|item| to_json(reader, item)).collect(),
         Value::Map(entries) => {
             let entries = entries
                 .iter()
-                .map(|(key, value)| (key.text.clone(), json(reader, value)));
+                .map(|(key, value)| (key.text.clone(), to_json(reader, value)));
             serde_json::Value::Object(entries.collect())
         }
     }
@@ -215,7 +227,7 @@ pub(super) fn hashed(
     config: &Config,
     region: Side,
     percent: CapacitySize,
-    hook: Option<&(String, BTreeMap<String, Text>)>,
+    hook: Option<&StageHook>,
     extra: &BTreeMap<String, serde_json::Value>,
 ) -> serde_json::Value {
     let percent = match percent {
@@ -223,93 +235,106 @@ pub(super) fn hashed(
         CapacitySize::Forecast => serde_json::Value::Null,
         CapacitySize::Previous => "previous".into(),
     };
-    serde_json::json!({ "region": region.hashed(config), "percent": percent, "hook": hook, "extra": extra })
+
+    // The hashed form of a hook is a pair, and must not change.
+    let hook = hook.map(|hook| (&hook.url, &hook.headers));
+    serde_json::json!({
+        "region": region.hashed(config),
+        "percent": percent,
+        "hook": hook,
+        "extra": extra,
+    })
 }
 
 pub(super) fn plan(
     config: &Config,
     region: RegionId,
-    percent: CapacitySize,
-    hook: Option<&(String, BTreeMap<String, Text>)>,
+    size: CapacitySize,
+    hook: Option<&StageHook>,
     extra: &BTreeMap<String, serde_json::Value>,
 ) -> Result<Op, Unplannable> {
     let name = config.regions.name(region);
-    let settings = &config.regions[region];
-    let restore = percent == CapacitySize::Previous;
-    if restore && (hook.is_some() || settings.kubernetes.is_none()) {
+    let restore = size == CapacitySize::Previous;
+    if restore && (hook.is_some() || config.regions[region].kubernetes.is_none()) {
         return Err(Unplannable::new(format!(
             "`percent: previous` needs the Kubernetes cluster of region `{name}`"
         ))
         .help("give the region `kubernetes: {…}` and the stage no `hook`, or write a number"));
     }
 
-    let number = match percent {
+    let mut provider = choose_provider(config, region, hook, extra)?;
+    if let Provider::Kubernetes { kubernetes } = &mut provider {
+        kubernetes.restore = restore;
+    }
+
+    let percent = match size {
         CapacitySize::Percent(percent) => percent,
         // Without a forecast, the region gets its full capacity.
         CapacitySize::Forecast => 100,
         CapacitySize::Previous => 0,
     };
-    let op = |from| {
-        let fixed = CapacityOp::new(name.to_string(), number, from);
-        Op::Capacity(CapacityOp {
-            by_forecast: percent == CapacitySize::Forecast,
-            ..fixed
+    Ok(Op::Capacity(CapacityOp {
+        by_forecast: size == CapacitySize::Forecast,
+        ..CapacityOp::new(name.to_string(), percent, provider)
+    }))
+}
+
+/// The first that exists of the stage's hook, the region's hook and the region's Kubernetes
+/// cluster.
+fn choose_provider(
+    config: &Config,
+    region: RegionId,
+    stage_hook: Option<&StageHook>,
+    extra: &BTreeMap<String, serde_json::Value>,
+) -> Result<Provider, Unplannable> {
+    let name = config.regions.name(region);
+    let settings = &config.regions[region];
+    let hook_provider = |url: &str, headers| {
+        Provider::Hook(CapacityHook {
+            capacity: settings.capacity,
+            url: url.to_owned(),
+            headers,
+            extra: extra.clone(),
         })
     };
 
-    let (url, headers) = match (hook, &settings.capacity_hook, &settings.kubernetes) {
-        (Some((url, headers)), ..) => (url.clone(), headers.clone()),
-        (None, Some(hook), _) => {
-            let HeaderValue::Plain(url) = &hook.url else {
-                return Err(Unplannable::new(format!(
-                    "the URL of region `{name}`'s capacity hook is a secret"
-                ))
-                .help(
-                    "calls are kept in the journal: write the URL out, and keep the secret in a \
-                     header",
-                ));
-            };
+    if let Some(hook) = stage_hook {
+        return Ok(hook_provider(&hook.url, hook.headers.clone()));
+    }
 
-            let headers = hook
-                .headers
-                .iter()
-                .map(|(name, value)| (name.clone(), Text::from(value)));
-            (url.clone(), headers.collect())
-        }
-        (None, None, Some(kubernetes)) => {
-            let kubernetes = Workloads {
-                restore,
-                ..workloads(kubernetes, extra)?
-            };
-            return Ok(op(Provider::Kubernetes { kubernetes }));
-        }
-        (None, None, None) => {
-            return Err(Unplannable::new(format!("there is no capacity hook for region `{name}`")).help(format!(
-                "give the stage `hook: {{url: …}}`, or region `{name}` a `capacity_hook: {{url: \
-                 …}}` or `kubernetes: {{…}}` in the configuration"
-            )));
-        }
-    };
+    if let Some(hook) = &settings.capacity_hook {
+        let HeaderValue::Plain(url) = &hook.url else {
+            let message = format!("the URL of region `{name}`'s capacity hook is a secret");
+            return Err(Unplannable::new(message).help(
+                "calls are kept in the journal: write the URL out, and keep the secret in a header",
+            ));
+        };
+        return Ok(hook_provider(url, planned_headers(&hook.headers)));
+    }
 
-    Ok(op(Provider::Hook(CapacityHook {
-        capacity: settings.capacity,
-        url,
-        headers,
-        extra: extra.clone(),
-    })))
+    if let Some(kubernetes) = &settings.kubernetes {
+        let kubernetes = workloads(kubernetes, extra)?;
+        return Ok(Provider::Kubernetes { kubernetes });
+    }
+
+    let message = format!("there is no capacity hook for region `{name}`");
+    Err(Unplannable::new(message).help(format!(
+        "give the stage `hook: {{url: …}}`, or region `{name}` a `capacity_hook: {{url: …}}` or \
+         `kubernetes: {{…}}` in the configuration"
+    )))
 }
 
 /// The workloads of a region's Kubernetes cluster, with the stage's overrides.
 fn workloads(
-    region: &Kubernetes,
-    stage: &BTreeMap<String, serde_json::Value>,
+    cluster: &Kubernetes,
+    overrides: &BTreeMap<String, serde_json::Value>,
 ) -> Result<Workloads, Unplannable> {
     let Kubernetes {
         kubeconfig,
         context,
         namespace,
         replicas,
-    } = region.clone();
+    } = cluster.clone();
     let mut workloads = Workloads {
         kubeconfig,
         context,
@@ -317,24 +342,14 @@ fn workloads(
         replicas,
         restore: false,
     };
-    for (key, value) in stage {
+
+    for (key, value) in overrides {
         match (key.as_str(), value) {
             ("namespace", serde_json::Value::String(namespace)) => {
                 workloads.namespace = Some(namespace.clone());
             }
             ("replicas", serde_json::Value::Object(entries)) => {
-                let read = |(name, count): (&String, &serde_json::Value)| {
-                    let count = count.as_u64().and_then(|count| u32::try_from(count).ok())?;
-                    is_workload(name).then(|| (name.clone(), count))
-                };
-                workloads.replicas = entries.iter().map(read).collect::<Option<_>>().ok_or_else(
-                    || {
-                        Unplannable::new("`replicas` must map workloads to numbers of pods").help(
-                            "write it like `{deployment/web: 12, statefulset/cart: 3, rollout/api: \
-                             6}`",
-                        )
-                    },
-                )?;
+                workloads.replicas = parse_replicas(entries)?;
             }
             // An alias for the region, as in other agents' specs.
             ("cluster", _) => {}
@@ -348,6 +363,28 @@ fn workloads(
     }
 
     Ok(workloads)
+}
+
+fn parse_replicas(
+    entries: &serde_json::Map<String, serde_json::Value>,
+) -> Result<BTreeMap<String, u32>, Unplannable> {
+    let mut replicas = BTreeMap::new();
+    for (name, count) in entries {
+        if let Some(count) = count.as_u64()
+            && let Ok(count) = u32::try_from(count)
+            && is_workload(name)
+        {
+            replicas.insert(name.clone(), count);
+        } else {
+            return Err(
+                Unplannable::new("`replicas` must map workloads to numbers of pods").help(
+                    "write it like `{deployment/web: 12, statefulset/cart: 3, rollout/api: 6}`",
+                ),
+            );
+        }
+    }
+
+    Ok(replicas)
 }
 
 /// Requests capacity in a region.
@@ -392,18 +429,57 @@ impl CapacityOp {
         }
     }
 
-    /// Whether it undoes earlier stages instead of adding capacity.
+    /// Whether the operation undoes earlier stages instead of adding capacity.
     pub fn restores(&self) -> bool {
         matches!(&self.from, Provider::Kubernetes { kubernetes } if kubernetes.restore)
     }
 
-    /// Records the expected load. `size`: the multiple of the region's capacity that carries it at
-    /// the target.
+    /// Records the expected load. `size` is the multiple of the region's capacity with which that
+    /// load equals the region's target load.
     pub fn expect(&mut self, need: CapacityNeed, size: f64) {
         self.need = Some(need);
         if self.by_forecast {
             self.percent = ((size * 100.0).ceil() as u32).clamp(1, Self::PERCENT_MAX);
         }
+    }
+
+    /// Detects a stage that scales down a region while that region has clients.
+    fn conflict_of_restoring(&self, plan: &PlanContext<'_>) -> Option<Conflict> {
+        let PlanContext { from, to, .. } = *plan;
+        let plan_moves = plan
+            .all
+            .iter()
+            .filter_map(|op| op.operation().directed())
+            .any(|op| op.moves(to));
+        let dial_follows = plan.later.iter().any(|op| matches!(op, Op::Dial(_)));
+
+        let what = if self.region == to && plan_moves {
+            format!("removes capacity in {to}, but {to} is the target region")
+        } else if self.region == from && dial_follows {
+            format!("removes capacity in {from}, so it must come after the last `dial` stage")
+        } else {
+            return None;
+        };
+        Some(Conflict { what, harms: true })
+    }
+
+    /// Detects a plan that makes room for clients in the source region instead of the target
+    /// region.
+    fn conflict_of_adding(&self, plan: &PlanContext<'_>) -> Option<Conflict> {
+        let PlanContext { from, to, .. } = *plan;
+        let makes_room_in_source = self.region == from && self.percent >= ROOM_PERCENT;
+        let scales_target = plan
+            .all
+            .iter()
+            .any(|op| matches!(op, Op::Capacity(op) if op.region == to));
+        if !makes_room_in_source || scales_target {
+            return None;
+        }
+
+        Some(Conflict {
+            what: format!("adds capacity in {from}, but {from} is the source region"),
+            harms: false,
+        })
     }
 }
 
@@ -450,8 +526,8 @@ pub struct Workloads {
     /// How many pods each has at 100 %, by names like `deployment/web`. Empty: all that have an
     /// autoscaler, at its maximum.
     pub replicas: BTreeMap<String, u32>,
-    /// They get back the values that earlier stages have raised. Earlier releases ignore this, and
-    /// read a request for 0 %.
+    /// The workloads get back the sizes that they had before earlier stages scaled them up. Earlier
+    /// releases ignore this field, and see a request for 0 %.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restore: bool,
 }
@@ -478,24 +554,29 @@ impl Operation for CapacityOp {
             (true, None) => " because the load is not known".to_owned(),
             (false, _) => String::new(),
         };
+
         format!(
             "brings {} to {} percent of its capacity{why}, {by}",
             self.region, self.percent
         )
     }
 
-    fn each_text(&mut self, visit: &mut dyn FnMut(&mut String)) {
+    fn visit_texts(&mut self, visit: &mut dyn FnMut(&mut String)) {
         match &mut self.from {
             Provider::Hook(hook) => {
                 visit(&mut hook.url);
-                hook.headers
-                    .values_mut()
-                    .for_each(|text| text.visit_plain(visit));
-                hook.extra
-                    .values_mut()
-                    .for_each(|value| each_json_text(value, visit));
+                for value in hook.headers.values_mut() {
+                    value.visit_plain(visit);
+                }
+                for value in hook.extra.values_mut() {
+                    visit_json_texts(value, visit);
+                }
             }
-            Provider::Kubernetes { kubernetes } => kubernetes.namespace.iter_mut().for_each(visit),
+            Provider::Kubernetes { kubernetes } => {
+                if let Some(namespace) = &mut kubernetes.namespace {
+                    visit(namespace);
+                }
+            }
         }
     }
 
@@ -525,7 +606,7 @@ impl Operation for CapacityOp {
         Some(&self.region)
     }
 
-    fn undone(&self, _stage: &str, _from: &str) -> Option<Op> {
+    fn built_in_rollback(&self, _stage: &str, _from: &str) -> Option<Op> {
         None
     }
 
@@ -544,42 +625,29 @@ impl Directed for CapacityOp {
     }
 
     fn conflict(&self, plan: &PlanContext<'_>) -> Option<Conflict> {
-        let PlanContext { from, to, .. } = *plan;
         if self.restores() {
-            let moves = |op: &&Op| op.operation().directed().is_some_and(|op| op.moves(to));
-            let is_dial = |op: &&Op| matches!(op, Op::Dial(_));
-            let what = if self.region == to && plan.all.iter().any(moves) {
-                format!("removes capacity in {to}, but {to} is the target region")
-            } else if self.region == from && plan.later.iter().any(is_dial) {
-                format!("removes capacity in {from}, so it must come after the last `dial` stage")
-            } else {
-                return None;
-            };
-
-            return Some(Conflict { what, harms: true });
+            self.conflict_of_restoring(plan)
+        } else {
+            self.conflict_of_adding(plan)
         }
-
-        let makes_room = plan
-            .all
-            .iter()
-            .any(|op| matches!(op, Op::Capacity(op) if op.region == to));
-        (self.region == from && self.percent >= ROOM_PERCENT && !makes_room).then(|| Conflict {
-            what: format!("adds capacity in {from}, but {from} is the source region"),
-            harms: false,
-        })
     }
 }
 
-fn each_json_text(value: &mut serde_json::Value, visit: &mut dyn FnMut(&mut String)) {
+fn visit_json_texts(value: &mut serde_json::Value, visit: &mut dyn FnMut(&mut String)) {
     use serde_json::Value;
+
     match value {
         Value::String(text) => visit(text),
-        Value::Array(items) => items
-            .iter_mut()
-            .for_each(|item| each_json_text(item, visit)),
-        Value::Object(entries) => entries
-            .values_mut()
-            .for_each(|entry| each_json_text(entry, visit)),
+        Value::Array(items) => {
+            for item in items {
+                visit_json_texts(item, visit);
+            }
+        }
+        Value::Object(entries) => {
+            for entry in entries.values_mut() {
+                visit_json_texts(entry, visit);
+            }
+        }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }

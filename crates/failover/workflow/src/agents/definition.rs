@@ -1,5 +1,5 @@
-//! What each agent must define. Nothing here has a default, so the compiler asks a new agent every
-//! question.
+//! What each agent must define. No field or method has a default, so the compiler reports
+//! everything that a new agent still lacks.
 
 use pointsman_config::schema::Shape;
 use pointsman_config::yaml::Node;
@@ -34,12 +34,12 @@ pub(crate) trait Operation {
     fn describe(&self) -> String;
 
     /// Visits every text that may contain `${…}`.
-    fn each_text(&mut self, visit: &mut dyn FnMut(&mut String));
+    fn visit_texts(&mut self, visit: &mut dyn FnMut(&mut String));
 
-    /// Validates those texts after they are filled in.
+    /// Validates the texts after their placeholders are filled in.
     fn check_filled(&self) -> Result<(), Unplannable>;
 
-    /// What to do about an unknown outcome. A comment says why that is safe.
+    /// What to do about an unknown outcome. Each implementation explains why its choice is safe.
     fn recovery(&self) -> Recovery;
 
     /// See [`Op::refuses_old_tokens`].
@@ -52,9 +52,9 @@ pub(crate) trait Operation {
     /// See [`Op::resource`].
     fn resource(&self) -> Option<&str>;
 
-    /// The built-in rollback, if there is one. `stage` performed the operation, in a move from the
-    /// region `from`.
-    fn undone(&self, stage: &str, from: &str) -> Option<Op>;
+    /// The operation that undoes this one, if the agent has one. `stage` is the name of the stage
+    /// that is undone, and `from` is the source region of the move.
+    fn built_in_rollback(&self, stage: &str, from: &str) -> Option<Op>;
 
     /// `Some` if the operation gives a region a writer, clients or capacity, or takes them away.
     fn directed(&self) -> Option<&dyn Directed>;
@@ -109,8 +109,8 @@ pub enum Recovery {
 impl Recovery {
     /// Recovery of `exec` and `http`: only the workflow's author knows whether they can be checked
     /// or repeated.
-    pub(super) fn declared(observable: bool, idempotent: bool) -> Self {
-        match (observable, idempotent) {
+    pub(super) fn declared(is_observable: bool, is_idempotent: bool) -> Self {
+        match (is_observable, is_idempotent) {
             (true, true) => Self::LookThenRedo,
             (true, false) => Self::LookThenAsk,
             (false, true) => Self::Redo,

@@ -20,7 +20,7 @@ use crate::unplannable::Unplannable;
 
 pub(super) const AGENT: Definition = Definition {
     bind,
-    shape: || shape_of::<Dial>(forms),
+    shape: || shape_of::<Dial>(node_shape),
     unquoted_keys: &[],
     remote: None,
     may_clean_up: false,
@@ -47,9 +47,9 @@ pub(crate) struct Steps {
     pub wait: Node,
 }
 
-fn forms(owner: &str, key: &str) -> Option<Shape> {
+fn node_shape(owner: &str, key: &str) -> Option<Shape> {
     match (owner, key) {
-        ("Dial", "steps") => Some(shape_of::<Steps>(forms)),
+        ("Dial", "steps") => Some(shape_of::<Steps>(node_shape)),
         ("Steps", "wait") => Some(Shape::Named("wait")),
         _ => None,
     }
@@ -66,13 +66,38 @@ pub enum Shares {
     Percent(BTreeMap<RegionId, u32>),
 }
 
+impl Shares {
+    /// The percentage of each region in a move.
+    fn resolve(&self, direction: Direction) -> BTreeMap<RegionId, u32> {
+        let source = direction.deactivate;
+        match self {
+            Self::Part(side, percent) if side.of(direction) != source => {
+                BTreeMap::from([(side.of(direction), *percent), (source, 100 - percent)])
+            }
+            // If the source region gets the part, it also keeps the rest.
+            Self::All(side) | Self::Part(side, _) => BTreeMap::from([(side.of(direction), 100)]),
+            Self::Percent(shares) => shares.clone(),
+        }
+    }
+}
+
 fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     let spec: Dial = read(node, reader.diagnostics)?;
-    let services = match (&spec.service, &spec.endpoint, &spec.services) {
-        (Some(name), None, None) | (None, Some(name), None) => {
-            reader.service(name).map(|id| vec![id])
-        }
-        (None, None, Some(names)) => group(reader, names),
+
+    // Both parts are read before either can fail, so that the errors of both are reported.
+    let services = bind_services(reader, &spec, node);
+    let shares = bind_shares(reader, &spec);
+    Some(Spec::Dial {
+        services: services?,
+        shares: shares?,
+    })
+}
+
+/// Reads `service`, `endpoint` or `services`. A stage must have exactly one of them.
+fn bind_services(reader: &mut Reader<'_>, spec: &Dial, node: &Node) -> Option<Vec<ServiceId>> {
+    match (&spec.service, &spec.endpoint, &spec.services) {
+        (Some(name), None, None) | (None, Some(name), None) => Some(vec![reader.service(name)?]),
+        (None, None, Some(names)) => bind_service_list(reader, names),
         (Some(_), Some(endpoint), _) => {
             reader.diagnostics.error(
                 &endpoint.place,
@@ -89,10 +114,8 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
         }
         (None, None, None) => {
             // A key that is present but invalid was reported already.
-            if ["service", "endpoint", "services"]
-                .iter()
-                .all(|key| node.get(key).is_none())
-            {
+            let keys = ["service", "endpoint", "services"];
+            if keys.iter().all(|key| node.get(key).is_none()) {
                 reader
                     .diagnostics
                     .error(&node.place, "`service` is missing")
@@ -100,29 +123,29 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             }
             None
         }
-    };
+    }
+}
 
-    let shares = match (spec.region, spec.shares) {
+/// Reads `region` or `shares`. Without either, the target region gets all clients.
+fn bind_shares(reader: &mut Reader<'_>, spec: &Dial) -> Option<Shares> {
+    match (&spec.region, &spec.shares) {
         (None, None) => Some(Shares::All(Side::Activated)),
-        (Some(name), None) => reader
-            .region(&name)
-            .map(|region| Shares::All(Side::Region(region))),
-        (None, Some(shares)) => bind_shares(reader, &shares),
+        (Some(name), None) => Some(Shares::All(Side::Region(reader.region(name)?))),
+        (None, Some(shares)) => bind_percentages(reader, shares),
         (Some(name), Some(_)) => {
             reader
                 .diagnostics
                 .error(&name.place, "`region` and `shares` cannot be used together");
             None
         }
-    };
-
-    let services = services?;
-    let shares = shares?;
-    Some(Spec::Dial { services, shares })
+    }
 }
 
-/// Services that are dialled together.
-fn group(reader: &mut Reader<'_>, names: &Placed<Vec<Placed<String>>>) -> Option<Vec<ServiceId>> {
+/// Reads the services that are dialled together.
+fn bind_service_list(
+    reader: &mut Reader<'_>,
+    names: &Placed<Vec<Placed<String>>>,
+) -> Option<Vec<ServiceId>> {
     if names.is_empty() {
         reader
             .diagnostics
@@ -130,35 +153,39 @@ fn group(reader: &mut Reader<'_>, names: &Placed<Vec<Placed<String>>>) -> Option
             .help("name at least one");
     }
 
-    let mut group = Vec::new();
+    let mut services = Vec::new();
     for name in names.iter() {
         match reader.service(name) {
-            Some(id) if group.contains(&id) => {
+            Some(id) if services.contains(&id) => {
                 reader
                     .diagnostics
                     .error(&name.place, format!("`{}` is named twice", name.value));
             }
-            Some(id) => group.push(id),
+            Some(id) => services.push(id),
             None => {}
         }
     }
 
-    (!group.is_empty()).then_some(group)
+    (!services.is_empty()).then_some(services)
 }
 
-fn bind_shares(reader: &mut Reader<'_>, shares: &Placed<Entries<Placed<u32>>>) -> Option<Shares> {
-    let mut bound = BTreeMap::new();
-    let mut whole = true;
+fn bind_percentages(
+    reader: &mut Reader<'_>,
+    shares: &Placed<Entries<Placed<u32>>>,
+) -> Option<Shares> {
+    let mut percentages = BTreeMap::new();
+    let mut all_regions_exist = true;
     for (name, percent) in shares.iter() {
-        match reader.region(name) {
-            Some(region) if bound.insert(region, percent.value).is_some() => {
-                reader.diagnostics.error(
-                    &name.place,
-                    format!("region `{}` is named twice", name.value),
-                );
-            }
-            Some(_) => {}
-            None => whole = false,
+        let Some(region) = reader.region(name) else {
+            all_regions_exist = false;
+            continue;
+        };
+
+        if percentages.insert(region, percent.value).is_some() {
+            reader.diagnostics.error(
+                &name.place,
+                format!("region `{}` is named twice", name.value),
+            );
         }
     }
 
@@ -174,7 +201,14 @@ fn bind_shares(reader: &mut Reader<'_>, shares: &Placed<Entries<Placed<u32>>>) -
         return None;
     }
 
-    whole.then_some(Shares::Percent(bound))
+    all_regions_exist.then_some(Shares::Percent(percentages))
+}
+
+fn by_region_name(config: &Config, shares: &BTreeMap<RegionId, u32>) -> BTreeMap<String, u32> {
+    shares
+        .iter()
+        .map(|(region, share)| (config.regions.name(*region).to_string(), *share))
+        .collect()
 }
 
 pub(super) fn hashed(
@@ -185,10 +219,7 @@ pub(super) fn hashed(
     let shares: BTreeMap<String, u32> = match shares {
         Shares::All(side) => [(side.hashed(config), 100)].into(),
         Shares::Part(side, percent) => [(side.hashed(config), *percent)].into(),
-        Shares::Percent(shares) => shares
-            .iter()
-            .map(|(region, share)| (config.regions.name(*region).to_string(), *share))
-            .collect(),
+        Shares::Percent(shares) => by_region_name(config, shares),
     };
 
     let names: Vec<&str> = services
@@ -207,43 +238,32 @@ pub(super) fn plan(
     shares: &Shares,
     direction: Direction,
 ) -> Result<Op, Unplannable> {
-    let shares = match shares {
-        Shares::All(side) => BTreeMap::from([(side.of(direction), 100)]),
-        Shares::Part(side, percent) if side.of(direction) != direction.deactivate => {
-            BTreeMap::from([
-                (side.of(direction), *percent),
-                (direction.deactivate, 100 - percent),
-            ])
-        }
-        Shares::Part(side, _) => BTreeMap::from([(side.of(direction), 100)]),
-        Shares::Percent(shares) => shares.clone(),
-    };
-
+    let shares = shares.resolve(direction);
     for id in services {
-        let name = config.services.name(*id);
-        let policy = &config.services[*id].regions;
-        if let Some(stranger) = shares.keys().find(|region| !policy.contains(region)) {
-            let stranger = config.regions.name(*stranger);
-            return Err(Unplannable::new(format!(
-                "service `{name}` is not served by region `{stranger}`"
-            ))
-            .help("its policy and its answers must name the region"));
+        let serving_regions = &config.services[*id].regions;
+        if let Some(region) = shares
+            .keys()
+            .find(|region| !serving_regions.contains(region))
+        {
+            let name = config.services.name(*id);
+            let region = config.regions.name(*region);
+            let message = format!("service `{name}` is not served by region `{region}`");
+            return Err(
+                Unplannable::new(message).help("its policy and its answers must name the region")
+            );
         }
     }
 
-    let shares = shares
-        .iter()
-        .map(|(region, share)| (config.regions.name(*region).to_string(), *share));
-    let shares = shares.collect();
     let mut names = services
         .iter()
         .map(|id| config.services.name(*id).to_string());
-    let service = names
-        .next()
-        .ok_or_else(|| Unplannable::new("there is no service to dial"))?;
+    let Some(first) = names.next() else {
+        return Err(Unplannable::new("there is no service to dial"));
+    };
+
     Ok(Op::Dial(DialOp {
         with: names.collect(),
-        ..DialOp::of(&service, shares)
+        ..DialOp::of(&first, by_region_name(config, &shares))
     }))
 }
 
@@ -267,7 +287,7 @@ pub struct DialOp {
     /// An operator has started the execution although a region that gets clients is not fit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub even_if_unfit: bool,
-    /// It is part of a [routine move](crate::Occasion::Routine).
+    /// The dial is part of a [routine move](crate::Occasion::Routine).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_routine: bool,
 }
@@ -281,7 +301,7 @@ pub struct UndoneDial {
     pub before: BTreeMap<String, Dialled>,
 }
 
-/// How a service was dialled.
+/// The state of a service's dial at one time, from which a rollback restores it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Dialled {
     /// Regions and their shares; empty if the service's policy applied.
@@ -292,7 +312,7 @@ pub struct Dialled {
     /// Regions that had lost their place in the service, and waited for failback.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub out: Vec<String>,
-    /// Regions that it had been dialled away from, and when.
+    /// The regions that the service had been dialled away from, and when.
     #[serde(flatten)]
     pub left: crate::Departures,
 }
@@ -300,9 +320,8 @@ pub struct Dialled {
 impl DialOp {
     /// Sets the shares of one service alone.
     pub fn of(service: &str, shares: BTreeMap<String, u32>) -> Self {
-        let service = service.to_owned();
         Self {
-            service,
+            service: service.to_owned(),
             with: Vec::new(),
             shares,
             lasts: None,
@@ -317,6 +336,11 @@ impl DialOp {
         std::iter::once(&self.service)
             .chain(&self.with)
             .map(String::as_str)
+    }
+
+    /// Whether `later` dials the same services, and so replaces the shares of this dial.
+    pub(crate) fn is_replaced_by(&self, later: &Op) -> bool {
+        matches!(later, Op::Dial(later) if later.services().eq(self.services()))
     }
 }
 
@@ -335,22 +359,23 @@ impl Operation for DialOp {
             );
         }
 
-        let shares = self.shares.iter().filter(|(_, share)| **share > 0);
-        let to: Vec<String> = shares
+        let regions: Vec<String> = self
+            .shares
+            .iter()
+            .filter(|(_, share)| **share > 0)
             .map(|(region, share)| match share {
                 100 => region.clone(),
                 share => format!("{region} ({share} percent)"),
             })
             .collect();
-        let to: Vec<&str> = to.iter().map(String::as_str).collect();
         format!(
             "sends the clients of {} to {}",
             listed(&services),
-            listed(&to)
+            listed(&regions)
         )
     }
 
-    fn each_text(&mut self, _visit: &mut dyn FnMut(&mut String)) {}
+    fn visit_texts(&mut self, _visit: &mut dyn FnMut(&mut String)) {}
 
     fn check_filled(&self) -> Result<(), Unplannable> {
         Ok(())
@@ -374,7 +399,7 @@ impl Operation for DialOp {
         None
     }
 
-    fn undone(&self, stage: &str, _from: &str) -> Option<Op> {
+    fn built_in_rollback(&self, stage: &str, _from: &str) -> Option<Op> {
         let undoes = UndoneDial {
             stage: stage.to_owned(),
             before: BTreeMap::new(),
@@ -412,18 +437,18 @@ impl Directed for DialOp {
             later,
             ..
         } = *plan;
-        let share = |region: &str| self.shares.get(region).copied().unwrap_or_default();
-        let is_last = !later
-            .iter()
-            .any(|op| matches!(op, Op::Dial(op) if op.services().eq(self.services())));
-        if share(from) == 0 || share(to) > 0 || !is_last {
+        let gets_clients = |region: &str| self.shares.get(region).is_some_and(|share| *share > 0);
+        let goes_backwards = gets_clients(from) && !gets_clients(to);
+
+        // Only the last dial of the services decides where their clients end up.
+        if !goes_backwards || later.iter().any(|op| self.is_replaced_by(op)) {
             return None;
         }
 
-        let mut services = self
+        let harms = self
             .services()
-            .filter_map(|service| config.services.id(service));
-        let harms = services.any(|id| config.services[id].switched_by == SwitchedBy::Workflow);
+            .filter_map(|service| config.services.id(service))
+            .any(|id| config.services[id].switched_by == SwitchedBy::Workflow);
         let names = self.services().collect::<Vec<_>>().join("`, `");
         let what =
             format!("sends the clients of `{names}` to {from}, but {from} is the source region");

@@ -16,7 +16,7 @@ use crate::unplannable::Unplannable;
 
 pub(super) const AGENT: Definition = Definition {
     bind,
-    shape: || shape_of::<Exec>(forms),
+    shape: || shape_of::<Exec>(node_shape),
     unquoted_keys: &["command", "env", "observe"],
     remote: Some(Carried::Exec),
     may_clean_up: true,
@@ -35,7 +35,7 @@ struct Exec {
     idempotent: bool,
 }
 
-fn forms(owner: &str, key: &str) -> Option<Shape> {
+fn node_shape(owner: &str, key: &str) -> Option<Shape> {
     match (owner, key) {
         ("Exec", "env") => Some(Shape::plain_or_secret(Shape::any_scalar())),
         _ => None,
@@ -44,21 +44,12 @@ fn forms(owner: &str, key: &str) -> Option<Shape> {
 
 fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     let spec: Exec = read(node, reader.diagnostics)?;
-    let argv = arguments(reader, &spec.command);
+    let argv = bind_command(reader, &spec.command);
     let observe = spec
         .observe
         .as_ref()
-        .map(|observe| arguments(reader, observe));
-    let mut env = BTreeMap::new();
-    for (name, value) in &spec.env {
-        if name.is_empty() || name.contains(['=', '\0']) {
-            reader.diagnostics.error(
-                &value.place,
-                format!("`{name}` cannot name an environment variable"),
-            );
-        }
-        env.extend(reader.text(value).map(|text| (name.clone(), text)));
-    }
+        .map(|command| bind_command(reader, command));
+    let env = bind_env(reader, &spec.env);
 
     Some(Spec::Fixed(Op::Exec(ExecOp {
         argv,
@@ -68,7 +59,25 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     })))
 }
 
-fn arguments(reader: &mut Reader<'_>, argv: &Placed<Vec<Placed<String>>>) -> Vec<String> {
+fn bind_env(reader: &mut Reader<'_>, written: &BTreeMap<String, Node>) -> BTreeMap<String, Text> {
+    let mut env = BTreeMap::new();
+    for (name, value) in written {
+        if name.is_empty() || name.contains(['=', '\0']) {
+            reader.diagnostics.error(
+                &value.place,
+                format!("`{name}` cannot name an environment variable"),
+            );
+        }
+
+        if let Some(text) = reader.text(value) {
+            env.insert(name.clone(), text);
+        }
+    }
+
+    env
+}
+
+fn bind_command(reader: &mut Reader<'_>, argv: &Placed<Vec<Placed<String>>>) -> Vec<String> {
     if argv.first().is_none_or(|program| program.value.is_empty()) {
         reader
             .diagnostics
@@ -83,7 +92,7 @@ fn arguments(reader: &mut Reader<'_>, argv: &Placed<Vec<Placed<String>>>) -> Vec
     }
 
     for argument in argv.iter() {
-        reader.template(argument);
+        reader.check_template(argument);
         if argument.value.contains('\0') {
             reader
                 .diagnostics
@@ -120,12 +129,16 @@ impl Operation for ExecOp {
         format!("runs {}", self.argv.join(" "))
     }
 
-    fn each_text(&mut self, visit: &mut dyn FnMut(&mut String)) {
-        self.argv.iter_mut().for_each(&mut *visit);
-        self.env
-            .values_mut()
-            .for_each(|text| text.visit_plain(visit));
-        self.observe.iter_mut().flatten().for_each(visit);
+    fn visit_texts(&mut self, visit: &mut dyn FnMut(&mut String)) {
+        for argument in &mut self.argv {
+            visit(argument);
+        }
+        for value in self.env.values_mut() {
+            value.visit_plain(visit);
+        }
+        for argument in self.observe.iter_mut().flatten() {
+            visit(argument);
+        }
     }
 
     fn check_filled(&self) -> Result<(), Unplannable> {
@@ -148,7 +161,7 @@ impl Operation for ExecOp {
         self.argv.first().map(String::as_str)
     }
 
-    fn undone(&self, _stage: &str, _from: &str) -> Option<Op> {
+    fn built_in_rollback(&self, _stage: &str, _from: &str) -> Option<Op> {
         None
     }
 

@@ -16,7 +16,7 @@ use crate::unplannable::Unplannable;
 
 pub(super) const AGENT: Definition = Definition {
     bind,
-    shape: || shape_of::<Http>(forms),
+    shape: || shape_of::<Http>(node_shape),
     unquoted_keys: &[],
     remote: Some(Carried::Http),
     may_clean_up: true,
@@ -45,7 +45,7 @@ struct Observe {
     not_applied: Option<Placed<u16>>,
 }
 
-fn forms(owner: &str, key: &str) -> Option<Shape> {
+fn node_shape(owner: &str, key: &str) -> Option<Shape> {
     match (owner, key) {
         ("Http", "headers") => Some(Shape::plain_or_secret(Shape::any_scalar())),
         ("Http", "expect") => Some(Shape::status()),
@@ -55,25 +55,11 @@ fn forms(owner: &str, key: &str) -> Option<Shape> {
 
 fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     let spec: Http = read(node, reader.diagnostics)?;
-    reader.template(&spec.url);
-    let method = spec
-        .method
-        .as_ref()
-        .map_or("POST", |method| method.value.as_str());
-    if let Some(written) = &spec.method
-        && !METHODS.contains(&method)
-    {
-        reader
-            .diagnostics
-            .error(
-                &written.place,
-                format!("`{method}` is not a supported HTTP method"),
-            )
-            .help(format!("one of {}", METHODS.join(", ")));
-    }
+    reader.check_template(&spec.url);
+    let method = bind_method(reader, spec.method.as_ref());
 
     if let Some(body) = &spec.body {
-        reader.template(body);
+        reader.check_template(body);
         if matches!(method, "GET" | "HEAD") {
             reader.diagnostics.error(
                 &body.place,
@@ -84,51 +70,71 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
 
     let headers = reader.headers(&spec.headers);
     let expect = reader.statuses(spec.expect.as_deref());
-    let observe = spec.observe.map(|observe| {
-        reader.template(&observe.url);
-        let mut code = |written: Option<Placed<u16>>, default| match written {
-            Some(code) if !(100..=599).contains(&code.value) => {
-                reader.diagnostics.error(
-                    &code.place,
-                    format!("`{}` is not a status code", code.value),
-                );
-                default
-            }
-            Some(code) => code.value,
-            None => default,
-        };
+    let observe = spec.observe.map(|observe| bind_observe(reader, observe));
 
-        let applied = code(observe.applied, 200);
-        let not_applied = code(observe.not_applied, 404);
-        if applied == not_applied {
-            reader.diagnostics.error(
-                &observe.url.place,
-                format!("{applied} cannot be the status code of both `applied` and `not_applied`"),
-            );
-        }
-
-        HttpObserve {
-            url: observe.url.value,
-            applied,
-            not_applied,
-        }
-    });
-
-    // By default, the methods that RFC 9110 §9.2.2 defines as idempotent.
-    let idempotent = spec
-        .idempotent
-        .unwrap_or(matches!(method, "GET" | "HEAD" | "PUT" | "DELETE"));
-    let body = spec.body.map(|body| body.value);
-    let method = method.to_owned();
+    // RFC 9110 §9.2.2 defines these methods as idempotent.
+    let has_idempotent_method = matches!(method, "GET" | "HEAD" | "PUT" | "DELETE");
     Some(Spec::Fixed(Op::Http(HttpOp {
-        method,
+        method: method.to_owned(),
         url: spec.url.value,
         headers,
-        body,
+        body: spec.body.map(|body| body.value),
         expect,
         observe,
-        idempotent,
+        idempotent: spec.idempotent.unwrap_or(has_idempotent_method),
     })))
+}
+
+fn bind_method<'a>(reader: &mut Reader<'_>, written: Option<&'a Placed<String>>) -> &'a str {
+    let Some(written) = written else {
+        return "POST";
+    };
+
+    let method = written.value.as_str();
+    if !METHODS.contains(&method) {
+        reader
+            .diagnostics
+            .error(
+                &written.place,
+                format!("`{method}` is not a supported HTTP method"),
+            )
+            .help(format!("one of {}", METHODS.join(", ")));
+    }
+
+    method
+}
+
+fn bind_observe(reader: &mut Reader<'_>, observe: Observe) -> HttpObserve {
+    reader.check_template(&observe.url);
+
+    let applied = bind_status_code(reader, observe.applied).unwrap_or(200);
+    let not_applied = bind_status_code(reader, observe.not_applied).unwrap_or(404);
+    if applied == not_applied {
+        reader.diagnostics.error(
+            &observe.url.place,
+            format!("{applied} cannot be the status code of both `applied` and `not_applied`"),
+        );
+    }
+
+    HttpObserve {
+        url: observe.url.value,
+        applied,
+        not_applied,
+    }
+}
+
+/// `None` if the code is missing or invalid.
+fn bind_status_code(reader: &mut Reader<'_>, written: Option<Placed<u16>>) -> Option<u16> {
+    let code = written?;
+    if !(100..=599).contains(&code.value) {
+        reader.diagnostics.error(
+            &code.place,
+            format!("`{}` is not a status code", code.value),
+        );
+        return None;
+    }
+
+    Some(code.value)
 }
 
 /// Sends an HTTP request.
@@ -171,22 +177,26 @@ impl Operation for HttpOp {
         format!("sends {} to {}", self.method, without_query(&self.url))
     }
 
-    fn each_text(&mut self, visit: &mut dyn FnMut(&mut String)) {
+    fn visit_texts(&mut self, visit: &mut dyn FnMut(&mut String)) {
         visit(&mut self.url);
-        self.headers
-            .values_mut()
-            .for_each(|text| text.visit_plain(visit));
-        self.body.iter_mut().for_each(&mut *visit);
-        self.observe
-            .iter_mut()
-            .for_each(|observe| visit(&mut observe.url));
+        for value in self.headers.values_mut() {
+            value.visit_plain(visit);
+        }
+        if let Some(body) = &mut self.body {
+            visit(body);
+        }
+        if let Some(observe) = &mut self.observe {
+            visit(&mut observe.url);
+        }
     }
 
     fn check_filled(&self) -> Result<(), Unplannable> {
         check_url(&self.url)?;
-        self.observe
-            .iter()
-            .try_for_each(|observe| check_url(&observe.url))
+        if let Some(observe) = &self.observe {
+            check_url(&observe.url)?;
+        }
+
+        Ok(())
     }
 
     fn recovery(&self) -> Recovery {
@@ -205,7 +215,7 @@ impl Operation for HttpOp {
         Some(&self.url)
     }
 
-    fn undone(&self, _stage: &str, _from: &str) -> Option<Op> {
+    fn built_in_rollback(&self, _stage: &str, _from: &str) -> Option<Op> {
         None
     }
 

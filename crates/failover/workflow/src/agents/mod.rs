@@ -34,7 +34,6 @@ use self::database::op::{DatabaseOp, DatabaseRole};
 use self::database::rejoin::{self, LostCommits};
 use self::definition::{Definition, Operation, Recovery};
 use self::dial::Shares;
-use self::text::Text;
 use crate::direction::{Direction, Side};
 use crate::unplannable::Unplannable;
 
@@ -76,12 +75,11 @@ impl Agent {
             };
             kinds.iter().map(|kind| kind.key).collect()
         });
+
         NAMES.iter().map(|name| {
-            let agent = Self::deserialize(StrDeserializer::<serde::de::value::Error>::new(name));
-            (
-                *name,
-                agent.expect("the name is that of a variant").definition(),
-            )
+            let deserializer = StrDeserializer::<serde::de::value::Error>::new(name);
+            let agent = Self::deserialize(deserializer).expect("the name is that of a variant");
+            (*name, agent.definition())
         })
     }
 
@@ -91,6 +89,7 @@ impl Agent {
             .filter(|(_, agent)| wanted(agent))
             .map(|(name, _)| name)
             .collect();
+
         match names.split_last() {
             Some((last, rest @ [_, ..])) => format!("{} {conjunction} {last}", rest.join(", ")),
             _ => names.concat(),
@@ -109,10 +108,10 @@ pub enum Spec {
     Capacity {
         /// The region.
         region: Side,
-        /// How much.
+        /// How much capacity the region needs.
         percent: capacity::CapacitySize,
-        /// URL and headers of the hook; `None`: the region's own hook.
-        hook: Option<(String, BTreeMap<String, Text>)>,
+        /// The stage's own hook. Without one, the region's hook or Kubernetes cluster is used.
+        hook: Option<capacity::StageHook>,
         /// Further keys, passed on to the hook as they are.
         extra: BTreeMap<String, serde_json::Value>,
     },
@@ -156,7 +155,7 @@ impl Spec {
         }
     }
 
-    /// The services whose shares it sets.
+    /// The services whose shares the stage sets.
     pub fn services(&self) -> &[ServiceId] {
         match self {
             Self::Dial { services, .. } => services,
@@ -168,7 +167,7 @@ impl Spec {
         }
     }
 
-    /// The cluster whose roles it changes.
+    /// The cluster whose roles the stage changes.
     pub fn cluster(&self) -> Option<ClusterId> {
         match self {
             Self::Database { cluster, .. } => Some(*cluster),
@@ -180,7 +179,31 @@ impl Spec {
         }
     }
 
-    /// Whether it scales workloads down.
+    /// The cluster in which the stage promotes a server.
+    pub(crate) fn promoted_cluster(&self) -> Option<ClusterId> {
+        match self {
+            Self::Database {
+                cluster,
+                role: DatabaseRole::Writer,
+                ..
+            } => Some(*cluster),
+            _ => None,
+        }
+    }
+
+    /// The cluster in which the stage fences a region's servers.
+    pub(crate) fn demoted_cluster(&self) -> Option<ClusterId> {
+        match self {
+            Self::Database {
+                cluster,
+                role: DatabaseRole::Reader,
+                ..
+            } => Some(*cluster),
+            _ => None,
+        }
+    }
+
+    /// Whether the stage scales workloads down.
     pub(crate) fn removes_capacity(&self) -> bool {
         matches!(
             self,
@@ -286,6 +309,7 @@ pub enum Op {
 }
 
 impl Op {
+    /// The operation, through the interface that all agents implement.
     pub(crate) fn operation(&self) -> &dyn Operation {
         match self {
             Self::Approval(op) => op,

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_base::nearest;
 use pointsman_config::read::{Placed, read};
 use pointsman_config::schema::shape_of;
 use pointsman_config::yaml::Node;
@@ -10,8 +9,8 @@ use pointsman_config::{Carried, Channel, Hook, HostPort, MailTls};
 use serde::{Deserialize, Serialize};
 
 use super::definition::{Definition, Directed, Operation, Recovery};
-use super::reader::Reader;
-use super::text::Text;
+use super::reader::{Reader, did_you_mean};
+use super::text::{Text, planned_headers};
 use super::{Op, Spec};
 use crate::unplannable::Unplannable;
 
@@ -32,32 +31,24 @@ struct Notify {
 
 fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     let spec: Notify = read(node, reader.diagnostics)?;
-    reader.template(&spec.message);
-    let Some(channel) = reader.config.channels.get(&spec.channel.value) else {
-        let near = nearest(
-            &spec.channel.value,
-            reader.config.channels.keys().map(String::as_str),
-        );
-        let help = match near {
-            Some(near) => format!("did you mean `{near}`?"),
-            None => "declare it under `channels:` in the configuration".to_owned(),
-        };
+    reader.check_template(&spec.message);
+
+    let channels = &reader.config.channels;
+    let name = spec.channel;
+    let Some(channel) = channels.get(&name.value) else {
+        let help = did_you_mean(&name.value, channels.keys().map(String::as_str))
+            .unwrap_or_else(|| "declare it under `channels:` in the configuration".to_owned());
         reader
             .diagnostics
-            .error(
-                &spec.channel.place,
-                format!("there is no channel `{}`", spec.channel.value),
-            )
+            .error(&name.place, format!("there is no channel `{}`", name.value))
             .help(help);
         return None;
     };
 
-    let to = Receiver::from(channel);
-    let message = spec.message.value;
     Some(Spec::Fixed(Op::Notify(NotifyOp {
-        channel: spec.channel.value,
-        to,
-        message,
+        channel: name.value,
+        to: Receiver::from(channel),
+        message: spec.message.value,
         settled: false,
         incident: None,
         resolves: Vec::new(),
@@ -124,11 +115,7 @@ impl From<&Channel> for Receiver {
         match channel {
             Channel::Webhook(hook) => Self::Webhook {
                 url: Text::from(&hook.url),
-                headers: hook
-                    .headers
-                    .iter()
-                    .map(|(name, value)| (name.clone(), Text::from(value)))
-                    .collect(),
+                headers: planned_headers(&hook.headers),
             },
             Channel::Slack(url) => Self::Slack {
                 slack: Text::from(url),
@@ -166,13 +153,9 @@ pub struct Collector {
 
 impl From<&Hook> for Collector {
     fn from(hook: &Hook) -> Self {
-        let headers = hook
-            .headers
-            .iter()
-            .map(|(name, value)| (name.clone(), Text::from(value)));
         Self {
             url: Text::from(&hook.url),
-            headers: headers.collect(),
+            headers: planned_headers(&hook.headers),
         }
     }
 }
@@ -210,7 +193,7 @@ impl Operation for NotifyOp {
         format!("notifies `{}`: {}", self.channel, self.message)
     }
 
-    fn each_text(&mut self, visit: &mut dyn FnMut(&mut String)) {
+    fn visit_texts(&mut self, visit: &mut dyn FnMut(&mut String)) {
         visit(&mut self.message);
     }
 
@@ -236,7 +219,7 @@ impl Operation for NotifyOp {
         Some(&self.channel)
     }
 
-    fn undone(&self, _stage: &str, _from: &str) -> Option<Op> {
+    fn built_in_rollback(&self, _stage: &str, _from: &str) -> Option<Op> {
         None
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use pointsman_base::{
-    ClusterId, Diagnostics, Index, Named, RegionId, SecretRef, ServiceId, nearest,
+    ClusterId, Diagnostics, Index, Named, RegionId, SecretRef, ServiceId, SourceSpan, nearest,
 };
 use pointsman_config::read::{Placed, read};
 use pointsman_config::yaml::{Node, Value};
@@ -14,7 +14,15 @@ use pointsman_config::{Alias, Config, InvalidValue, parse_status};
 use super::text::Text;
 use crate::template;
 
+/// The first and the last HTTP status code that count as success by default.
 const SUCCESS: (u16, u16) = (200, 299);
+
+/// The cluster that a stage names.
+pub(crate) struct NamedCluster {
+    pub id: ClusterId,
+    /// The region that the name also stands for, if the name is an alias.
+    pub alias_region: Option<RegionId>,
+}
 
 /// Reads specs, with names resolved in the configuration.
 pub(crate) struct Reader<'a> {
@@ -25,6 +33,7 @@ pub(crate) struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    /// Reads HTTP status codes as inclusive ranges. The default is all 2xx codes.
     pub fn statuses(&mut self, written: Option<&[Node]>) -> Vec<(u16, u16)> {
         let Some(nodes) = written else {
             return vec![SUCCESS];
@@ -34,7 +43,7 @@ impl Reader<'_> {
         for node in nodes {
             match parse_status(node) {
                 Ok(range) => ranges.push((range.first, range.last)),
-                Err(unfit) => unfit.note(&node.place, self.diagnostics),
+                Err(invalid) => invalid.note(&node.place, self.diagnostics),
             }
         }
 
@@ -43,37 +52,42 @@ impl Reader<'_> {
 
     // ── texts ──
 
-    pub fn template(&mut self, text: &Placed<String>) {
-        if let Some(fault) = template::fault(&text.value) {
-            self.diagnostics.error(&text.place, fault).help(format!(
-                "one of {}",
-                template::PLACEHOLDERS
-                    .map(|word| format!("`${{{word}}}`"))
-                    .join(", ")
-            ));
-        }
+    /// Reports a `${…}` that is unclosed or unknown.
+    pub fn check_template(&mut self, text: &Placed<String>) {
+        let Some(error) = template::find_error(&text.value) else {
+            return;
+        };
+
+        let known = template::PLACEHOLDERS.map(|name| format!("`${{{name}}}`"));
+        self.diagnostics
+            .error(&text.place, error)
+            .help(format!("one of {}", known.join(", ")));
     }
 
-    pub fn value<T>(
+    /// Parses a text, and reports an error at its place in the file.
+    pub fn parse_value<T>(
         &mut self,
         text: &Placed<String>,
         parse: fn(&str) -> Result<T, InvalidValue>,
     ) -> Option<T> {
         parse(&text.value)
-            .map_err(|unfit| unfit.note(&text.place, self.diagnostics))
+            .map_err(|invalid| invalid.note(&text.place, self.diagnostics))
             .ok()
     }
 
-    pub fn headers(&mut self, headers: &BTreeMap<String, Node>) -> BTreeMap<String, Text> {
-        let mut bound = BTreeMap::new();
-        for (name, node) in headers {
+    /// Validates HTTP headers, and converts their names to lower case.
+    pub fn headers(&mut self, written: &BTreeMap<String, Node>) -> BTreeMap<String, Text> {
+        let mut headers = BTreeMap::new();
+        for (name, node) in written {
             if http::header::HeaderName::from_bytes(name.as_bytes()).is_err() {
                 self.diagnostics
                     .error(&node.place, format!("`{name}` cannot name a header"));
             }
 
-            let text = self.text(node);
-            if let Some(Text::Plain(value)) = &text
+            let Some(text) = self.text(node) else {
+                continue;
+            };
+            if let Text::Plain(value) = &text
                 && http::header::HeaderValue::from_str(value).is_err()
             {
                 self.diagnostics.error(
@@ -82,17 +96,17 @@ impl Reader<'_> {
                 );
             }
 
-            bound.extend(text.map(|text| (name.to_ascii_lowercase(), text)));
+            headers.insert(name.to_ascii_lowercase(), text);
         }
 
-        bound
+        headers
     }
 
     /// A text, or a reference to a secret.
     pub fn text(&mut self, node: &Node) -> Option<Text> {
         match &node.value {
             Value::Text(text) => {
-                self.template(&Placed {
+                self.check_template(&Placed {
                     value: text.clone(),
                     place: node.place.clone(),
                 });
@@ -120,73 +134,102 @@ impl Reader<'_> {
 
     pub fn region(&mut self, name: &Placed<String>) -> Option<RegionId> {
         let config = self.config;
-        self.named(name, "region", "regions", &config.regions, |alias| {
+        self.resolve(name, "region", "regions", &config.regions, |alias| {
             alias.region
         })
     }
 
     pub fn service(&mut self, name: &Placed<String>) -> Option<ServiceId> {
         let config = self.config;
-        self.named(name, "service", "services", &config.services, |alias| {
+        self.resolve(name, "service", "services", &config.services, |alias| {
             alias.service
         })
     }
 
-    /// A cluster, and the region if the name is an alias that stands for one.
-    pub fn cluster(&mut self, name: &Placed<String>) -> Option<(ClusterId, Option<RegionId>)> {
+    pub fn cluster(&mut self, name: &Placed<String>) -> Option<NamedCluster> {
         let config = self.config;
-        let cluster = self.named(name, "cluster", "clusters", &config.clusters, |alias| {
+        let id = self.resolve(name, "cluster", "clusters", &config.clusters, |alias| {
             alias.cluster
         })?;
-        let direct = config.clusters.id(&name.value).is_some();
-        let alias = if direct {
+
+        // A cluster's own name takes precedence over an alias.
+        let alias_region = if config.clusters.id(&name.value).is_some() {
             None
         } else {
-            config.aliases.get(&name.value)
+            config
+                .aliases
+                .get(&name.value)
+                .and_then(|alias| alias.region)
         };
-        Some((cluster, alias.and_then(|alias| alias.region)))
+        Some(NamedCluster { id, alias_region })
     }
 
-    fn named<I: Index, T>(
+    /// Reports a stage whose `cluster` is an alias for another region than its `region` names.
+    pub fn report_region_mismatch(
+        &mut self,
+        place: &SourceSpan,
+        by_alias: RegionId,
+        named: RegionId,
+    ) {
+        let by_alias = self.config.regions.name(by_alias);
+        let named = self.config.regions.name(named);
+        self.diagnostics.error(
+            place,
+            format!("`cluster` stands for region `{by_alias}`, and `region` says `{named}`"),
+        );
+    }
+
+    /// Looks up a name among the `declared` items of one `section` of the configuration, and then
+    /// among the aliases. `by_alias` selects the item of this `kind` from an alias.
+    fn resolve<I: Index, T>(
         &mut self,
         name: &Placed<String>,
         kind: &str,
         section: &str,
-        things: &Named<I, T>,
+        declared: &Named<I, T>,
         by_alias: impl Fn(&Alias) -> Option<I>,
     ) -> Option<I> {
-        let alias = self.config.aliases.get(&name.value);
-        if let Some(id) = things.id(&name.value).or_else(|| by_alias(alias?)) {
+        if let Some(id) = declared.id(&name.value) {
             return Some(id);
         }
 
-        if alias.is_some() {
-            self.diagnostics
-                .error(
-                    &name.place,
-                    format!("alias `{}` stands for no {kind}", name.value),
-                )
-                .help(format!(
-                    "give it a `{kind}` under `aliases:` in the configuration"
-                ));
-            return None;
+        let aliases = &self.config.aliases;
+        if let Some(alias) = aliases.get(&name.value) {
+            let id = by_alias(alias);
+            if id.is_none() {
+                self.diagnostics
+                    .error(
+                        &name.place,
+                        format!("alias `{}` stands for no {kind}", name.value),
+                    )
+                    .help(format!(
+                        "give it a `{kind}` under `aliases:` in the configuration"
+                    ));
+            }
+            return id;
         }
 
-        let aliases = self
-            .config
-            .aliases
+        let alias_names = aliases
             .iter()
-            .filter(|(_, alias)| by_alias(alias).is_some());
-        let known = things.names().chain(aliases.map(|(name, _)| name.as_str()));
-        let help = match nearest(&name.value, known) {
-            Some(near) => format!("did you mean `{near}`?"),
-            None => format!(
-                "declare it under `{section}:`, or as one of `aliases:`, in the configuration"
-            ),
-        };
+            .filter(|(_, alias)| by_alias(alias).is_some())
+            .map(|(alias_name, _)| alias_name.as_str());
+        let help =
+            did_you_mean(&name.value, declared.names().chain(alias_names)).unwrap_or_else(|| {
+                format!(
+                    "declare it under `{section}:`, or as one of `aliases:`, in the configuration"
+                )
+            });
         self.diagnostics
             .error(&name.place, format!("there is no {kind} `{}`", name.value))
             .help(help);
         None
     }
+}
+
+/// A hint with the known name that is most similar to a misspelt one, if any is similar enough.
+pub(crate) fn did_you_mean<'a>(
+    name: &str,
+    known: impl IntoIterator<Item = &'a str>,
+) -> Option<String> {
+    nearest(name, known).map(|near| format!("did you mean `{near}`?"))
 }

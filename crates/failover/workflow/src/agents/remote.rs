@@ -44,34 +44,37 @@ impl RemoteOp {
             .collect()
     }
 
-    /// The operation of each of those agents alone.
+    /// Splits the operation into one operation for each agent.
     pub fn split(&self) -> Vec<Self> {
-        let alone = |PlannedAgent { name, reached }| Self {
-            agent: name,
-            reached,
-            op: self.op.clone(),
-            also: Vec::new(),
-        };
-        self.agents().into_iter().map(alone).collect()
+        self.agents()
+            .into_iter()
+            .map(|agent| Self {
+                agent: agent.name,
+                reached: agent.reached,
+                op: self.op.clone(),
+                also: Vec::new(),
+            })
+            .collect()
     }
 }
 
-/// The agents that a value of `runs_on` names: one, or with a final `*` all whose names start with
-/// the rest.
+/// The agents that a value of `runs_on` names. The value is an agent's name, or a prefix followed
+/// by `*`.
 pub(crate) fn named_agents<'a>(
     config: &'a Config,
     pattern: &'a str,
 ) -> impl Iterator<Item = PlannedAgent> + 'a {
-    let matches = move |name: &str| {
-        pattern
-            .strip_suffix('*')
-            .map_or(name == pattern, |start| name.starts_with(start))
-    };
-    let named = config.agents.iter().filter(move |(name, _)| matches(name));
-    named.map(|(name, place)| PlannedAgent {
-        name: name.clone(),
-        reached: place.reached.clone(),
-    })
+    config
+        .agents
+        .iter()
+        .filter(move |(name, _)| match pattern.strip_suffix('*') {
+            Some(prefix) => name.starts_with(prefix),
+            None => *name == pattern,
+        })
+        .map(|(name, agent)| PlannedAgent {
+            name: name.clone(),
+            reached: agent.reached.clone(),
+        })
 }
 
 impl Operation for RemoteOp {
@@ -83,13 +86,13 @@ impl Operation for RemoteOp {
         let agents: Vec<String> = self
             .agents()
             .iter()
-            .map(|it| format!("agent `{}`", it.name))
+            .map(|agent| format!("agent `{}`", agent.name))
             .collect();
         format!("{}, by {}", self.op.describe(), agents.join(" and "))
     }
 
-    fn each_text(&mut self, visit: &mut dyn FnMut(&mut String)) {
-        self.op.operation_mut().each_text(visit);
+    fn visit_texts(&mut self, visit: &mut dyn FnMut(&mut String)) {
+        self.op.operation_mut().visit_texts(visit);
     }
 
     fn check_filled(&self) -> Result<(), Unplannable> {
@@ -97,7 +100,8 @@ impl Operation for RemoteOp {
     }
 
     fn recovery(&self) -> Recovery {
-        // The remote agent remembers the outcome of the call.
+        // The remote agent stores the outcome of each call, so a check is possible even if the
+        // operation has none of its own.
         match self.op.operation().recovery() {
             Recovery::Ask => Recovery::LookThenAsk,
             other => other,
@@ -116,8 +120,8 @@ impl Operation for RemoteOp {
         self.op.resource()
     }
 
-    fn undone(&self, stage: &str, from: &str) -> Option<Op> {
-        let op = Box::new(self.op.operation().undone(stage, from)?);
+    fn built_in_rollback(&self, stage: &str, from: &str) -> Option<Op> {
+        let op = Box::new(self.op.operation().built_in_rollback(stage, from)?);
         Some(Op::Remote(Self { op, ..self.clone() }))
     }
 

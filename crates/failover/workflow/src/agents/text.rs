@@ -1,5 +1,7 @@
 //! Texts and URLs in the operations of several agents.
 
+use std::collections::BTreeMap;
+
 use pointsman_base::SecretRef;
 use pointsman_config::{HeaderValue, parse_url};
 use serde::{Deserialize, Serialize};
@@ -34,6 +36,14 @@ impl From<&HeaderValue> for Text {
     }
 }
 
+/// Converts headers from the configuration into the form that the journal stores.
+pub(super) fn planned_headers(headers: &BTreeMap<String, HeaderValue>) -> BTreeMap<String, Text> {
+    headers
+        .iter()
+        .map(|(name, value)| (name.clone(), Text::from(value)))
+        .collect()
+}
+
 /// A URL without its query, which may contain a secret.
 pub(super) fn without_query(url: &str) -> &str {
     url.split('?').next().unwrap_or_default()
@@ -43,5 +53,5 @@ pub(super) fn without_query(url: &str) -> &str {
 pub(super) fn check_url(url: &str) -> Result<(), Unplannable> {
     parse_url(url)
         .map(drop)
-        .map_err(|unfit| Unplannable::new(unfit.message))
+        .map_err(|invalid| Unplannable::new(invalid.message))
 }

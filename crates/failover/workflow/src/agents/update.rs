@@ -33,11 +33,11 @@ pub(super) const AGENT: Definition = Definition {
 };
 
 /// The TTL of records that name none, in seconds.
-const TTL: u32 = 60;
+const DEFAULT_TTL: u32 = 60;
 /// The default port of name servers.
 const DNS_PORT: u16 = 53;
-const ENDPOINT: &str = "https://route53.amazonaws.com";
-const PROFILE: &str = "default";
+const DEFAULT_ENDPOINT: &str = "https://route53.amazonaws.com";
+const DEFAULT_PROFILE: &str = "default";
 const HOSTED_ZONE_BYTES_MAX: usize = 32;
 
 #[derive(Deserialize, Debug)]
@@ -67,19 +67,69 @@ struct Route53 {
 
 fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     let spec: Update = read(node, reader.diagnostics)?;
-    let zone = Name::parse(&spec.zone.value);
-    if let Err(why) = &zone {
+    let zone = bind_name(reader, &spec.zone.value, &spec.zone);
+    let host = bind_host(reader, &spec, node, zone.as_ref())?;
+    let zone = zone?;
+
+    let has_weights = host.weights().is_some_and(|weights| !weights.is_empty());
+    if spec.records.is_empty() && !has_weights {
+        let nor_weights = match host {
+            ZoneHost::Route53 { .. } => ", and so is `weights`",
+            ZoneHost::Server { .. } => "",
+        };
         reader
             .diagnostics
-            .error(&spec.zone.place, format!("`{}`: {why}", spec.zone.value));
+            .error(
+                &node.place,
+                format!("`records` is missing{nor_weights}: there is nothing to change"),
+            )
+            .help("write `records: {REGION: [\"www 60 A 192.0.2.10\"]}`");
+        return None;
     }
 
-    let host = match (spec.route53, spec.server, spec.key) {
-        (None, Some(server), Some(key)) => name_server(reader, &server, &key),
-        (Some(route53), None, None) => zone
-            .as_ref()
-            .ok()
-            .and_then(|zone| hosted_zone(reader, route53, zone)),
+    let records = bind_records(reader, spec.records, &zone);
+    Some(Spec::Fixed(Op::Update(UpdateOp {
+        host,
+        zone: zone.to_string(),
+        region: "${activate}".to_owned(),
+        records,
+        ttl: DEFAULT_TTL,
+    })))
+}
+
+/// Parses a domain name. An error quotes the name as it is `written` in the file.
+fn bind_name(reader: &mut Reader<'_>, absolute: &str, written: &Placed<String>) -> Option<Name> {
+    match Name::parse(absolute) {
+        Ok(name) => Some(name),
+        Err(why) => {
+            reader
+                .diagnostics
+                .error(&written.place, format!("`{}`: {why}", written.value));
+            None
+        }
+    }
+}
+
+/// Reads either `server` and `key`, or `route53`. `zone` is `None` if the zone's name is invalid.
+fn bind_host(
+    reader: &mut Reader<'_>,
+    spec: &Update,
+    node: &Node,
+    zone: Option<&Name>,
+) -> Option<ZoneHost> {
+    match (&spec.route53, &spec.server, &spec.key) {
+        (None, Some(server), Some(key)) => {
+            let server = bind_server(reader, server);
+            let key = bind_key(reader, key);
+            Some(ZoneHost::Server {
+                server: server?,
+                key: key?,
+            })
+        }
+        (Some(route53), None, None) => {
+            let route53 = Box::new(bind_hosted_zone(reader, route53, zone?)?);
+            Some(ZoneHost::Route53 { route53 })
+        }
         (Some(route53), ..) => {
             reader
                 .diagnostics
@@ -88,7 +138,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
                     "`route53` cannot be used together with `server` or `key`",
                 )
                 .help("`server` and `key` are for a name server that takes dynamic updates");
-            return None;
+            None
         }
         (None, server, _) => {
             let missing = if server.is_some() { "key" } else { "server" };
@@ -96,110 +146,65 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
                 .diagnostics
                 .error(&node.place, format!("`{missing}` is missing"))
                 .help("write `server` and `key`, or `route53`");
-            return None;
+            None
         }
-    };
-
-    let zone = zone.ok()?;
-    let host = host?;
-    let weighs = matches!(&host, ZoneHost::Route53 { route53 } if !route53.weights.is_empty());
-    if spec.records.is_empty() && !weighs {
-        let or = if matches!(host, ZoneHost::Route53 { .. }) {
-            ", and so is `weights`"
-        } else {
-            ""
-        };
-        reader
-            .diagnostics
-            .error(
-                &node.place,
-                format!("`records` is missing{or}: there is nothing to change"),
-            )
-            .help("write `records: {REGION: [\"www 60 A 192.0.2.10\"]}`");
-        return None;
     }
-
-    let records = records(reader, spec.records, &zone);
-    let zone = zone.to_string();
-    let region = "${activate}".to_owned();
-    Some(Spec::Fixed(Op::Update(UpdateOp {
-        host,
-        zone,
-        region,
-        records,
-        ttl: TTL,
-    })))
 }
 
-fn name_server(
-    reader: &mut Reader<'_>,
-    server: &Placed<String>,
-    key: &Placed<String>,
-) -> Option<ZoneHost> {
+/// Parses an IP address with an optional port.
+fn bind_server(reader: &mut Reader<'_>, server: &Placed<String>) -> Option<SocketAddr> {
     let text = &server.value;
-    let address = text.parse::<SocketAddr>();
-    let address = address.or_else(|_| {
-        text.parse::<IpAddr>()
-            .map(|address| (address, DNS_PORT).into())
-    });
-    if address.is_err() {
-        reader
-            .diagnostics
-            .error(&server.place, format!("`{text}` is not an address"))
-            .help(
-                "write the address of the zone's primary server, like `192.0.2.53` or \
-                 `192.0.2.53:5353`",
-            );
+    if let Ok(address) = text.parse::<SocketAddr>() {
+        return Some(address);
+    }
+    if let Ok(address) = text.parse::<IpAddr>() {
+        return Some(SocketAddr::new(address, DNS_PORT));
     }
 
-    let wanted = Name::parse(&key.value).ok();
-    let known = reader
-        .config
-        .keys
-        .iter()
-        .find(|known| Some(&known.name) == wanted.as_ref());
-    if known.is_none() {
-        reader
-            .diagnostics
-            .error(&key.place, format!("there is no key `{}`", key.value))
-            .help("declare it under `keys:` in the configuration");
-    }
-
-    let server = address.ok()?;
-    let key = known?;
-    let name = key.name.to_string();
-    let secret = key.secret.clone();
-    Some(ZoneHost::Server {
-        server,
-        key: UpdateKey {
-            name,
-            algorithm: key.algorithm,
-            secret,
-        },
-    })
+    reader
+        .diagnostics
+        .error(&server.place, format!("`{text}` is not an address"))
+        .help(
+            "write the address of the zone's primary server, like `192.0.2.53` or \
+             `192.0.2.53:5353`",
+        );
+    None
 }
 
-fn records(
+/// Looks up a TSIG key in the configuration.
+fn bind_key(reader: &mut Reader<'_>, written: &Placed<String>) -> Option<UpdateKey> {
+    if let Ok(name) = Name::parse(&written.value)
+        && let Some(key) = reader.config.keys.iter().find(|key| key.name == name)
+    {
+        return Some(UpdateKey {
+            name: key.name.to_string(),
+            algorithm: key.algorithm,
+            secret: key.secret.clone(),
+        });
+    }
+
+    reader
+        .diagnostics
+        .error(
+            &written.place,
+            format!("there is no key `{}`", written.value),
+        )
+        .help("declare it under `keys:` in the configuration");
+    None
+}
+
+/// Validates the records of each region.
+fn bind_records(
     reader: &mut Reader<'_>,
     written: Entries<Vec<Placed<String>>>,
     zone: &Name,
 ) -> BTreeMap<String, Vec<String>> {
     let mut records = BTreeMap::new();
     for (region, lines) in written.0 {
+        // The lookup only reports an unknown region. The operation stores the name as written.
         reader.region(&region);
         for line in &lines {
-            let source = SourceText::new("record", format!("$TTL {TTL}\n{}\n", line.value));
-            let mut no_files = |_: &Path| Err("a record includes no file".to_owned());
-            if let Err(wrong) = pointsman_zone::parse_view(&source, zone, &mut no_files) {
-                let why = wrong
-                    .iter()
-                    .next()
-                    .map_or_else(String::new, |diagnostic| diagnostic.message.clone());
-                reader
-                    .diagnostics
-                    .error(&line.place, format!("`{}`: {why}", line.value))
-                    .help("write it as in a zone file: `www 60 A 192.0.2.10`");
-            }
+            check_record(reader, line, zone);
         }
 
         records.insert(
@@ -211,15 +216,60 @@ fn records(
     records
 }
 
-fn hosted_zone(reader: &mut Reader<'_>, written: Placed<Route53>, zone: &Name) -> Option<ZoneHost> {
-    let Placed {
-        value: written,
-        place,
-    } = written;
-    let id = written.hosted_zone;
-    let is_id = (1..=HOSTED_ZONE_BYTES_MAX).contains(&id.value.len())
+/// Checks that a line is valid in a file of this zone.
+fn check_record(reader: &mut Reader<'_>, line: &Placed<String>, zone: &Name) {
+    let source = SourceText::new("record", format!("$TTL {DEFAULT_TTL}\n{}\n", line.value));
+    let mut refuse_includes = |_: &Path| Err("a record includes no file".to_owned());
+    let Err(errors) = pointsman_zone::parse_view(&source, zone, &mut refuse_includes) else {
+        return;
+    };
+
+    let why = errors
+        .iter()
+        .next()
+        .map_or("", |error| error.message.as_str());
+    reader
+        .diagnostics
+        .error(&line.place, format!("`{}`: {why}", line.value))
+        .help("write it as in a zone file: `www 60 A 192.0.2.10`");
+}
+
+fn bind_hosted_zone(
+    reader: &mut Reader<'_>,
+    written: &Placed<Route53>,
+    zone: &Name,
+) -> Option<HostedZone> {
+    check_hosted_zone_id(reader, &written.hosted_zone);
+    let endpoint = match &written.endpoint {
+        Some(endpoint) => reader
+            .parse_value(endpoint, parse_url)
+            .map(|url| url.to_string()),
+        None => Some(DEFAULT_ENDPOINT.to_owned()),
+    };
+    let credentials = bind_credentials(reader, written)?;
+
+    let mut weights = BTreeMap::new();
+    for (region, names) in written.weights.iter() {
+        // The lookup only reports an unknown region. The operation stores the name as written.
+        reader.region(region);
+        weights.insert(
+            region.value.clone(),
+            bind_weights(reader, names, zone, &region.place),
+        );
+    }
+
+    Some(HostedZone {
+        id: written.hosted_zone.value.clone(),
+        endpoint: endpoint?,
+        credentials,
+        weights,
+    })
+}
+
+fn check_hosted_zone_id(reader: &mut Reader<'_>, id: &Placed<String>) {
+    let is_valid = (1..=HOSTED_ZONE_BYTES_MAX).contains(&id.value.len())
         && id.value.bytes().all(|byte| byte.is_ascii_alphanumeric());
-    if !is_id {
+    if !is_valid {
         reader
             .diagnostics
             .error(
@@ -231,69 +281,60 @@ fn hosted_zone(reader: &mut Reader<'_>, written: Placed<Route53>, zone: &Name) -
                  `Z0123456789ABCDEFGHIJ`",
             );
     }
+}
 
-    let endpoint = match &written.endpoint {
-        Some(endpoint) => reader.value(endpoint, parse_url).map(|url| url.to_string()),
-        None => Some(ENDPOINT.to_owned()),
-    };
-    let key = (
-        written.access_key_id,
-        written.secret_access_key,
-        written.session_token,
-    );
-    let credentials = match (written.credentials, written.profile, key) {
-        (None, None, (Some(id), Some(key), token)) => AwsCredentials::Key {
-            access_key_id: reader.secret(id),
-            secret_access_key: reader.secret(key),
-            session_token: token.map(|token| reader.secret(token)),
-        },
-        (Some(file), profile, (None, None, None)) => AwsCredentials::File {
-            credentials: reader.secret(file),
-            profile: profile.map_or_else(|| PROFILE.to_owned(), |profile| profile.value),
-        },
+/// Reads either an access key or a file with credentials. Their keys cannot be mixed.
+fn bind_credentials(reader: &mut Reader<'_>, written: &Placed<Route53>) -> Option<AwsCredentials> {
+    match &written.value {
+        Route53 {
+            access_key_id: Some(id),
+            secret_access_key: Some(key),
+            session_token,
+            credentials: None,
+            profile: None,
+            ..
+        } => Some(AwsCredentials::Key {
+            access_key_id: reader.secret(id.clone()),
+            secret_access_key: reader.secret(key.clone()),
+            session_token: session_token.clone().map(|token| reader.secret(token)),
+        }),
+        Route53 {
+            access_key_id: None,
+            secret_access_key: None,
+            session_token: None,
+            credentials: Some(file),
+            profile,
+            ..
+        } => Some(AwsCredentials::File {
+            credentials: reader.secret(file.clone()),
+            profile: match profile {
+                Some(profile) => profile.value.clone(),
+                None => DEFAULT_PROFILE.to_owned(),
+            },
+        }),
         _ => {
             reader
                 .diagnostics
                 .error(
-                    &place,
+                    &written.place,
                     "Route 53 needs either an access key or a file with credentials",
                 )
                 .help(
                     "write `access_key_id` and `secret_access_key`, or `credentials` with or \
                      without a `profile`",
                 );
-            return None;
+            None
         }
-    };
-
-    let mut weights = BTreeMap::new();
-    for (region, names) in written.weights.0 {
-        reader.region(&region);
-        weights.insert(
-            region.value,
-            bind_weights(reader, names, zone, &region.place),
-        );
     }
-
-    let id = id.value;
-    let endpoint = endpoint?;
-    Some(ZoneHost::Route53 {
-        route53: Box::new(HostedZone {
-            id,
-            endpoint,
-            credentials,
-            weights,
-        }),
-    })
 }
 
+/// Reads the weights of one region, which is written at `place`.
 fn bind_weights(
     reader: &mut Reader<'_>,
-    names: Entries<Entries<Placed<u32>>>,
+    names: &Entries<Entries<Placed<u32>>>,
     zone: &Name,
     place: &SourceSpan,
 ) -> Weights {
-    let mut weights = Weights::new();
     if names.is_empty() {
         reader
             .diagnostics
@@ -301,38 +342,53 @@ fn bind_weights(
             .help("write `{www: {IDENTIFIER: 100}}`");
     }
 
-    for (name, sets) in names.0 {
-        let absolute = match name.value.as_str() {
-            "@" => zone.to_string(),
-            text if text.ends_with('.') => text.to_owned(),
-            text => format!("{text}.{zone}"),
+    let mut weights = Weights::new();
+    for (written_name, record_sets) in names.iter() {
+        let Some(name) = bind_name_in_zone(reader, written_name, zone) else {
+            continue;
         };
-        match Name::parse(&absolute) {
-            Ok(parsed) if parsed.is_at_or_under(zone) => {
-                let sets = sets.0.into_iter().map(|(identifier, weight)| {
-                    let fits = u8::try_from(weight.value);
-                    if fits.is_err() {
-                        let why = format!("{} is not a weight between 0 and 255", weight.value);
-                        reader.diagnostics.error(&weight.place, why);
-                    }
-                    (identifier.value, fits.unwrap_or_default())
-                });
-                weights.insert(parsed.to_string(), sets.collect());
-            }
-            Ok(parsed) => {
-                reader
-                    .diagnostics
-                    .error(&name.place, format!("{parsed} is not in {zone}"));
-            }
-            Err(why) => {
-                reader
-                    .diagnostics
-                    .error(&name.place, format!("`{}`: {why}", name.value));
-            }
-        }
+
+        let by_identifier = record_sets
+            .iter()
+            .map(|(identifier, weight)| (identifier.value.clone(), bind_weight(reader, weight)))
+            .collect();
+        weights.insert(name.to_string(), by_identifier);
     }
 
     weights
+}
+
+/// Parses a name as a zone file does: `@` is the apex, and a name without a final dot is relative.
+fn bind_name_in_zone(
+    reader: &mut Reader<'_>,
+    written: &Placed<String>,
+    zone: &Name,
+) -> Option<Name> {
+    let absolute = match written.value.as_str() {
+        "@" => zone.to_string(),
+        text if text.ends_with('.') => text.to_owned(),
+        text => format!("{text}.{zone}"),
+    };
+
+    let name = bind_name(reader, &absolute, written)?;
+    if !name.is_at_or_under(zone) {
+        reader
+            .diagnostics
+            .error(&written.place, format!("{name} is not in {zone}"));
+        return None;
+    }
+
+    Some(name)
+}
+
+fn bind_weight(reader: &mut Reader<'_>, written: &Placed<u32>) -> u8 {
+    let Ok(weight) = u8::try_from(written.value) else {
+        let message = format!("{} is not a weight between 0 and 255", written.value);
+        reader.diagnostics.error(&written.place, message);
+        return 0;
+    };
+
+    weight
 }
 
 /// Gives a zone that is served elsewhere the records of one region.
@@ -354,8 +410,11 @@ pub struct UpdateOp {
 
 impl UpdateOp {
     /// Whether records or weights are defined for the target region.
-    fn knows_region(&self) -> bool {
-        let has_weights = matches!(&self.host, ZoneHost::Route53 { route53 } if route53.weights.contains_key(&self.region));
+    fn has_data_for_region(&self) -> bool {
+        let has_weights = self
+            .host
+            .weights()
+            .is_some_and(|weights| weights.contains_key(&self.region));
         has_weights || self.records.contains_key(&self.region)
     }
 }
@@ -376,6 +435,16 @@ pub enum ZoneHost {
         /// The zone there.
         route53: Box<HostedZone>,
     },
+}
+
+impl ZoneHost {
+    /// The weights by region; `None` for a name server, which has no weights.
+    fn weights(&self) -> Option<&BTreeMap<String, Weights>> {
+        match self {
+            Self::Server { .. } => None,
+            Self::Route53 { route53 } => Some(&route53.weights),
+        }
+    }
 }
 
 /// A TSIG key, whose secret is read when it is used.
@@ -440,14 +509,15 @@ impl Operation for UpdateOp {
         )
     }
 
-    fn each_text(&mut self, visit: &mut dyn FnMut(&mut String)) {
+    fn visit_texts(&mut self, visit: &mut dyn FnMut(&mut String)) {
         visit(&mut self.region);
     }
 
     fn check_filled(&self) -> Result<(), Unplannable> {
-        if self.knows_region() {
+        if self.has_data_for_region() {
             return Ok(());
         }
+
         let message = format!("there are no records for region `{}`", self.region);
         Err(Unplannable::new(message).help("list them under `records`"))
     }
@@ -469,12 +539,15 @@ impl Operation for UpdateOp {
         Some(&self.zone)
     }
 
-    fn undone(&self, _stage: &str, from: &str) -> Option<Op> {
-        let before = Self {
+    fn built_in_rollback(&self, _stage: &str, from: &str) -> Option<Op> {
+        // The zone gets the records of the source region back, if the file lists them.
+        let rollback = Self {
             region: from.to_owned(),
             ..self.clone()
         };
-        before.knows_region().then_some(Op::Update(before))
+        rollback
+            .has_data_for_region()
+            .then_some(Op::Update(rollback))
     }
 
     fn directed(&self) -> Option<&dyn Directed> {

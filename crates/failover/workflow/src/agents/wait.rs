@@ -18,16 +18,16 @@ use crate::unplannable::Unplannable;
 
 pub(super) const AGENT: Definition = Definition {
     bind,
-    shape: || shape_of::<Wait>(forms),
+    shape: || shape_of::<Wait>(node_shape),
     unquoted_keys: &["address"],
     remote: Some(Carried::Wait),
     may_clean_up: true,
 };
 
 const CONSECUTIVE_MAX: u32 = 1000;
-/// How many checks in a row must fail until `while` has failed.
-const FAILURES: u32 = 3;
-const INTERVAL: Duration = Duration::from_secs(2);
+/// How many consecutive checks of a `while` condition must fail by default before the wait fails.
+const DEFAULT_FAILURES: u32 = 3;
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(2);
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
 
@@ -71,7 +71,7 @@ struct UntilTcp {
     address: Placed<String>,
 }
 
-fn forms(owner: &str, key: &str) -> Option<Shape> {
+fn node_shape(owner: &str, key: &str) -> Option<Shape> {
     match (owner, key) {
         ("UntilHttp", "status") => Some(Shape::status()),
         _ => None,
@@ -80,61 +80,58 @@ fn forms(owner: &str, key: &str) -> Option<Shape> {
 
 fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     let spec: Wait = read(node, reader.diagnostics)?;
-    let interval = spec
-        .interval
-        .as_ref()
-        .map_or(INTERVAL, |interval| interval.value.0);
-    let usual = if spec.holds.is_some() { FAILURES } else { 1 };
-    let consecutive = spec.consecutive.as_ref().map_or(usual, |count| count.value);
-    let holds = match (spec.holds, &spec.span) {
-        (Some(holds), Some(_)) => Some(Box::new(condition(reader, holds)?)),
-        (Some(_), None) => {
-            let place = node.get("while").map_or(&node.place, |holds| &holds.place);
-            reader
-                .diagnostics
-                .error(place, "`while` requires `for`")
-                .help("write how long the condition must hold: `for: 5m`");
-            return None;
-        }
-        (None, _) => None,
+    let holds = match &spec.holds {
+        Some(keys) => Some(Box::new(bind_while(reader, keys, &spec, node)?)),
+        None => None,
     };
 
-    let until = match (spec.span, spec.until) {
-        (Some(span), None) if holds.is_some() => Until::Elapsed(span.value.0),
-        (Some(span), None) => {
-            let idle = [
-                (
-                    "interval",
-                    spec.interval.as_ref().map(|interval| &interval.place),
-                ),
-                (
-                    "consecutive",
-                    spec.consecutive.as_ref().map(|count| &count.place),
-                ),
-            ];
-            for (key, place) in idle {
-                if let Some(place) = place {
-                    reader.diagnostics.error(
-                        place,
-                        format!(
-                            "`{key}` requires `until` or `while`; it has no effect with `for` \
-                             alone"
-                        ),
-                    );
-                }
-            }
+    Some(Spec::Fixed(Op::Wait(WaitOp {
+        until: bind_end(reader, &spec, node)?,
+        holds,
+        interval: bind_interval(reader, &spec),
+        consecutive: bind_consecutive(reader, &spec),
+        step: false,
+    })))
+}
 
-            Until::Elapsed(span.value.0)
+/// Reads the condition that must hold throughout a timed wait.
+fn bind_while(
+    reader: &mut Reader<'_>,
+    keys: &UntilKeys,
+    spec: &Wait,
+    node: &Node,
+) -> Option<Until> {
+    if spec.span.is_none() {
+        let place = &node.get("while").unwrap_or(node).place;
+        reader
+            .diagnostics
+            .error(place, "`while` requires `for`")
+            .help("write how long the condition must hold: `for: 5m`");
+        return None;
+    }
+
+    bind_condition(reader, keys)
+}
+
+/// Reads what ends the wait: either `for` or `until`.
+fn bind_end(reader: &mut Reader<'_>, spec: &Wait, node: &Node) -> Option<Until> {
+    match (&spec.span, &spec.until) {
+        (Some(span), None) => {
+            if spec.holds.is_none() {
+                report_unused_polling_keys(reader, spec);
+            }
+            Some(Until::Elapsed(span.value.0))
         }
-        (None, Some(until)) => condition(reader, until)?,
+        (None, Some(until)) => bind_condition(reader, until),
         (Some(span), Some(_)) => {
             reader
                 .diagnostics
                 .error(&span.place, "`for` and `until` cannot be used together");
-            return None;
+            None
         }
         (None, None) => {
-            if node.get("for").or(node.get("until")).is_none() {
+            // A key that is present but invalid was reported already.
+            if node.get("for").is_none() && node.get("until").is_none() {
                 reader
                     .diagnostics
                     .error(&node.place, "nothing to wait for")
@@ -143,72 +140,98 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
                          {address: …}}`",
                     );
             }
-            return None;
+            None
         }
+    }
+}
+
+/// Reports `interval` and `consecutive` in a wait that has no condition to poll.
+fn report_unused_polling_keys(reader: &mut Reader<'_>, spec: &Wait) {
+    let message = |key: &str| {
+        format!("`{key}` requires `until` or `while`; it has no effect with `for` alone")
     };
 
-    if !(INTERVAL_MIN..=INTERVAL_MAX).contains(&interval)
-        && let Some(written) = &spec.interval
-    {
+    if let Some(interval) = &spec.interval {
+        reader
+            .diagnostics
+            .error(&interval.place, message("interval"));
+    }
+    if let Some(count) = &spec.consecutive {
+        reader
+            .diagnostics
+            .error(&count.place, message("consecutive"));
+    }
+}
+
+fn bind_interval(reader: &mut Reader<'_>, spec: &Wait) -> Duration {
+    let Some(written) = &spec.interval else {
+        return DEFAULT_INTERVAL;
+    };
+
+    let interval = written.value.0;
+    if !(INTERVAL_MIN..=INTERVAL_MAX).contains(&interval) {
         reader
             .diagnostics
             .error(&written.place, "an interval is between 100ms and 1h");
     }
 
-    if let Some(written) = &spec.consecutive
-        && !(1..=CONSECUTIVE_MAX).contains(&consecutive)
-    {
+    interval
+}
+
+fn bind_consecutive(reader: &mut Reader<'_>, spec: &Wait) -> u32 {
+    let Some(written) = &spec.consecutive else {
+        return if spec.holds.is_some() {
+            DEFAULT_FAILURES
+        } else {
+            1
+        };
+    };
+
+    let consecutive = written.value;
+    if !(1..=CONSECUTIVE_MAX).contains(&consecutive) {
         reader.diagnostics.error(
             &written.place,
             format!("{consecutive} is not between 1 and {CONSECUTIVE_MAX}"),
         );
     }
 
-    Some(Spec::Fixed(Op::Wait(WaitOp {
-        until,
-        holds,
-        interval,
-        consecutive,
-        step: false,
-    })))
+    consecutive
 }
 
-/// The URL that a wait polls. A URL with `${…}` is validated after that is filled in.
-fn awaited(reader: &mut Reader<'_>, url: &Placed<String>) -> Option<String> {
-    match template::fault(&url.value) {
-        None if url.value.contains("${") => return Some(url.value.clone()),
-        None => {}
+/// Reads the URL that a wait polls.
+fn bind_url(reader: &mut Reader<'_>, url: &Placed<String>) -> Option<String> {
+    if let Some(error) = template::find_error(&url.value) {
         // Only a warning, because files that earlier releases accepted must still load.
-        Some(fault) => drop(
-            reader
-                .diagnostics
-                .warn(&url.place, fault)
-                .help("the text is sent unchanged"),
-        ),
+        reader
+            .diagnostics
+            .warn(&url.place, error)
+            .help("the text is sent unchanged");
+    } else if url.value.contains("${") {
+        // `check_filled` validates the URL once its placeholders are filled in.
+        return Some(url.value.clone());
     }
-    Some(reader.value(url, parse_url)?.to_string())
+
+    Some(reader.parse_value(url, parse_url)?.to_string())
 }
 
-fn condition(reader: &mut Reader<'_>, until: UntilKeys) -> Option<Until> {
-    Some(match until {
+/// Reads the value of `until` or `while`.
+fn bind_condition(reader: &mut Reader<'_>, keys: &UntilKeys) -> Option<Until> {
+    match keys {
         UntilKeys::Http(http) => {
             let status = reader.statuses(http.status.as_deref());
-            Until::Http {
-                url: awaited(reader, &http.url)?,
-                status,
-            }
+            let url = bind_url(reader, &http.url)?;
+            Some(Until::Http { url, status })
         }
-        UntilKeys::Tcp(tcp) => Until::Tcp {
-            address: reader.value(&tcp.address, parse_host_port)?,
-        },
+        UntilKeys::Tcp(tcp) => {
+            let address = reader.parse_value(&tcp.address, parse_host_port)?;
+            Some(Until::Tcp { address })
+        }
         UntilKeys::Prometheus(prometheus) => {
-            let url = awaited(reader, &prometheus.url)?;
-            Until::Prometheus {
-                url,
-                query: prometheus.query.value,
-            }
+            let url = bind_url(reader, &prometheus.url)?;
+            let query = prometheus.query.value.clone();
+            Some(Until::Prometheus { url, query })
         }
-    })
+    }
 }
 
 /// Waits for a time, or until a condition holds.
@@ -283,23 +306,28 @@ impl Operation for WaitOp {
         }
     }
 
-    fn each_text(&mut self, visit: &mut dyn FnMut(&mut String)) {
+    fn visit_texts(&mut self, visit: &mut dyn FnMut(&mut String)) {
         for until in std::iter::once(&mut self.until).chain(self.holds.as_deref_mut()) {
             match until {
                 Until::Http { url, .. } => visit(url),
-                Until::Prometheus { url, query } => [url, query].into_iter().for_each(&mut *visit),
+                Until::Prometheus { url, query } => {
+                    visit(url);
+                    visit(query);
+                }
                 Until::Elapsed(_) | Until::Tcp { .. } => {}
             }
         }
     }
 
     fn check_filled(&self) -> Result<(), Unplannable> {
-        std::iter::once(&self.until)
-            .chain(self.holds.as_deref())
-            .try_for_each(|until| match until {
-                Until::Http { url, .. } | Until::Prometheus { url, .. } => check_url(url),
-                Until::Elapsed(_) | Until::Tcp { .. } => Ok(()),
-            })
+        for until in std::iter::once(&self.until).chain(self.holds.as_deref()) {
+            match until {
+                Until::Http { url, .. } | Until::Prometheus { url, .. } => check_url(url)?,
+                Until::Elapsed(_) | Until::Tcp { .. } => {}
+            }
+        }
+
+        Ok(())
     }
 
     fn recovery(&self) -> Recovery {
@@ -319,7 +347,7 @@ impl Operation for WaitOp {
         None
     }
 
-    fn undone(&self, _stage: &str, _from: &str) -> Option<Op> {
+    fn built_in_rollback(&self, _stage: &str, _from: &str) -> Option<Op> {
         None
     }
 

@@ -5,7 +5,7 @@ use pointsman_config::yaml::{Node, Value};
 
 use crate::agents::Agent;
 
-/// A part of a workflow file, as far as it decides how a value is written there.
+/// A kind of place in a workflow file. It decides how a parameter's value is encoded there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Place {
     /// The mapping or list of stages. Its keys are names that the user chose.
@@ -35,7 +35,7 @@ pub(super) enum Trust {
 }
 
 /// The keys of a reference to a secret.
-const SECRET_KEYS: [&str; 3] = ["credential", "env", "file"];
+pub(super) const SECRET_KEYS: [&str; 3] = ["credential", "env", "file"];
 
 fn is_unquoted(key: &str) -> bool {
     SECRET_KEYS.contains(&key) || Agent::all().any(|(_, agent)| agent.unquoted_keys.contains(&key))
@@ -69,22 +69,25 @@ impl Place {
 
     /// The format of a body, from its `content-type` header or else from its content.
     fn of_body(spec: &Node, body: &Node) -> Self {
-        let text = |node: &Node| text(&node.value).to_ascii_lowercase();
-        let kind = spec.get("headers").and_then(|headers| {
-            let key = headers
-                .keys()
-                .find(|key| key.text.eq_ignore_ascii_case("content-type"))?;
-            headers.get(&key.text).map(text)
-        });
-        let is = |name: &str| kind.as_ref().is_some_and(|kind| kind.contains(name));
-        let body = crate::template::fill(text(body).trim(), &|_| Some("0".to_owned()));
-        match body.as_bytes() {
-            _ if is("json") => Self::Json,
-            _ if is("xml") => Self::Xml,
-            [b'{' | b'[' | b'"', ..] if is_json(&body) => Self::Json,
-            [b'<', .., b'>'] => Self::Xml,
-            _ if is("x-www-form-urlencoded") => Self::Form,
-            _ => Self::Text,
+        let content_type = content_type(spec).unwrap_or_default();
+        if content_type.contains("json") {
+            return Self::Json;
+        }
+        if content_type.contains("xml") {
+            return Self::Xml;
+        }
+
+        // `0` stands in for each placeholder, because it is valid inside and outside quotes.
+        let template = scalar_text(&body.value).to_ascii_lowercase();
+        let sample = crate::template::fill(template.trim(), &|_| Some("0".to_owned()));
+        if sample.starts_with(['{', '[', '"']) && is_json(&sample) {
+            Self::Json
+        } else if sample.starts_with('<') && sample.ends_with('>') {
+            Self::Xml
+        } else if content_type.contains("x-www-form-urlencoded") {
+            Self::Form
+        } else {
+            Self::Text
         }
     }
 
@@ -96,48 +99,71 @@ impl Place {
     pub(super) fn encode(self, before: &str, value: &str, trust: Trust) -> Result<String, String> {
         match self {
             Self::Stages | Self::Text => Ok(value.to_owned()),
-            Self::Unquoted => unquoted(
+            Self::Unquoted => encode_unquoted(
                 value,
                 trust,
                 "a command, a host name, a file path or a record",
             ),
-            Self::Url => url(before, value, trust),
-            Self::Headers | Self::Header
-                if value.contains(|char: char| char.is_control() && char != '\t') =>
-            {
-                Err("is used in a header, which cannot contain control characters".to_owned())
-            }
-            Self::Headers | Self::Header => Ok(value.to_owned()),
-            Self::Json if open_quote(before, &['"']).is_some() => {
-                let quoted = serde_json::Value::from(value).to_string();
-                Ok(quoted[1..quoted.len() - 1].to_owned())
-            }
-            Self::Json if is_json(value) => Ok(value.to_owned()),
-            Self::Json => Err(
-                "is used outside quotes in a JSON body, so it must be one JSON value".to_owned(),
-            ),
+            Self::Url => encode_url(before, value, trust),
+            Self::Headers | Self::Header => encode_header(value),
+            Self::Json => encode_json(before, value),
             // The value is the whole body, so the file leaves its structure to the caller.
             Self::Xml | Self::Form if before.is_empty() => Ok(value.to_owned()),
-            Self::Xml => Ok(xml(value)),
-            Self::Form => Ok(percent(value, b"")),
-            Self::Promql => promql(before, value, trust),
+            Self::Xml => Ok(encode_xml(value)),
+            Self::Form => Ok(percent_encode(value, b"")),
+            Self::Promql => encode_promql(before, value, trust),
         }
     }
+}
+
+/// The `content-type` header of a request, in lower case.
+fn content_type(spec: &Node) -> Option<String> {
+    let headers = spec.get("headers")?;
+    let key = headers
+        .keys()
+        .find(|key| key.text.eq_ignore_ascii_case("content-type"))?;
+    let header = headers.get(&key.text)?;
+    Some(scalar_text(&header.value).to_ascii_lowercase())
 }
 
 fn is_json(text: &str) -> bool {
     serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
 }
 
+fn encode_header(value: &str) -> Result<String, String> {
+    if value.contains(|char: char| char.is_control() && char != '\t') {
+        return Err("is used in a header, which cannot contain control characters".to_owned());
+    }
+
+    Ok(value.to_owned())
+}
+
+fn encode_json(before: &str, value: &str) -> Result<String, String> {
+    // Inside a string, the value is escaped, and the file supplies the quotes.
+    if open_quote(before, &['"']).is_some() {
+        let quoted = serde_json::Value::from(value).to_string();
+        return Ok(quoted[1..quoted.len() - 1].to_owned());
+    }
+
+    if !is_json(value) {
+        return Err(
+            "is used outside quotes in a JSON body, so it must be one JSON value".to_owned(),
+        );
+    }
+
+    Ok(value.to_owned())
+}
+
 /// Where nothing can be quoted, a caller's value must not look like an option, a path, or syntax of
 /// a shell.
-fn unquoted(value: &str, trust: Trust, used_in: &str) -> Result<String, String> {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    let is_safe = value.bytes().next().is_some_and(plain)
+fn encode_unquoted(value: &str, trust: Trust, used_in: &str) -> Result<String, String> {
+    let is_word_byte = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+    let is_safe = value.bytes().next().is_some_and(is_word_byte)
         && value
             .bytes()
-            .all(|byte| plain(byte) || b".:-".contains(&byte))
+            .all(|byte| is_word_byte(byte) || b".:-".contains(&byte))
         && !value.contains("..");
+
     if is_safe || trust == Trust::Operator {
         Ok(value.to_owned())
     } else {
@@ -148,27 +174,35 @@ fn unquoted(value: &str, trust: Trust, used_in: &str) -> Result<String, String> 
     }
 }
 
-fn url(before: &str, value: &str, trust: Trust) -> Result<String, String> {
+/// Encodes a value for the query, the path or the host of a URL. `before` shows which part it is
+/// in.
+fn encode_url(before: &str, value: &str, trust: Trust) -> Result<String, String> {
     // The value replaces whole `key=value` pairs, which an operator may supply.
     if before.ends_with(['?', '&']) && trust == Trust::Operator {
-        return Ok(percent(value, b"&,/:=@"));
-    }
-    if before.contains(['?', '#']) {
-        return Ok(percent(value, b",/:@"));
+        return Ok(percent_encode(value, b"&,/:=@"));
     }
 
-    if !before
+    let is_in_query_or_fragment = before.contains(['?', '#']);
+    if is_in_query_or_fragment {
+        return Ok(percent_encode(value, b",/:@"));
+    }
+
+    let is_in_path = before
         .split_once("://")
-        .is_some_and(|(_, rest)| rest.contains('/'))
-    {
-        return unquoted(value, trust, "the host of a URL");
+        .is_some_and(|(_, rest)| rest.contains('/'));
+    if is_in_path {
+        encode_url_path(value, trust)
+    } else {
+        encode_unquoted(value, trust, "the host of a URL")
     }
+}
 
+fn encode_url_path(value: &str, trust: Trust) -> Result<String, String> {
     // No encoding helps here: a URL's parser removes `%2e%2e` as it removes `..`.
-    if value
+    let has_dot_segment = value
         .split('/')
-        .any(|segment| matches!(segment, "." | ".."))
-    {
+        .any(|segment| matches!(segment, "." | ".."));
+    if has_dot_segment {
         return Err(
             "is used in the path of a URL, where `.` and `..` would lead to another resource"
                 .to_owned(),
@@ -183,36 +217,34 @@ fn url(before: &str, value: &str, trust: Trust) -> Result<String, String> {
         ));
     }
 
-    Ok(percent(value, b"+,/:=@"))
+    Ok(percent_encode(value, b"+,/:=@"))
 }
 
-/// Percent-encodes all but the unreserved characters (RFC 3986 §2.3) and those that are `kept`.
-fn percent(value: &str, kept: &[u8]) -> String {
-    let out = pointsman_base::percent_encoded(value, &[b"~", kept].concat());
-    // These placeholders are filled in later, with names that need no encoding.
-    crate::template::PLACEHOLDERS.iter().fold(out, |out, name| {
-        out.replace(&format!("%24%7B{name}%7D"), &format!("${{{name}}}"))
-    })
+/// Percent-encodes all but the unreserved characters (RFC 3986 §2.3) and those that are `exempt`.
+fn percent_encode(value: &str, exempt: &[u8]) -> String {
+    let mut encoded = pointsman_base::percent_encoded(value, &[b"~", exempt].concat());
+
+    // Built-in placeholders must survive. They are filled in later, with names that need no
+    // encoding.
+    for name in crate::template::PLACEHOLDERS {
+        encoded = encoded.replace(&format!("%24%7B{name}%7D"), &format!("${{{name}}}"));
+    }
+
+    encoded
 }
 
-fn xml(value: &str) -> String {
-    let entities = [
-        ("&", "&amp;"),
-        ("<", "&lt;"),
-        (">", "&gt;"),
-        ("\"", "&quot;"),
-        ("'", "&apos;"),
-    ];
-    entities
-        .iter()
-        .fold(value.to_owned(), |text, (char, entity)| {
-            text.replace(char, entity)
-        })
+fn encode_xml(value: &str) -> String {
+    value
+        .replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
+        .replace('"', "&quot;")
+        .replace('\'', "&apos;")
 }
 
-fn promql(before: &str, value: &str, trust: Trust) -> Result<String, String> {
+fn encode_promql(before: &str, value: &str, trust: Trust) -> Result<String, String> {
     match open_quote(before, &['"', '\'', '`']) {
-        None => unquoted(value, trust, "a Prometheus query outside quotes"),
+        None => encode_unquoted(value, trust, "a Prometheus query outside quotes"),
         Some('`') if value.contains('`') => Err(
             "is used between backticks in a Prometheus query, so it cannot contain one".to_owned(),
         ),
@@ -242,7 +274,7 @@ fn open_quote(text: &str, quotes: &[char]) -> Option<char> {
 }
 
 /// The value as it is inserted into a text.
-pub(super) fn text(value: &Value) -> String {
+pub(super) fn scalar_text(value: &Value) -> String {
     match value {
         Value::Int(value) => value.to_string(),
         Value::Float(value) => value.to_string(),

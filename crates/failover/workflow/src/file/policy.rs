@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use pointsman_base::show_span;
+use pointsman_base::{SourceSpan, show_span};
 use pointsman_config::Span;
 use pointsman_config::read::Placed;
 
-use super::shape;
-use super::{Limits, Parser};
+use super::stage::{Section, StageContext};
+use super::{Parser, shape};
 use crate::agents::Agent;
 use crate::{Form, OnFailure, Op, RetryPolicy, Spec, StagePolicy, Until};
 
-const TIMEOUT: Duration = Duration::from_secs(600);
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(120);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(600);
+const DEFAULT_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(120);
 const SPAN_MIN: Duration = Duration::from_millis(100);
 const SPAN_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 const ATTEMPTS_MAX: u32 = 100;
@@ -20,107 +20,129 @@ const MULTIPLIER_MAX: f64 = 100.0;
 /// A stage that only waits gets this much more time than the wait takes.
 const WAIT_MARGIN: Duration = Duration::from_secs(60);
 
+/// The limits that a stage sets itself.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Limits<'a> {
+    pub timeout: Option<&'a Placed<Span>>,
+    pub attempt_timeout: Option<&'a Placed<Span>>,
+    pub retry: Option<&'a Placed<shape::Retry>>,
+    pub on_failure: Option<OnFailure>,
+}
+
+impl<'a> Limits<'a> {
+    pub fn of(stage: &'a shape::Stage) -> Self {
+        Self {
+            timeout: stage.timeout.as_ref(),
+            attempt_timeout: stage.attempt_timeout.as_ref(),
+            retry: stage.retry.as_ref(),
+            on_failure: stage.on_failure.as_ref().map(|on_failure| on_failure.value),
+        }
+    }
+}
+
 impl Parser<'_> {
-    pub(super) fn policy(
+    /// Combines the limits of a stage with the defaults, and validates them.
+    pub(super) fn stage_policy(
         &mut self,
-        stage: &Limits,
-        defaults: &shape::Defaults,
-        form: Form,
+        limits: Limits<'_>,
         agent: Agent,
         spec: Option<&Spec>,
-        last: bool,
+        context: StageContext<'_>,
     ) -> StagePolicy {
-        let elapsed = match spec {
-            Some(Spec::Fixed(Op::Wait(wait))) => match wait.until {
-                Until::Elapsed(span) => Some(span),
-                _ => None,
-            },
-            _ => None,
-        };
+        let defaults = context.defaults;
+        let wait = spec.and_then(timed_wait);
+        let timeout = self.stage_timeout(limits, defaults, wait);
 
-        let timeout = match (&stage.timeout, &defaults.timeout) {
-            (Some(written), _) => {
-                let timeout = self.span(written, "timeout");
-                if let Some(span) = elapsed.filter(|span| *span > timeout) {
-                    self.diagnostics.error(
-                        &written.place,
-                        format!(
-                            "a wait of {} does not fit into {}",
-                            show_span(span),
-                            show_span(timeout)
-                        ),
-                    );
-                }
-
-                timeout
-            }
-            (None, default) => {
-                let timeout = default
-                    .as_ref()
-                    .map_or(TIMEOUT, |default| self.span(default, "timeout"));
-                elapsed.map_or(timeout, |span| {
-                    timeout.max(span.saturating_add(WAIT_MARGIN))
-                })
-            }
-        };
-
-        let attempt_timeout = match (&stage.attempt_timeout, &defaults.attempt_timeout) {
-            (Some(written), _) => {
-                let attempt = self.span(written, "attempt_timeout");
-                if attempt > timeout {
-                    let attempt = show_span(attempt);
-                    let timeout = show_span(timeout);
-                    self.diagnostics.warn(
-                        &written.place,
-                        format!(
-                            "an attempt of {attempt} is cut short by the stage's timeout of \
-                             {timeout}"
-                        ),
-                    );
-                }
-
-                if let Some(span) = elapsed.filter(|span| *span > attempt) {
-                    self.diagnostics.error(
-                        &written.place,
-                        format!(
-                            "a wait of {} does not fit into {}",
-                            show_span(span),
-                            show_span(attempt)
-                        ),
-                    );
-                }
-
-                attempt
-            }
+        let attempt_timeout = if let Some(written) = limits.attempt_timeout {
+            self.bind_attempt_timeout(written, timeout, wait)
+        } else if agent == Agent::Wait {
             // A wait is one long attempt.
-            _ if agent == Agent::Wait => timeout,
-            (None, Some(default)) => self.span(default, "attempt_timeout"),
-            (None, None) => ATTEMPT_TIMEOUT,
+            timeout
+        } else if let Some(default) = &defaults.attempt_timeout {
+            self.bind_duration(default, "attempt_timeout")
+        } else {
+            DEFAULT_ATTEMPT_TIMEOUT
         };
 
-        let on_failure = stage
-            .on_failure
-            .unwrap_or(match (agent, defaults.on_failure, form) {
-                // Neither a notification nor a stage under `finally` may fail a failover.
-                (Agent::Notify, ..) => OnFailure::Continue,
-                _ if last => OnFailure::Continue,
-                (_, Some(default), _) => default,
-                (_, None, Form::Article) => OnFailure::Abort,
-                (_, None, Form::Version1) => OnFailure::Pause,
-            });
-        let retry = self.retry(RetryPolicy::DEFAULT, defaults.retry.as_ref());
-        let retry = self.retry(retry, stage.retry.as_ref());
+        let default_retry = self.override_retry(RetryPolicy::DEFAULT, defaults.retry.as_ref());
         StagePolicy {
             timeout,
             attempt_timeout: attempt_timeout.min(timeout),
-            retry,
-            on_failure,
+            retry: self.override_retry(default_retry, limits.retry),
+            on_failure: limits
+                .on_failure
+                .unwrap_or_else(|| default_on_failure(agent, context)),
+        }
+    }
+
+    /// The stage's `timeout`. A default is extended so that a timed `wait` fits into it.
+    fn stage_timeout(
+        &mut self,
+        limits: Limits<'_>,
+        defaults: &shape::Defaults,
+        wait: Option<Duration>,
+    ) -> Duration {
+        if let Some(written) = limits.timeout {
+            let timeout = self.bind_duration(written, "timeout");
+            self.check_wait_fits(wait, timeout, &written.place);
+            return timeout;
+        }
+
+        let default = match &defaults.timeout {
+            Some(default) => self.bind_duration(default, "timeout"),
+            None => DEFAULT_TIMEOUT,
+        };
+        match wait {
+            Some(wait) => default.max(wait.saturating_add(WAIT_MARGIN)),
+            None => default,
+        }
+    }
+
+    /// Validates an `attempt_timeout` that the stage sets itself.
+    fn bind_attempt_timeout(
+        &mut self,
+        written: &Placed<Span>,
+        timeout: Duration,
+        wait: Option<Duration>,
+    ) -> Duration {
+        let attempt_timeout = self.bind_duration(written, "attempt_timeout");
+        if attempt_timeout > timeout {
+            let attempt = show_span(attempt_timeout);
+            let timeout = show_span(timeout);
+            self.diagnostics.warn(
+                &written.place,
+                format!("an attempt of {attempt} is cut short by the stage's timeout of {timeout}"),
+            );
+        }
+
+        self.check_wait_fits(wait, attempt_timeout, &written.place);
+        attempt_timeout
+    }
+
+    /// Reports a timed wait that is longer than the time limit that is written at `place`.
+    fn check_wait_fits(&mut self, wait: Option<Duration>, limit: Duration, place: &SourceSpan) {
+        if let Some(wait) = wait
+            && wait > limit
+        {
+            self.diagnostics.error(
+                place,
+                format!(
+                    "a wait of {} does not fit into {}",
+                    show_span(wait),
+                    show_span(limit)
+                ),
+            );
         }
     }
 
     /// Applies the written retry settings on top of `base`.
-    fn retry(&mut self, base: RetryPolicy, written: Option<&Placed<shape::Retry>>) -> RetryPolicy {
+    fn override_retry(
+        &mut self,
+        base: RetryPolicy,
+        written: Option<&Placed<shape::Retry>>,
+    ) -> RetryPolicy {
         let Some(written) = written else { return base };
+
         let mut policy = base;
         if let Some(attempts) = &written.max_attempts {
             policy.max_attempts = attempts.value;
@@ -143,12 +165,14 @@ impl Parser<'_> {
         }
 
         if let Some(interval) = &written.initial_interval {
-            policy.initial_interval = self.span(interval, "initial_interval");
+            policy.initial_interval = self.bind_duration(interval, "initial_interval");
         }
-        match &written.max_interval {
-            Some(interval) => policy.max_interval = self.span(interval, "max_interval"),
-            None => policy.max_interval = policy.max_interval.max(policy.initial_interval),
-        }
+
+        policy.max_interval = match &written.max_interval {
+            Some(interval) => self.bind_duration(interval, "max_interval"),
+            // An inherited maximum grows with a longer `initial_interval`.
+            None => policy.max_interval.max(policy.initial_interval),
+        };
 
         if policy.max_interval < policy.initial_interval {
             self.diagnostics.error(
@@ -165,7 +189,8 @@ impl Parser<'_> {
         policy
     }
 
-    pub(super) fn span(&mut self, span: &Placed<Span>, key: &str) -> Duration {
+    /// Reports a duration that is out of range, and returns the nearest valid duration.
+    pub(super) fn bind_duration(&mut self, span: &Placed<Span>, key: &str) -> Duration {
         let value = span.value.0;
         if !(SPAN_MIN..=SPAN_MAX).contains(&value) {
             let min = show_span(SPAN_MIN);
@@ -181,4 +206,29 @@ impl Parser<'_> {
 
         value.clamp(SPAN_MIN, SPAN_MAX)
     }
+}
+
+/// The duration of a `wait` stage with `for`.
+fn timed_wait(spec: &Spec) -> Option<Duration> {
+    if let Spec::Fixed(Op::Wait(wait)) = spec
+        && let Until::Elapsed(duration) = wait.until
+    {
+        Some(duration)
+    } else {
+        None
+    }
+}
+
+/// What a failure means for a stage that does not set `on_failure`.
+fn default_on_failure(agent: Agent, context: StageContext<'_>) -> OnFailure {
+    // Neither a notification nor a stage under `finally` may fail a failover.
+    if agent == Agent::Notify || context.section == Section::Finally {
+        return OnFailure::Continue;
+    }
+
+    let built_in = match context.form {
+        Form::Article => OnFailure::Abort,
+        Form::Version1 => OnFailure::Pause,
+    };
+    context.defaults.on_failure.unwrap_or(built_in)
 }

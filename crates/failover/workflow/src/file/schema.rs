@@ -10,29 +10,39 @@ use crate::agents::Agent;
 
 /// The schema of a workflow file. `reference`: the text of `config/workflows/reference.yaml`.
 pub fn schema(reference: &str) -> Value {
-    let only = |keys: &[&str]| {
-        let keys: Value = keys.iter().map(|key| (*key, json!({}))).collect();
-        json!({"properties": keys, "additionalProperties": false})
-    };
-    let stage = keys_of::<shape::ArticleStage>();
-    let stages =
-        json!({"additionalProperties": only(stage), "items": only(&[stage, &["name"]].concat())});
-    let mut short_form = only(keys_of::<shape::Article>());
-    short_form["properties"]["stages"] = stages;
-    let mut file = shape_of::<shape::File>(forms);
+    let mut file = shape_of::<shape::File>(node_shape);
     for field in file.fields_mut() {
-        field.required &= field.key != "version";
+        if field.key == "version" {
+            field.required = false;
+        }
     }
 
-    let file = Shape::With(
-        Box::new(file),
-        json!({"if": {"required": ["version"]}, "else": short_form}),
-    );
+    // A file without `version` must be in the short form.
+    let condition = json!({"if": {"required": ["version"]}, "else": short_form_keys()});
+    let file = Shape::With(Box::new(file), condition);
     schema::schema("Pointsman workflow", &file, &definitions(), reference)
 }
 
+/// A schema that allows only the keys of the short form.
+fn short_form_keys() -> Value {
+    let stage_keys = keys_of::<shape::ArticleStage>();
+    let stage_in_mapping = only_keys(stage_keys);
+    let stage_in_list = only_keys(&[stage_keys, &["name"]].concat());
+
+    let mut file = only_keys(keys_of::<shape::Article>());
+    file["properties"]["stages"] =
+        json!({"additionalProperties": stage_in_mapping, "items": stage_in_list});
+    file
+}
+
+/// A schema that allows these keys with any values, and no other keys.
+fn only_keys(keys: &[&str]) -> Value {
+    let properties: Value = keys.iter().map(|key| (*key, json!({}))).collect();
+    json!({"properties": properties, "additionalProperties": false})
+}
+
 fn definitions() -> Definitions {
-    let mut in_stages = Definitions::from([("stage", shape_of::<shape::Stage>(forms))]);
+    let mut in_stages = Definitions::from([("stage", shape_of::<shape::Stage>(node_shape))]);
     in_stages.extend(specs());
 
     // Parameters are filled in before a stage is read, so they can stand for any scalar.
@@ -58,35 +68,36 @@ fn specs() -> Vec<(&'static str, Shape)> {
         .collect()
 }
 
-/// The forms of the values that the parser reads from a plain `Node`.
-fn forms(owner: &str, key: &str) -> Option<Shape> {
-    let stage = |keywords| Box::new(Shape::With(Box::new(Shape::Named("stage")), keywords));
+/// The shape of a key that the parser reads from a plain `Node`. `owner` is the struct in `shape`
+/// that has the key.
+fn node_shape(owner: &str, key: &str) -> Option<Shape> {
+    let stage_with = |keywords| Box::new(Shape::With(Box::new(Shape::Named("stage")), keywords));
     Some(match (owner, key) {
         ("File", "parameters") => Shape::Map(Box::new(Shape::Either(vec![
             Shape::any_scalar(),
-            shape_of::<Declared>(forms),
+            shape_of::<Declared>(node_shape),
         ]))),
         ("File", "stages" | "finally") => Shape::NotEmpty(Box::new(Shape::Either(vec![
-            Shape::Map(stage(json!({"not": {"required": ["name"]}}))),
-            Shape::List(stage(json!({"required": ["name"]}))),
+            Shape::Map(stage_with(json!({"not": {"required": ["name"]}}))),
+            Shape::List(stage_with(json!({"required": ["name"]}))),
         ]))),
-        ("Stage" | "Rollback", "spec") => {
-            let case = |(agent, spec): (&'static str, Shape)| {
-                let named = Shape::Named(agent);
-                (
-                    agent,
-                    if spec.may_be_empty() {
-                        Shape::Optional(Box::new(named))
-                    } else {
-                        named
-                    },
-                )
-            };
-            Shape::Depends("agent", specs().into_iter().map(case).collect())
-        }
+        ("Stage" | "Rollback", "spec") => spec_by_agent(),
         ("Stage", "verify") => Shape::Named("wait"),
         ("Declared", "default") => Shape::any_scalar(),
         ("When", "parameters") => Shape::Map(Box::new(Shape::any_scalar())),
         _ => return None,
     })
+}
+
+/// The shape of `spec`, which depends on `agent`. It is optional if the agent requires no key.
+fn spec_by_agent() -> Shape {
+    let cases = specs().into_iter().map(|(agent, spec)| {
+        let mut shape = Shape::Named(agent);
+        if spec.may_be_empty() {
+            shape = Shape::Optional(Box::new(shape));
+        }
+        (agent, shape)
+    });
+
+    Shape::Depends("agent", cases.collect())
 }

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use pointsman_base::Severity;
+use pointsman_base::{RegionId, Severity};
 use pointsman_config::{self as config, Environment};
 
 use super::*;
 use crate::{
     CapacityOp, Direction, OnFailure, Op, Plan, Provider, Receiver, RequestedDirection,
-    RetryJitter, RetryPolicy, Until,
+    RetryJitter, RetryPolicy, Spec, Until,
 };
 
 const ARTICLE: &str = r#"stages:
@@ -1803,7 +1803,7 @@ fn with_x(declared: &str, stage: &str, value: &str) -> Result<String, String> {
         .op
         .clone()
         .operation_mut()
-        .each_text(&mut |text| texts.push(text.clone()));
+        .visit_texts(&mut |text| texts.push(text.clone()));
     Ok(texts.join(" | "))
 }
 

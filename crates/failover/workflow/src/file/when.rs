@@ -1,12 +1,14 @@
 //! Parses `when`, the condition under which a stage runs.
 
-use pointsman_base::{Health, SourceSpan, nearest};
+use pointsman_base::{Health, RegionId};
+use pointsman_config::read::Placed;
 use pointsman_config::yaml::{Node, Value};
 
-use super::encode::text;
+use super::encode::scalar_text;
 use super::parameters::Parameters;
 use super::shape;
-use crate::agents::reader::Reader;
+use super::stage::Section;
+use crate::agents::reader::{Reader, did_you_mean};
 use crate::{Condition, Only};
 
 impl Reader<'_> {
@@ -16,19 +18,19 @@ impl Reader<'_> {
         &mut self,
         when: &shape::When,
         parameters: &Parameters,
-        last: bool,
+        section: Section,
     ) -> Condition {
-        for health in when
-            .health
-            .iter()
-            .filter(|health| health.value == Health::Unknown)
-        {
-            self.diagnostics
-                .error(&health.place, "`unknown` cannot be used as a condition")
-                .help("`healthy`, `degraded`, `no_quorum` or `unreachable`");
+        for health in &when.health {
+            if health.value == Health::Unknown {
+                self.diagnostics
+                    .error(&health.place, "`unknown` cannot be used as a condition")
+                    .help("`healthy`, `degraded`, `no_quorum` or `unreachable`");
+            }
         }
 
-        if !last && let Some(ended) = when.ended.first() {
+        if section == Section::Main
+            && let Some(ended) = when.ended.first()
+        {
             self.diagnostics
                 .error(
                     &ended.place,
@@ -38,20 +40,12 @@ impl Reader<'_> {
         }
 
         Condition {
-            from: when
-                .from
-                .iter()
-                .filter_map(|name| self.region(name))
-                .collect(),
-            to: when
-                .to
-                .iter()
-                .filter_map(|name| self.region(name))
-                .collect(),
+            from: self.regions(&when.from),
+            to: self.regions(&when.to),
             parameter: when
                 .parameters
                 .as_ref()
-                .and_then(|node| self.differs(node, parameters)),
+                .and_then(|node| self.parameter_mismatch(node, parameters)),
             only: Only {
                 health: when.health.iter().map(|health| health.value).collect(),
                 failed: Vec::new(),
@@ -60,9 +54,13 @@ impl Reader<'_> {
         }
     }
 
+    fn regions(&mut self, names: &[Placed<String>]) -> Vec<RegionId> {
+        names.iter().filter_map(|name| self.region(name)).collect()
+    }
+
     /// Describes the first parameter whose value differs from the required value.
-    fn differs(&mut self, node: &Node, parameters: &Parameters) -> Option<String> {
-        let Value::Map(wanted) = &node.value else {
+    fn parameter_mismatch(&mut self, node: &Node, parameters: &Parameters) -> Option<String> {
+        let Value::Map(requirements) = &node.value else {
             self.diagnostics.error(
                 &node.place,
                 "expected parameters and their values, as in `{scale: true}`",
@@ -70,41 +68,26 @@ impl Reader<'_> {
             return None;
         };
 
-        let mut differs = None;
-        for (name, wanted) in wanted {
-            let Some(value) = parameters.get(&name.text).map(|parameter| &parameter.value) else {
-                self.unknown(
-                    "parameter",
-                    &name.text,
-                    &name.place,
-                    parameters.keys().map(String::as_str),
-                );
+        // The loop continues after a mismatch, so that all unknown parameters are reported.
+        let mut mismatch = None;
+        for (key, required) in requirements {
+            let name = &key.text;
+            let Some(parameter) = parameters.get(name) else {
+                self.diagnostics
+                    .error(&key.place, format!("there is no parameter `{name}`"))
+                    .maybe_help(did_you_mean(name, parameters.keys().map(String::as_str)));
                 continue;
             };
 
-            let wanted = text(&wanted.value);
-            let value = text(value);
-            if wanted != value {
-                differs.get_or_insert(format!(
-                    "only if `{}` is {wanted}, and it is {value}",
-                    name.text
+            let required = scalar_text(&required.value);
+            let actual = scalar_text(&parameter.value);
+            if mismatch.is_none() && required != actual {
+                mismatch = Some(format!(
+                    "only if `{name}` is {required}, and it is {actual}"
                 ));
             }
         }
 
-        differs
-    }
-
-    fn unknown<'n>(
-        &mut self,
-        kind: &str,
-        name: &str,
-        place: &SourceSpan,
-        known: impl Iterator<Item = &'n str>,
-    ) {
-        let near = nearest(name, known).map(|near| format!("did you mean `{near}`?"));
-        self.diagnostics
-            .error(place, format!("there is no {kind} `{name}`"))
-            .maybe_help(near);
+        mismatch
     }
 }

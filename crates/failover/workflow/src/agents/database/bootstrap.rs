@@ -15,7 +15,7 @@ pub(in crate::agents) fn hashed(config: &Config, cluster: ClusterId) -> serde_js
 pub(in crate::agents) fn plan(config: &Config, id: ClusterId) -> Result<Op, Unplannable> {
     let name = config.clusters.name(id);
     let cluster = &config.clusters[id];
-    let ClusterKind::Galera(own) = &cluster.kind else {
+    let ClusterKind::Galera(galera) = &cluster.kind else {
         return Err(Unplannable::new(format!(
             "cluster `{name}` is {}, not Galera",
             cluster.kind.as_str()
@@ -29,21 +29,18 @@ pub(in crate::agents) fn plan(config: &Config, id: ClusterId) -> Result<Op, Unpl
         );
     };
 
-    let members =
-        config.groups[*group]
-            .members
-            .iter()
-            .filter_map(|member| match &member.endpoint {
-                Endpoint::Port(address) => Some((
-                    config.regions.name(member.region).to_string(),
-                    address.clone(),
-                )),
-                _ => None,
-            });
-    let login = &own.login;
+    let mut members = Vec::new();
+    for member in &config.groups[*group].members {
+        if let Endpoint::Port(address) = &member.endpoint {
+            let region = config.regions.name(member.region).to_string();
+            members.push((region, address.clone()));
+        }
+    }
+
+    let login = &galera.login;
     Ok(Op::Bootstrap(Box::new(BootstrapOp {
         cluster: name.to_string(),
-        members: members.collect(),
+        members,
         user: login.user.clone(),
         password: login.password.clone(),
         tls: login.tls.clone(),
@@ -61,7 +58,7 @@ pub struct BootstrapOp {
     pub user: String,
     /// Where the password is kept.
     pub password: Option<SecretRef>,
-    /// TLS; clear text without it.
+    /// The TLS settings; `None` for unencrypted connections.
     pub tls: Option<Access>,
 }
 
@@ -77,7 +74,7 @@ impl Operation for BootstrapOp {
         )
     }
 
-    fn each_text(&mut self, _visit: &mut dyn FnMut(&mut String)) {}
+    fn visit_texts(&mut self, _visit: &mut dyn FnMut(&mut String)) {}
 
     fn check_filled(&self) -> Result<(), Unplannable> {
         Ok(())
@@ -100,7 +97,7 @@ impl Operation for BootstrapOp {
         Some(&self.cluster)
     }
 
-    fn undone(&self, _stage: &str, _from: &str) -> Option<Op> {
+    fn built_in_rollback(&self, _stage: &str, _from: &str) -> Option<Op> {
         None
     }
 

@@ -19,7 +19,7 @@ use self::op::{ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, MysqlOp};
 use self::rejoin::LostCommits;
 use super::Spec;
 use super::definition::Definition;
-use super::reader::Reader;
+use super::reader::{NamedCluster, Reader};
 use crate::direction::Side;
 use crate::unplannable::Unplannable;
 
@@ -52,16 +52,12 @@ enum StageRole {
 
 fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     let spec: Database = read(node, reader.diagnostics)?;
-    let region = spec.region.as_ref().map(|name| reader.region(name));
-    let (cluster, by_alias) = reader.cluster(&spec.cluster)?;
-    let kind = &reader.config.clusters[cluster].kind;
-    let role = match spec.role {
-        StageRole::Standby => return rejoin::bind(reader, &spec, cluster),
-        StageRole::Writer => DatabaseRole::Writer,
-        StageRole::Reader => DatabaseRole::Reader,
-        StageRole::Bootstrap => DatabaseRole::Bootstrap,
-    };
-    if let Some(policy) = &spec.lost_commits {
+    let named_region = spec.region.as_ref().and_then(|name| reader.region(name));
+    let cluster = reader.cluster(&spec.cluster)?;
+
+    if spec.role != StageRole::Standby
+        && let Some(policy) = &spec.lost_commits
+    {
         reader
             .diagnostics
             .error(
@@ -71,76 +67,91 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             .help("the cluster's `maximum_lag_on_failover` bounds the loss of a promotion");
     }
 
-    if role == DatabaseRole::Bootstrap {
-        let name = reader.config.clusters.name(cluster);
-        let galera = matches!(kind, ClusterKind::Galera(_));
-        if !galera {
-            reader
-                .diagnostics
-                .error(
-                    &spec.cluster.place,
-                    format!("`{name}` is {}, not Galera", kind.as_str()),
-                )
-                .help(
-                    "only a Galera cluster can be bootstrapped; other systems need `role: writer` \
-                     or nothing",
-                );
-        }
+    let (role, default_side) = match spec.role {
+        StageRole::Standby => return rejoin::bind(reader, &spec, cluster.id),
+        StageRole::Bootstrap => return bind_bootstrap(reader, &spec, cluster.id),
+        StageRole::Writer => (DatabaseRole::Writer, Side::Activated),
+        StageRole::Reader => (DatabaseRole::Reader, Side::Deactivated),
+    };
 
-        if let Some(region) = &spec.region {
-            reader
-                .diagnostics
-                .error(
-                    &region.place,
-                    "the most advanced member is chosen when the stage runs",
-                )
-                .help("leave out `region`");
-        }
-
-        return galera.then_some(Spec::Bootstrap(cluster));
+    if reader.config.clusters[cluster.id].kind.failover().is_none() {
+        report_unmovable_writer(reader, &spec, cluster.id);
+        return None;
     }
 
-    if kind.failover().is_none() {
+    let region = bind_side(reader, &spec, &cluster, named_region, default_side)?;
+    Some(Spec::Database {
+        cluster: cluster.id,
+        role,
+        region,
+    })
+}
+
+/// The region whose role changes. The stage may name it with `region`, with an alias in `cluster`,
+/// or with both.
+fn bind_side(
+    reader: &mut Reader<'_>,
+    spec: &Database,
+    cluster: &NamedCluster,
+    named_region: Option<RegionId>,
+    default_side: Side,
+) -> Option<Side> {
+    match (named_region, cluster.alias_region) {
+        (Some(named), Some(by_alias)) if named != by_alias => {
+            reader.report_region_mismatch(&spec.cluster.place, by_alias, named);
+            Some(default_side)
+        }
+        (Some(region), _) | (None, Some(region)) => Some(Side::Region(region)),
+        // `region` names an unknown region, which was reported already.
+        (None, None) if spec.region.is_some() => None,
+        (None, None) => Some(default_side),
+    }
+}
+
+fn report_unmovable_writer(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId) {
+    let name = reader.config.clusters.name(cluster);
+    let system = reader.config.clusters[cluster].kind.as_str();
+    reader
+        .diagnostics
+        .error(
+            &spec.cluster.place,
+            format!("`{name}` is {system}, which chooses its own leader"),
+        )
+        .help(
+            "the database agent moves the writer role of PostgreSQL, MySQL and MariaDB clusters, \
+             and of Redis and Valkey under `redis`, which also takes `sentinels`; \
+             `role: bootstrap` bootstraps a Galera cluster",
+        );
+}
+
+fn bind_bootstrap(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId) -> Option<Spec> {
+    let kind = &reader.config.clusters[cluster].kind;
+    let is_galera = matches!(kind, ClusterKind::Galera(_));
+    if !is_galera {
         let name = reader.config.clusters.name(cluster);
-        let system = kind.as_str();
         reader
             .diagnostics
             .error(
                 &spec.cluster.place,
-                format!("`{name}` is {system}, which chooses its own leader"),
+                format!("`{name}` is {}, not Galera", kind.as_str()),
             )
             .help(
-                "the database agent moves the writer role of PostgreSQL, MySQL and MariaDB \
-                 clusters, and of Redis and Valkey under `redis`, which also takes `sentinels`; \
-                 `role: bootstrap` bootstraps a Galera cluster",
+                "only a Galera cluster can be bootstrapped; other systems need `role: writer` or \
+                 nothing",
             );
-        return None;
     }
 
-    let region = match (region, by_alias) {
-        (Some(named), None) => Some(named?),
-        (Some(Some(named)), Some(alias)) if named != alias => {
-            let named = reader.config.regions.name(named);
-            let alias = reader.config.regions.name(alias);
-            reader.diagnostics.error(
-                &spec.cluster.place,
-                format!("`cluster` stands for region `{alias}`, and `region` says `{named}`"),
-            );
-            None
-        }
-        (_, by_alias) => by_alias,
-    };
+    if let Some(region) = &spec.region {
+        reader
+            .diagnostics
+            .error(
+                &region.place,
+                "the most advanced member is chosen when the stage runs",
+            )
+            .help("leave out `region`");
+    }
 
-    let side = match (region, role) {
-        (Some(region), _) => Side::Region(region),
-        (None, DatabaseRole::Writer) => Side::Activated,
-        (None, DatabaseRole::Reader | DatabaseRole::Bootstrap) => Side::Deactivated,
-    };
-    Some(Spec::Database {
-        cluster,
-        role,
-        region: side,
-    })
+    is_galera.then_some(Spec::Bootstrap(cluster))
 }
 
 pub(super) fn hashed(
@@ -150,7 +161,9 @@ pub(super) fn hashed(
     region: Side,
 ) -> serde_json::Value {
     serde_json::json!({
-        "cluster": **config.clusters.name(cluster), "role": role, "region": region.hashed(config),
+        "cluster": **config.clusters.name(cluster),
+        "role": role,
+        "region": region.hashed(config),
     })
 }
 
@@ -170,26 +183,7 @@ pub(crate) fn plan(
         return Err(Unplannable::new(why));
     };
 
-    let mut nodes: Vec<DatabaseNode> = Vec::new();
-    for group in cluster.groups.iter().map(|group| &config.groups[*group]) {
-        if group.inside.is_some() {
-            return Err(Unplannable::new(format!(
-                "cluster `{name}` has a primary of its own in each region"
-            ))
-            .help(
-                "the writer role moves only within one group over regions: list its nodes under \
-                 `across`",
-            ));
-        }
-        for member in &group.members {
-            let Some(target) = target(&cluster.kind, &member.endpoint) else {
-                continue;
-            };
-            let region = config.regions.name(member.region).to_string();
-            nodes.push(DatabaseNode { region, target });
-        }
-    }
-
+    let nodes = list_nodes(config, id)?;
     let region = config.regions.name(region).to_string();
     if !nodes.iter().any(|node| node.region == region) {
         return Err(Unplannable::new(format!(
@@ -227,78 +221,120 @@ pub(crate) fn plan(
         owed: None,
         promoted: None,
     };
-    Ok(match &cluster.kind {
-        ClusterKind::Postgres(own) => DatabaseOp {
-            password: own.password.clone(),
-            ca: own.ca.as_deref().map(Box::from),
-            identity: own.identity.clone().map(Box::new),
-            patroni: own.patroni.clone().map(Box::new),
-            provider: own.provider.clone().map(Box::new),
-            cloud: own.cloud.clone(),
-            ignore_operator: own.ignore_operator,
-            may_commit_alone: own.without_synchronous_standby == WithoutStandby::Commit,
+    Ok(with_product_settings(op, &cluster.kind))
+}
+
+/// The region of a cluster's first server. It serves to plan an operation for which only the list
+/// of servers and the login matter.
+pub(crate) fn first_region(config: &Config, id: ClusterId) -> Option<RegionId> {
+    let groups = &config.clusters[id].groups;
+    let mut members = groups
+        .iter()
+        .flat_map(|group| &config.groups[*group].members);
+    members.next().map(|member| member.region)
+}
+
+/// All servers of a cluster, in the order of the configuration.
+fn list_nodes(config: &Config, id: ClusterId) -> Result<Vec<DatabaseNode>, Unplannable> {
+    let name = config.clusters.name(id);
+    let cluster = &config.clusters[id];
+
+    let mut nodes = Vec::new();
+    for group in cluster.groups.iter().map(|group| &config.groups[*group]) {
+        if group.inside.is_some() {
+            let message = format!("cluster `{name}` has a primary of its own in each region");
+            return Err(Unplannable::new(message).help(
+                "the writer role moves only within one group over regions: list its nodes under \
+                 `across`",
+            ));
+        }
+
+        for member in &group.members {
+            if let Some(target) = target(&cluster.kind, &member.endpoint) {
+                let region = config.regions.name(member.region).to_string();
+                nodes.push(DatabaseNode { region, target });
+            }
+        }
+    }
+
+    Ok(nodes)
+}
+
+/// Adds the login and the other settings that differ between PostgreSQL, MySQL and Redis.
+fn with_product_settings(op: DatabaseOp, kind: &ClusterKind) -> DatabaseOp {
+    match kind {
+        ClusterKind::Postgres(settings) => DatabaseOp {
+            password: settings.password.clone(),
+            ca: settings.ca.as_deref().map(Box::from),
+            identity: settings.identity.clone().map(Box::new),
+            patroni: settings.patroni.clone().map(Box::new),
+            provider: settings.provider.clone().map(Box::new),
+            cloud: settings.cloud.clone(),
+            ignore_operator: settings.ignore_operator,
+            may_commit_alone: settings.without_synchronous_standby == WithoutStandby::Commit,
             application: ApplicationOp {
-                roles: own.application.roles.clone(),
-                proof: own.application.proof.clone(),
-                database: own.application.database.clone().map(Into::into),
+                roles: settings.application.roles.clone(),
+                proof: settings.application.proof.clone(),
+                database: settings.application.database.clone().map(Into::into),
             },
             ..op
         },
-        ClusterKind::Mysql(own) => {
-            let access = own.login.tls.clone().unwrap_or_default();
+        ClusterKind::Mysql(settings) => {
+            let access = settings.login.tls.clone().unwrap_or_default();
             DatabaseOp {
-                password: own.login.password.clone(),
+                password: settings.login.password.clone(),
                 ca: access.ca.map(Box::from),
                 identity: access.identity.map(Box::new),
                 mysql: Some(Box::new(MysqlOp {
-                    replication: own.replication.clone(),
+                    replication: settings.replication.clone(),
                 })),
                 application: ApplicationOp {
-                    proof: own.proof.clone(),
+                    proof: settings.proof.clone(),
                     ..ApplicationOp::default()
                 },
                 ..op
             }
         }
-        ClusterKind::Redis(own) => {
-            let access = own.tls.clone().unwrap_or_default();
+        ClusterKind::Redis(settings) => {
+            let access = settings.tls.clone().unwrap_or_default();
             DatabaseOp {
-                password: own.login.password.clone(),
+                password: settings.login.password.clone(),
                 ca: access.ca.map(Box::from),
                 identity: access.identity.map(Box::new),
                 redis: true,
-                sentinels: own.sentinels.clone(),
+                sentinels: settings.sentinels.clone(),
                 ..op
             }
         }
         _ => op,
-    })
+    }
 }
 
 /// A server of a database whose writer can be moved, and the user to log in as.
 fn target(kind: &ClusterKind, endpoint: &Endpoint) -> Option<DatabaseTarget> {
     match (kind, endpoint) {
         (ClusterKind::Postgres(_), Endpoint::Postgres(target)) => Some(target.clone()),
-        (ClusterKind::Mysql(own), Endpoint::Port(address)) => Some(DatabaseTarget {
+        (ClusterKind::Mysql(settings), Endpoint::Port(address)) => Some(DatabaseTarget {
             address: address.clone(),
-            user: own.login.user.clone(),
+            user: settings.login.user.clone(),
             database: String::new(),
-            tls: if own.login.tls.is_some() {
-                PostgresTls::VerifyFull
-            } else {
-                PostgresTls::Disable
-            },
+            tls: tls_mode(settings.login.tls.is_some()),
         }),
-        (ClusterKind::Redis(own), Endpoint::Port(address)) => Some(DatabaseTarget {
+        (ClusterKind::Redis(settings), Endpoint::Port(address)) => Some(DatabaseTarget {
             address: address.clone(),
-            user: own.login.user.clone().unwrap_or_default(),
+            user: settings.login.user.clone().unwrap_or_default(),
             database: String::new(),
-            tls: if own.tls.is_some() {
-                PostgresTls::VerifyFull
-            } else {
-                PostgresTls::Disable
-            },
+            tls: tls_mode(settings.tls.is_some()),
         }),
         _ => None,
+    }
+}
+
+/// MySQL and Redis either verify the server's certificate, or use no TLS at all.
+fn tls_mode(uses_tls: bool) -> PostgresTls {
+    if uses_tls {
+        PostgresTls::VerifyFull
+    } else {
+        PostgresTls::Disable
     }
 }

@@ -68,10 +68,10 @@ pub struct DatabaseOp {
     /// nobody approves.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_commit_alone: bool,
-    /// The writer's last known log position when this was admitted.
+    /// The writer's last known log position at the time of admission.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer_log: Option<Box<WriterLog>>,
-    /// What else the daemon knows of the database. It sets this for each call.
+    /// Further facts that the daemon knows about the database. The daemon sets this for each call.
     #[serde(default, skip_serializing_if = "DatabaseContext::is_empty")]
     pub context: Box<DatabaseContext>,
     /// The servers that have refused or ignored every check for longer than a restart may take. The
@@ -82,19 +82,18 @@ pub struct DatabaseOp {
     /// those sites. The daemon sets this for each call.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sighted_writers: Vec<(String, Vec<String>)>,
-    /// The region whose writer a trigger takes for lost. If that writer works, the attempt yields
-    /// before its first change. Like `refusing`, this is set for each call.
+    /// The region whose writer a trigger assumes to be lost. If that writer works, the attempt
+    /// yields before its first change. The daemon sets this for each call.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_writer: Option<String>,
-    /// What the checks say about a writer that answers them. Like `refusing`, this is set for each
-    /// call.
+    /// The health of a writer that still answers the checks. The daemon sets this for each call.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer_health: Option<WriterHealth>,
-    /// The rejoins that will follow a promotion. Like `refusing`, this is set for each call.
+    /// The rejoins that will follow a promotion. The daemon sets this for each call.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rejoins: Vec<PlannedRejoin>,
-    /// The agents that pause PgBouncer before the writer is fenced. Like `refusing`, this is set
-    /// for each call.
+    /// The agents that pause PgBouncer before the writer is fenced. The daemon sets this for each
+    /// call.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub poolers: Vec<PlannedAgent>,
     /// The token of the last promotion that the daemon has completed in this cluster.
@@ -118,8 +117,8 @@ pub struct DatabaseContext {
     pub timeout: Duration,
     /// The regions to which an operator could not run the workflow instead.
     pub closed_regions: Vec<String>,
-    /// A readiness test is to report [`Takeovers`](crate::Takeovers). An earlier daemon would show
-    /// them as advice.
+    /// Asks a readiness test to report [`Takeovers`](crate::Takeovers). An agent sends them only on
+    /// request, because a daemon of an earlier release would show them as advice.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub wants_takeovers: bool,
     /// The request to a cloud provider that an earlier call of the stage has left.
@@ -149,11 +148,11 @@ pub struct OwedFence {
     /// Where the new writer took over, so that the loss can be counted without it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub took_over: Option<TookOver>,
-    /// The fence was up and has been undone. It is restored only if the promoted server accepts
-    /// writes.
+    /// The fence had been set, and was undone later. It is restored only if the promoted server
+    /// accepts writes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub undone: bool,
-    /// The obligation fences nothing, and restores this setting on this server; see
+    /// If set, the obligation fences nothing. It restores this setting on this server instead; see
     /// [`DatabaseOp::restoration`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restores: Option<(HostPort, Lowered)>,
@@ -171,8 +170,8 @@ pub struct TookOver {
     /// release 0.1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open: Option<Vec<i64>>,
-    /// PostgreSQL: when each transaction was prepared that the new writer has inherited, in
-    /// microseconds. `None` if they were not read.
+    /// PostgreSQL: the prepared transactions that the new writer has inherited, each as the time at
+    /// which it was prepared, in microseconds. `None` if they were not read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prepared: Option<Vec<i64>>,
     /// PostgreSQL: the timeline of that log. `None` in release 0.1.
@@ -187,24 +186,24 @@ pub struct TookOver {
     pub late: bool,
 }
 
-/// What the checks say about a writer that answers them.
+/// The health of a writer that still answers the checks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WriterHealth {
-    /// Its region serves, so a move is planned.
+    /// The writer's region serves, so a move of the writer is a planned one.
     Serves,
-    /// Its heartbeat fails or hangs.
+    /// The writer's heartbeat fails or hangs.
     CannotCommit,
 }
 
 impl DatabaseOp {
-    /// The server that is promoted. It is fixed in the plan: attempts that chose for themselves
-    /// could promote two.
+    /// The server to promote. The plan fixes it, because two attempts that each chose a server
+    /// could promote two different ones.
     pub fn candidate(&self) -> Option<&DatabaseNode> {
         self.nodes.iter().find(|node| node.region == self.region)
     }
 
-    /// The operation without what the daemon knew at the time of one call.
+    /// The operation without the facts that the daemon adds at admission or for each call.
     #[must_use]
     pub fn planned(&self) -> Self {
         Self {
@@ -229,13 +228,13 @@ impl DatabaseOp {
     }
 
     /// Whether a recorded rewind separates the servers at these positions.
-    pub fn have_diverged(&self, one: usize, other: usize) -> bool {
+    pub fn have_diverged(&self, first: usize, second: usize) -> bool {
         let branches = &self.context.branches;
-        let address = |at: usize| self.nodes[at].target.address.to_string();
-        !branches.is_empty() && branches.differ(&address(one), &address(other))
+        let address = |position: usize| self.nodes[position].target.address.to_string();
+        !branches.is_empty() && branches.differ(&address(first), &address(second))
     }
 
-    /// Whether it replaces a writer that works, while a rewind is on record.
+    /// Whether the operation replaces a healthy writer in a cluster for which a rewind is recorded.
     pub fn hands_over_after_rewind(&self) -> bool {
         self.role == DatabaseRole::Writer
             && self.writer_health == Some(WriterHealth::Serves)
@@ -247,16 +246,17 @@ impl DatabaseOp {
         self.context
             .request
             .as_ref()
-            .filter(|it| it.state != RequestState::Announced)
+            .filter(|request| request.state != RequestState::Announced)
     }
 
-    /// The roles of a cloud provider.
+    /// The cloud provider's own database roles, which no fence shuts out.
     pub fn provider_roles(&self) -> &[String] {
-        self.cloud.as_ref().map_or(&[], |it| &it.roles)
+        self.cloud.as_ref().map_or(&[], |cloud| &cloud.roles)
     }
 
-    /// Whether a manager may promote a listed standby in the writer's region. A cloud's own standby
-    /// is not listed: it takes the writer's address.
+    /// Whether Patroni, an operator or Sentinels may promote a listed standby in the writer's
+    /// region. A cloud service does not count: its own standby is not listed, and takes over the
+    /// writer's address.
     pub fn elects_locally(&self) -> bool {
         self.patroni.is_some() || self.provider.is_some() || self.sentinels.is_some()
     }
@@ -272,16 +272,17 @@ impl DatabaseOp {
         self.mysql.is_none() && !self.redis && !self.is_managed()
     }
 
-    /// What to call a server: its region, with its address if the region has several.
+    /// The name of a server in messages: its region, with its address if the region has several.
     pub fn name_of(&self, node: &DatabaseNode) -> String {
-        match self
+        let servers_in_region = self
             .nodes
             .iter()
             .filter(|other| other.region == node.region)
-            .count()
-        {
-            0 | 1 => node.region.clone(),
-            _ => format!("{} ({})", node.region, node.target.address),
+            .count();
+        if servers_in_region > 1 {
+            format!("{} ({})", node.region, node.target.address)
+        } else {
+            node.region.clone()
         }
     }
 
@@ -347,7 +348,7 @@ pub struct PlannedRejoin {
     pub agent: PlannedAgent,
     /// The region whose trigger starts it; `None` if it is a stage of the promotion's own workflow.
     pub region: Option<String>,
-    /// It starts even while the promotion waits for a synchronous standby.
+    /// The rejoin starts even while the promotion waits for a synchronous standby.
     pub is_immediate: bool,
 }
 
@@ -373,7 +374,7 @@ impl Operation for DatabaseOp {
         }
     }
 
-    fn each_text(&mut self, _visit: &mut dyn FnMut(&mut String)) {}
+    fn visit_texts(&mut self, _visit: &mut dyn FnMut(&mut String)) {}
 
     fn check_filled(&self) -> Result<(), Unplannable> {
         Ok(())
@@ -401,7 +402,7 @@ impl Operation for DatabaseOp {
         Some(&self.cluster)
     }
 
-    fn undone(&self, _stage: &str, _from: &str) -> Option<Op> {
+    fn built_in_rollback(&self, _stage: &str, _from: &str) -> Option<Op> {
         None
     }
 

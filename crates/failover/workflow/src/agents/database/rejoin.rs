@@ -11,47 +11,14 @@ use crate::agents::reader::Reader;
 use crate::agents::{Op, Spec};
 use crate::unplannable::Unplannable;
 
+/// Validates a stage with `role: standby`.
 pub(super) fn bind(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId) -> Option<Spec> {
-    if reader.config.clusters[cluster].kind.rejoins_by_region() {
-        return bind_for_region(reader, spec, cluster);
-    }
-
-    if let Some(region) = &spec.region {
-        reader
-            .diagnostics
-            .error(
-                &region.place,
-                "the stage acts on the server of the agent that runs it",
-            )
-            .help("leave out `region`, and name that agent in `runs_on`");
-    }
-
-    if let ClusterKind::Mysql(own) = &reader.config.clusters[cluster].kind {
-        if own.replication.is_none() {
-            reader
-                .diagnostics
-                .error(
-                    &spec.cluster.place,
-                    "`role: standby` needs the login that replicas use",
-                )
-                .help("add `replication: {user: NAME, password: {file: FILE}}` to the cluster");
-            return None;
-        }
-    } else if !matches!(
-        &reader.config.clusters[cluster].kind,
-        ClusterKind::Postgres(_)
-    ) {
-        let name = reader.config.clusters.name(cluster);
-        reader
-            .diagnostics
-            .error(
-                &spec.cluster.place,
-                format!(
-                    "`role: standby` needs PostgreSQL, MySQL, MariaDB, Redis or Valkey, and \
-                     `{name}` is not"
-                ),
-            )
-            .help("name a `postgres`, `mysql` or `redis` cluster");
+    let can_be_planned = if reader.config.clusters[cluster].kind.rejoins_by_region() {
+        check_rejoin_of_region(reader, spec, cluster)
+    } else {
+        check_rejoin_of_server(reader, spec, cluster)
+    };
+    if !can_be_planned {
         return None;
     }
 
@@ -66,8 +33,49 @@ pub(super) fn bind(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId)
     })
 }
 
-fn bind_for_region(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId) -> Option<Spec> {
-    if let Some(policy) = spec.lost_commits.as_ref()
+/// Checks a stage that acts on the server of its agent. Returns whether it can still be planned.
+fn check_rejoin_of_server(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId) -> bool {
+    if let Some(region) = &spec.region {
+        reader
+            .diagnostics
+            .error(
+                &region.place,
+                "the stage acts on the server of the agent that runs it",
+            )
+            .help("leave out `region`, and name that agent in `runs_on`");
+    }
+
+    match &reader.config.clusters[cluster].kind {
+        ClusterKind::Mysql(mysql) if mysql.replication.is_none() => {
+            reader
+                .diagnostics
+                .error(
+                    &spec.cluster.place,
+                    "`role: standby` needs the login that replicas use",
+                )
+                .help("add `replication: {user: NAME, password: {file: FILE}}` to the cluster");
+            false
+        }
+        ClusterKind::Mysql(_) | ClusterKind::Postgres(_) => true,
+        _ => {
+            let name = reader.config.clusters.name(cluster);
+            let message = format!(
+                "`role: standby` needs PostgreSQL, MySQL, MariaDB, Redis or Valkey, and `{name}` \
+                 is not"
+            );
+            reader
+                .diagnostics
+                .error(&spec.cluster.place, message)
+                .help("name a `postgres`, `mysql` or `redis` cluster");
+            false
+        }
+    }
+}
+
+/// Checks a stage that acts on all servers of the target region. Returns whether it can still be
+/// planned.
+fn check_rejoin_of_region(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId) -> bool {
+    if let Some(policy) = &spec.lost_commits
         && reader.config.clusters[cluster].kind.has_provider()
     {
         reader
@@ -87,18 +95,10 @@ fn bind_for_region(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId)
                 "the stage acts on the servers of the workflow's target region",
             )
             .help("leave out `region`");
-        return None;
+        return false;
     }
 
-    let lost_commits = spec
-        .lost_commits
-        .as_ref()
-        .map(|policy| policy.value)
-        .unwrap_or_default();
-    Some(Spec::Rejoin {
-        cluster,
-        lost_commits,
-    })
+    true
 }
 
 pub(in crate::agents) fn hashed(
@@ -116,16 +116,24 @@ pub(in crate::agents) fn plan(
     target: RegionId,
     runs_on: Option<&str>,
 ) -> Result<Op, Unplannable> {
-    let rejoin = |database| {
-        Op::Rejoin(Box::new(RejoinOp {
-            database,
-            lost_commits,
-        }))
+    let database = if config.clusters[id].kind.rejoins_by_region() {
+        super::plan(config, id, DatabaseRole::Reader, target)?
+    } else {
+        plan_for_one_server(config, id, runs_on)?
     };
-    if config.clusters[id].kind.rejoins_by_region() {
-        return super::plan(config, id, DatabaseRole::Reader, target).map(rejoin);
-    }
 
+    Ok(Op::Rejoin(Box::new(RejoinOp {
+        database,
+        lost_commits,
+    })))
+}
+
+/// The servers and the login for a rejoin that an agent performs on its own host.
+fn plan_for_one_server(
+    config: &Config,
+    id: ClusterId,
+    runs_on: Option<&str>,
+) -> Result<DatabaseOp, Unplannable> {
     if runs_on.is_none() {
         return Err(Unplannable::new(
             "`role: standby` changes the files of a server, so it needs an agent on its host",
@@ -133,22 +141,17 @@ pub(in crate::agents) fn plan(
         .help("start `pointsman agent run --database FILE` there, and name it in `runs_on`"));
     }
 
-    let mut members = config.clusters[id]
-        .groups
-        .iter()
-        .flat_map(|group| &config.groups[*group].members);
-    let Some(any) = members.next() else {
+    let Some(any_region) = super::first_region(config, id) else {
         return Err(Unplannable::new(format!(
             "cluster `{}` has no servers",
             config.clusters.name(id)
         )));
     };
 
-    let database = super::plan(config, id, DatabaseRole::Reader, any.region)?;
-    Ok(rejoin(DatabaseOp {
-        region: String::new(),
-        ..database
-    }))
+    // The agent's own configuration names the server, so the operation names no region.
+    let mut database = super::plan(config, id, DatabaseRole::Reader, any_region)?;
+    database.region.clear();
+    Ok(database)
 }
 
 /// Makes the server on an agent's host follow the writer. The agent's own configuration names the
@@ -191,14 +194,14 @@ impl Operation for RejoinOp {
         }
     }
 
-    fn each_text(&mut self, _visit: &mut dyn FnMut(&mut String)) {}
+    fn visit_texts(&mut self, _visit: &mut dyn FnMut(&mut String)) {}
 
     fn check_filled(&self) -> Result<(), Unplannable> {
         Ok(())
     }
 
     fn recovery(&self) -> Recovery {
-        // Each attempt starts from what it finds, and the agent runs one at a time.
+        // Each attempt inspects the server first, and the agent runs only one attempt at a time.
         Recovery::Redo
     }
 
@@ -214,7 +217,7 @@ impl Operation for RejoinOp {
         Some(&self.database.cluster)
     }
 
-    fn undone(&self, _stage: &str, _from: &str) -> Option<Op> {
+    fn built_in_rollback(&self, _stage: &str, _from: &str) -> Option<Op> {
         None
     }
 

@@ -5,20 +5,21 @@ use serde::{Deserialize, Serialize};
 /// A request to a provider to promote the candidate.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PromotionRequest {
-    /// How far it has come.
+    /// How far the request has progressed.
     pub state: RequestState,
-    /// What the promotion rules need to complete it. Only they read this.
+    /// The facts that the promotion rules need to complete the request. This crate only stores
+    /// them.
     pub terms: serde_json::Value,
 }
 
-/// How far a [`PromotionRequest`] has come.
+/// How far a [`PromotionRequest`] has progressed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RequestState {
-    /// The next attempt may send it.
+    /// The request is journaled, and the next attempt may send it.
     Announced,
-    /// The provider may have accepted it.
+    /// The request may have been sent, but it is unknown whether the provider has accepted it.
     Unconfirmed,
-    /// The provider has accepted it.
+    /// The provider has accepted the request.
     Accepted,
 }

@@ -6,18 +6,19 @@
 use pointsman_base::Diagnostics;
 use pointsman_config::{Config, ReturnTrigger};
 
+use super::place_of_error;
 use crate::{Direction, Workflow};
 
-pub(super) fn lint(
+pub(super) fn check_trigger(
     workflow: &Workflow,
     trigger: &ReturnTrigger,
     config: &Config,
     diagnostics: &mut Diagnostics,
 ) {
-    let cluster = config.clusters.name(trigger.cluster);
-    let region = config.regions.name(trigger.region);
-    let writers = trigger.other_regions(config);
-    if writers.is_empty() {
+    let writer_regions = trigger.other_regions(config);
+    if writer_regions.is_empty() {
+        let cluster = config.clusters.name(trigger.cluster);
+        let region = config.regions.name(trigger.region);
         let message =
             format!("`returns` needs servers of `{cluster}` in {region} and in another region");
         diagnostics
@@ -25,23 +26,23 @@ pub(super) fn lint(
             .help("list them under the cluster's `across`");
     }
 
-    for deactivate in writers {
-        let plan = match workflow.plan(
-            config,
-            Direction {
-                activate: trigger.region,
-                deactivate,
-            },
-        ) {
+    // The new writer may be in any of the other regions. Only the first error is reported.
+    for writer_region in writer_regions {
+        let direction = Direction {
+            activate: trigger.region,
+            deactivate: writer_region,
+        };
+        let plan = match workflow.plan(config, direction) {
             Ok(plan) => plan,
-            Err(why) => {
-                let place = why
-                    .stage
-                    .map_or(&trigger.place, |stage| &workflow.stages[stage].place);
-                diagnostics.error(place, why.message).maybe_help(why.help);
+            Err(error) => {
+                let place = place_of_error(workflow, &error).unwrap_or(&trigger.place);
+                diagnostics
+                    .error(place, error.message)
+                    .maybe_help(error.help);
                 return;
             }
         };
+
         if let Some(stage) = plan.moving_stage() {
             let name = &stage.name;
             let workflow = &workflow.name;

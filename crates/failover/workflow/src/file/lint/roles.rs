@@ -1,0 +1,172 @@
+//! Checks the stages that change the roles of databases, and the traffic that depends on them.
+
+use std::collections::BTreeSet;
+
+use pointsman_base::{Diagnostics, ServiceId};
+use pointsman_config::{Config, Failback, SwitchedBy};
+
+use crate::{DatabaseOp, DatabaseRole, Op, Plan, Spec, Stage, Workflow};
+
+/// A `database` stage, and its operation in one plan.
+#[derive(Clone, Copy)]
+struct RoleChange<'a> {
+    stage: &'a Stage,
+    op: &'a DatabaseOp,
+}
+
+/// Checks that only one site decides about a change of roles. Several sites need a shared store for
+/// that.
+pub(super) fn check_single_decider(
+    workflow: &Workflow,
+    config: &Config,
+    diagnostics: &mut Diagnostics,
+) {
+    let sites_decide_alone = config.sites.len() > 1 && config.store.etcd.is_none();
+    let role_change = workflow
+        .stages
+        .iter()
+        .find(|stage| matches!(stage.spec, Spec::Database { .. } | Spec::Bootstrap(_)));
+
+    if sites_decide_alone && let Some(stage) = role_change {
+        let message = format!(
+            "`{}` changes a role, and {} sites share this configuration",
+            stage.name,
+            config.sites.len()
+        );
+        diagnostics.error(&stage.place, message).help(
+            "with the embedded store each site would decide alone, and two could promote: give \
+             them a store in which they agree (`store: {etcd: …}`), or let one site run the \
+             workflow, with a configuration whose `sites` lists it alone",
+        );
+    }
+}
+
+/// If a workflow moves a writer, checks that nothing else moves the clients of the services that it
+/// dials. They would otherwise reach a region without the writer.
+pub(super) fn check_services_follow_writer(
+    workflow: &Workflow,
+    config: &Config,
+    diagnostics: &mut Diagnostics,
+) {
+    if workflow.clusters().is_empty() {
+        return;
+    }
+
+    for stage in &workflow.stages {
+        for service in stage.spec.services() {
+            check_service_moves_only_by_workflow(stage, *service, config, diagnostics);
+        }
+    }
+}
+
+fn check_service_moves_only_by_workflow(
+    dial: &Stage,
+    id: ServiceId,
+    config: &Config,
+    diagnostics: &mut Diagnostics,
+) {
+    let name = config.services.name(id);
+    let service = &config.services[id];
+
+    if service.switched_by == SwitchedBy::Health {
+        let message = format!(
+            "service `{name}` follows the health of its regions, and this workflow moves its writer"
+        );
+        diagnostics.error(&dial.place, message).help(
+            "clients would be sent to a standby: write `switched_by: workflow` at the service",
+        );
+    } else if let Failback::Auto { .. } = service.failback {
+        let message = format!(
+            "service `{name}` fails back automatically, but this workflow moves its writer"
+        );
+        diagnostics.error(&dial.place, message).help(
+            "clients would be sent back to a demoted writer: write `failback: manual` at the \
+             service",
+        );
+    }
+}
+
+/// Checks that a plan gives each database only one writer, and sends no traffic to a region whose
+/// database it demotes.
+pub(super) fn check_plan(workflow: &Workflow, plan: &Plan, diagnostics: &mut Diagnostics) {
+    let mut changes = Vec::new();
+    for (stage, planned) in workflow.stages.iter().zip(&plan.stages) {
+        if let Some(op) = planned.op.database() {
+            changes.push(RoleChange { stage, op });
+        }
+    }
+
+    for (position, later) in changes.iter().enumerate() {
+        for earlier in &changes[..position] {
+            check_compatible(*earlier, *later, diagnostics);
+        }
+    }
+
+    let demoted_regions: BTreeSet<&str> = changes
+        .iter()
+        .filter(|change| change.op.role == DatabaseRole::Reader)
+        .map(|change| change.op.region.as_str())
+        .collect();
+    check_final_dials(workflow, plan, &demoted_regions, diagnostics);
+}
+
+/// Reports two stages that both promote in one cluster, or that give one region opposite roles.
+fn check_compatible(earlier: RoleChange<'_>, later: RoleChange<'_>, diagnostics: &mut Diagnostics) {
+    let DatabaseOp {
+        cluster,
+        region,
+        role,
+        ..
+    } = later.op;
+    if earlier.op.cluster != *cluster {
+        return;
+    }
+
+    if earlier.op.role == DatabaseRole::Writer && *role == DatabaseRole::Writer {
+        let message = format!(
+            "`{}` and `{}` both promote a writer of `{cluster}`",
+            earlier.stage.name, later.stage.name
+        );
+        diagnostics
+            .error(&later.stage.place, message)
+            .help("a workflow can promote only one writer for each cluster");
+    } else if earlier.op.role != *role && earlier.op.region == *region {
+        let message = format!(
+            "`{}` and `{}` want opposite roles of `{cluster}` in `{region}`",
+            earlier.stage.name, later.stage.name
+        );
+        diagnostics.error(&later.stage.place, message);
+    }
+}
+
+/// Warns if the last dial of some services leaves clients in a demoted region.
+fn check_final_dials(
+    workflow: &Workflow,
+    plan: &Plan,
+    demoted_regions: &BTreeSet<&str>,
+    diagnostics: &mut Diagnostics,
+) {
+    for (position, planned) in plan.stages.iter().enumerate() {
+        let Op::Dial(dial) = &planned.op else {
+            continue;
+        };
+        let later_stages = &plan.stages[position + 1..];
+        if later_stages
+            .iter()
+            .any(|later| dial.is_replaced_by(&later.op))
+        {
+            continue;
+        }
+
+        for (region, share) in &dial.shares {
+            if *share > 0 && demoted_regions.contains(region.as_str()) {
+                diagnostics
+                    .warn(
+                        &workflow.stages[position].place,
+                        format!("sends traffic to `{region}`, whose database becomes a reader"),
+                    )
+                    .help("fine for a service that only reads");
+            }
+        }
+    }
+}
