@@ -111,7 +111,7 @@ pub use moves::{Move, Moved, Occasion, Promotion};
 pub use outputs::{
     ARCHIVE_GAP, LOST_AT_LEAST, LOST_TRANSACTIONS, ONLY_THERE, PROMOTION, REBUILT, STOPPED_BY_GUARD,
 };
-pub use plan::{Drill, Incident, Plan, PlannedStage, Ties, Undo};
+pub use plan::{Drill, Incident, LossObjective, Plan, PlannedStage, Ties, Undo};
 pub use planner::databases;
 pub use ready::{KeptCopy, Readiness, ReadinessFinding, Statement, script};
 pub use record::{

@@ -308,7 +308,38 @@ pub struct Incident {
     /// The shortest `objectives.rto` of the services.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rto: Option<Duration>,
-    /// For each promotion: the stage, the cluster, and how much the cluster may lose.
+    /// How much each promotion may lose.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub rpo: Vec<(String, String, MaximumLag)>,
+    pub rpo: Vec<LossObjective>,
+}
+
+/// The recovery point objective of one promotion.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(from = "StoredLossObjective", into = "StoredLossObjective")]
+pub struct LossObjective {
+    /// The stage that promotes.
+    pub stage: String,
+    /// The cluster's name.
+    pub cluster: String,
+    /// How much of the old writer's log may be lost.
+    pub maximum_lag: MaximumLag,
+}
+
+/// Journals and the API have a [`LossObjective`] as an array of its fields.
+type StoredLossObjective = (String, String, MaximumLag);
+
+impl From<StoredLossObjective> for LossObjective {
+    fn from((stage, cluster, maximum_lag): StoredLossObjective) -> Self {
+        Self {
+            stage,
+            cluster,
+            maximum_lag,
+        }
+    }
+}
+
+impl From<LossObjective> for StoredLossObjective {
+    fn from(objective: LossObjective) -> Self {
+        (objective.stage, objective.cluster, objective.maximum_lag)
+    }
 }

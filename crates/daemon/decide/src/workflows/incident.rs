@@ -1,7 +1,7 @@
 //! Records in a plan the facts that the report about its execution will need.
 
 use pointsman_base::{RegionId, ServiceId, Timestamp};
-use pointsman_workflow::{DatabaseRole, Incident, Plan};
+use pointsman_workflow::{DatabaseRole, Incident, LossObjective, Plan};
 
 use crate::situation::Situation;
 
@@ -35,7 +35,11 @@ impl Situation<'_> {
             if let Some(op) = stage.op.database()
                 && op.role == DatabaseRole::Writer
             {
-                rpo.push((stage.name.clone(), op.cluster.clone(), op.maximum_lag));
+                rpo.push(LossObjective {
+                    stage: stage.name.clone(),
+                    cluster: op.cluster.clone(),
+                    maximum_lag: op.maximum_lag,
+                });
             }
         }
 

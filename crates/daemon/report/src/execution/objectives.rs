@@ -35,17 +35,20 @@ pub(crate) fn judge(report: &Report) -> Vec<ObjectiveVerdict> {
     }
 
     let promotions = execution.incident.iter().flat_map(|it| &it.rpo);
-    let losses = promotions.filter_map(|(stage, cluster, limit)| {
+    let losses = promotions.filter_map(|objective| {
         let counts = Vec::from_iter(
             execution
                 .losses
                 .iter()
-                .filter(|loss| loss.cluster == *cluster),
+                .filter(|loss| loss.cluster == objective.cluster),
         );
         data_loss(
             &counts,
-            execution.stages.iter().find(|it| it.name == *stage)?,
-            *limit,
+            execution
+                .stages
+                .iter()
+                .find(|it| it.name == objective.stage)?,
+            objective.maximum_lag,
         )
     });
     recovery_time(report).into_iter().chain(losses).collect()
