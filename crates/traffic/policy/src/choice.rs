@@ -54,12 +54,12 @@ pub enum Pick {
 /// A weighted choice that gives each client the same result every time.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct StickyPick {
-    /// What clients are bound to: the hash of its name, its weight, and its pick. Weights are above
+    /// The alternatives, each as the hash of its name, its weight and its pick. Weights are above
     /// zero.
     pub among: Vec<(u64, u32, Pick)>,
     /// How many leading bits of an address count as one client.
     pub prefix: StickyPrefix,
-    /// Hashed along with the client, so that services bind clients differently.
+    /// Hashed together with the client, so that different services divide the clients differently.
     pub salt: u64,
 }
 
@@ -77,7 +77,7 @@ impl Choice {
         }
     }
 
-    /// Whether both give all clients the same answers, even if the rules differ.
+    /// Whether two choices give all clients the same answers, even if by different rules.
     pub fn answers_like(&self, other: &Self) -> bool {
         self.ttl == other.ttl
             && self.addresses == other.addresses
@@ -90,19 +90,15 @@ impl Choice {
                 .all(|(mine, theirs)| mine.pick == theirs.pick)
     }
 
-    /// Whether both differ at most in the portions of a ramp or of spill, and in the TTL.
+    /// Whether two choices have the same outcomes, apart from the portions of a ramp or of spill.
     pub fn divides_like(&self, other: &Self) -> bool {
-        let is_alike =
-            |(mine, theirs): (&PolicyOutcome, &PolicyOutcome)| match (&mine.pick, &theirs.pick) {
-                (Pick::Ranked(my), Pick::Ranked(their)) => {
-                    mine.rule == theirs.rule
-                        && my.iter().map(|it| &it.1).eq(their.iter().map(|it| &it.1))
-                }
-                _ => mine == theirs,
-            };
         self.classes == other.classes
             && self.outcomes.len() == other.outcomes.len()
-            && self.outcomes.iter().zip(&other.outcomes).all(is_alike)
+            && self
+                .outcomes
+                .iter()
+                .zip(&other.outcomes)
+                .all(|(mine, theirs)| mine.equals_ignoring_portions(theirs))
     }
 
     /// The outcome for a class of clients.
@@ -123,20 +119,29 @@ impl Choice {
     /// The regions whose records some client may get, each once.
     pub fn regions(&self) -> Vec<RegionId> {
         let mut regions = Vec::new();
-        self.each_region(&mut |region| {
-            if !regions.contains(&region) {
-                regions.push(region);
-            }
-        });
+        for outcome in &self.outcomes {
+            outcome.pick.add_regions_to(&mut regions);
+        }
         regions
     }
 
-    /// Calls `show` for each region that some client may get. A region may be passed more than
-    /// once.
-    pub fn each_region(&self, show: &mut dyn FnMut(RegionId)) {
-        self.outcomes
-            .iter()
-            .for_each(|outcome| outcome.pick.each_region(show));
+    /// Calls `visit` for each region that some client may get, possibly more than once.
+    pub fn each_region(&self, visit: &mut dyn FnMut(RegionId)) {
+        for outcome in &self.outcomes {
+            outcome.pick.each_region(visit);
+        }
+    }
+}
+
+impl PolicyOutcome {
+    fn equals_ignoring_portions(&self, other: &Self) -> bool {
+        let (Pick::Ranked(my_parts), Pick::Ranked(their_parts)) = (&self.pick, &other.pick) else {
+            return self == other;
+        };
+
+        let my_picks = my_parts.iter().map(|(_, pick)| pick);
+        let their_picks = their_parts.iter().map(|(_, pick)| pick);
+        self.rule == other.rule && my_picks.eq(their_picks)
     }
 }
 
@@ -146,8 +151,8 @@ impl Pick {
         Self::One(vec![(region, 1)])
     }
 
-    /// One of these at random, in the simplest form. Shares must be above zero; `None` if `parts`
-    /// is empty.
+    /// A pick that draws one of the parts at random, in its simplest form. Shares must be above
+    /// zero. Returns `None` if `parts` is empty.
     pub fn weighted(mut parts: Vec<(Pick, u32)>) -> Option<Self> {
         if parts.len() == 1 {
             return parts.pop().map(|(pick, _)| pick);
@@ -158,7 +163,7 @@ impl Pick {
             let Some(region) = pick.only() else {
                 return Some(Self::Weighted(parts));
             };
-            match shares.iter_mut().find(|(there, _)| *there == region) {
+            match shares.iter_mut().find(|(other, _)| *other == region) {
                 Some((_, sum)) => *sum = sum.saturating_add(*share),
                 None => shares.push((region, *share)),
             }
@@ -167,11 +172,12 @@ impl Pick {
         (!shares.is_empty()).then_some(Self::One(shares))
     }
 
-    /// One of these, always the same for each client, in the simplest form; `None` if there are
-    /// none.
+    /// A sticky pick in its simplest form; `None` if it has no alternatives.
     pub fn sticky(mut sticky: StickyPick) -> Option<Self> {
-        let first = sticky.among.first().map(|(_, _, pick)| pick)?;
-        if sticky.among.iter().all(|(_, _, pick)| pick == first) {
+        let (_, _, first) = sticky.among.first()?;
+        let are_all_equal = sticky.among.iter().all(|(_, _, pick)| pick == first);
+
+        if are_all_equal {
             sticky.among.pop().map(|(_, _, pick)| pick)
         } else {
             Some(Self::Sticky(sticky))
@@ -192,14 +198,14 @@ impl Pick {
         match self {
             Self::One(shares) => shares.iter().any(|(id, _)| *id == region),
             Self::All(regions) => regions.contains(&region),
-            nested => nested.any(|other| other == region),
+            nested => nested.any_region(|other| other == region),
         }
     }
 
-    /// Whether the records of such a region may be answered.
-    pub(crate) fn any(&self, is: impl Fn(RegionId) -> bool) -> bool {
+    /// Whether any region that may be answered satisfies the predicate.
+    pub(crate) fn any_region(&self, predicate: impl Fn(RegionId) -> bool) -> bool {
         let mut is_found = false;
-        self.each_region(&mut |region| is_found |= is(region));
+        self.each_region(&mut |region| is_found |= predicate(region));
         is_found
     }
 
@@ -215,26 +221,31 @@ impl Pick {
     /// The regions whose records may be answered, each once.
     pub fn regions(&self) -> Vec<RegionId> {
         let mut regions = Vec::new();
+        self.add_regions_to(&mut regions);
+        regions
+    }
+
+    /// Appends the regions of this pick that the list does not have yet.
+    pub(crate) fn add_regions_to(&self, regions: &mut Vec<RegionId>) {
         self.each_region(&mut |region| {
             if !regions.contains(&region) {
                 regions.push(region);
             }
         });
-        regions
     }
 
-    /// Calls `show` for each region whose records may be answered, for some perhaps more than once.
-    /// Allocates nothing, since every flip calls this for every service.
-    pub(crate) fn each_region(&self, show: &mut dyn FnMut(RegionId)) {
+    /// Calls `visit` for each region whose records may be answered, possibly more than once. This
+    /// must not allocate, because every flip calls it for every service.
+    pub(crate) fn each_region(&self, visit: &mut dyn FnMut(RegionId)) {
         match self {
-            Self::One(parts) => parts.iter().for_each(|(region, _)| show(*region)),
-            Self::All(regions) => regions.iter().for_each(|region| show(*region)),
-            Self::Weighted(parts) => parts.iter().for_each(|(pick, _)| pick.each_region(show)),
+            Self::One(parts) => parts.iter().for_each(|(region, _)| visit(*region)),
+            Self::All(regions) => regions.iter().for_each(|region| visit(*region)),
+            Self::Weighted(parts) => parts.iter().for_each(|(pick, _)| pick.each_region(visit)),
             Self::Sticky(sticky) => sticky
                 .among
                 .iter()
-                .for_each(|(_, _, pick)| pick.each_region(show)),
-            Self::Ranked(parts) => parts.iter().for_each(|(_, pick)| pick.each_region(show)),
+                .for_each(|(_, _, pick)| pick.each_region(visit)),
+            Self::Ranked(parts) => parts.iter().for_each(|(_, pick)| pick.each_region(visit)),
             Self::Nodata | Self::Servfail => {}
         }
     }
@@ -259,8 +270,8 @@ impl Pick {
 /// The rule that a choice came from.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Rule {
-    /// The dial, for a service that a workflow switches; before the first dial, its policy's first
-    /// choice.
+    /// A workflow switches the service, so the dial decides. Before the first dial, the service
+    /// answers its policy's first choice.
     Dial {
         /// A dial has been set.
         dialled: bool,
@@ -276,8 +287,8 @@ pub enum Rule {
     /// A workflow switches the service, and the site is cut off in a region that has lost the
     /// service's database.
     Isolated {
-        /// That region. The clients go to the other regions of the dial, and get SERVFAIL if there
-        /// are none.
+        /// The site's region. The clients go to the other regions of the dial, and get SERVFAIL if
+        /// there are none.
         home: RegionId,
     },
     /// A workflow switches the service, and a dial to the first choice of its changed policy would
@@ -285,8 +296,8 @@ pub enum Rule {
     Stays,
     /// The policy, among regions that may serve.
     Policy {
-        /// The best grade among the policy's regions. It chose from those, and from the re-admitted
-        /// ones.
+        /// The best grade among the policy's regions. The policy chose among the regions of this
+        /// grade and the re-admitted regions.
         among: Grade,
         /// A dial sets the shares among those regions.
         dialled: bool,

@@ -23,7 +23,7 @@ pub struct Audience {
     trees: Vec<Tree>,
     /// For each class, how many leading bits of an address count as one client under a `sticky`
     /// policy; empty if no class has one.
-    bound: Vec<StickyPrefix>,
+    sticky_prefixes: Vec<StickyPrefix>,
 }
 
 impl Audience {
@@ -33,34 +33,37 @@ impl Audience {
     /// There would be too many classes.
     pub fn new(service: &Service, world: &GeoWorld) -> Result<Self, ClassesError> {
         if !service.policy.asks_where() {
-            return Ok(Self::of(
-                None,
-                vec![Tree::of(service, &NetworkFacts::default())],
-            ));
+            return Ok(Self::with_one_class(service));
         }
+
         let (classes, trees) = Classes::build(world, |facts| Tree::of(service, facts))?;
-        Ok(Self::of((trees.len() > 1).then_some(classes), trees))
+        let classes = (trees.len() > 1).then_some(classes);
+        Ok(Self::from_parts(classes, trees))
     }
 
-    fn of(classes: Option<Classes>, trees: Vec<Tree>) -> Self {
-        let mut bound: Vec<_> = trees.iter().map(Tree::sticky_prefix).collect();
-        if bound.iter().all(|prefix| *prefix == StickyPrefix::NONE) {
-            bound = Vec::new();
+    fn with_one_class(service: &Service) -> Self {
+        Self::from_parts(None, vec![Tree::of(service, &NetworkFacts::default())])
+    }
+
+    fn from_parts(classes: Option<Classes>, trees: Vec<Tree>) -> Self {
+        let mut sticky_prefixes: Vec<_> = trees.iter().map(Tree::sticky_prefix).collect();
+        if sticky_prefixes
+            .iter()
+            .all(|prefix| *prefix == StickyPrefix::NONE)
+        {
+            sticky_prefixes = Vec::new();
         }
 
         Self {
             classes,
             trees,
-            bound,
+            sticky_prefixes,
         }
     }
 
     /// The audience of a service without any data on where clients are.
     pub fn unlocated(service: &Service) -> Arc<Self> {
-        Arc::new(Self::of(
-            None,
-            vec![Tree::of(service, &NetworkFacts::default())],
-        ))
+        Arc::new(Self::with_one_class(service))
     }
 
     /// The audiences of all services, in their order.
@@ -74,7 +77,8 @@ impl Audience {
         Self::of_all_reusing(services, world, std::iter::empty())
     }
 
-    /// [`Audience::of_all`], given audiences that were built for the same world.
+    /// Like [`Audience::of_all`], but reuses the audiences in `built`, which must be for the same
+    /// `world`.
     ///
     /// # Errors
     /// As for [`Audience::of_all`].
@@ -83,36 +87,41 @@ impl Audience {
         world: &GeoWorld,
         built: impl Iterator<Item = (&'a Service, &'a Arc<Self>)>,
     ) -> Result<Vec<Arc<Self>>, (ServiceId, ClassesError)> {
+        // Only audiences with classes take long to build, so only those are shared.
         let mut seen = HashSet::new();
-        let built = built
-            .filter(|(service, it)| service.policy.asks_where() && seen.insert(Arc::as_ptr(it)));
-        let mut known: Vec<(&Service, Arc<Self>)> = built
-            .map(|(service, it)| (service, Arc::clone(it)))
-            .collect();
-        let each = services.iter().map(|(id, service)| {
-            // Only classes are worth sharing: nothing else takes long to build.
+        let mut reusable: Vec<(&Service, Arc<Self>)> = Vec::new();
+        for (service, audience) in built {
+            if service.policy.asks_where() && seen.insert(Arc::as_ptr(audience)) {
+                reusable.push((service, Arc::clone(audience)));
+            }
+        }
+
+        let mut audiences = Vec::with_capacity(services.len());
+        for (id, service) in services.iter() {
             if !service.policy.asks_where() {
-                return Ok(Self::unlocated(service));
+                audiences.push(Self::unlocated(service));
+                continue;
             }
 
-            let same = |(other, _): &&(&Service, Arc<Self>)| {
-                (&other.policy, other.steering.spill) == (&service.policy, service.steering.spill)
-                    && (other.salt == service.salt || !uses_service_salt(&service.policy))
-            };
-            if let Some((_, audience)) = known.iter().find(same) {
-                return Ok(Arc::clone(audience));
+            if let Some((_, audience)) = reusable
+                .iter()
+                .find(|(other, _)| can_share_audience(other, service))
+            {
+                audiences.push(Arc::clone(audience));
+                continue;
             }
 
-            let audience = Arc::new(Self::new(service, world).map_err(|why| (id, why))?);
-            known.push((service, Arc::clone(&audience)));
-            Ok(audience)
-        });
-        each.collect()
+            let audience = Arc::new(Self::new(service, world).map_err(|error| (id, error))?);
+            reusable.push((service, Arc::clone(&audience)));
+            audiences.push(audience);
+        }
+
+        Ok(audiences)
     }
 
     /// The class of a client. Its ECS scope covers at least the prefix that `sticky` uses, even
-    /// while only one region is left to choose: resolvers would keep that answer for the wider
-    /// scope.
+    /// while only one region is left to choose. Otherwise resolvers would cache that answer for a
+    /// wider scope.
     #[inline]
     pub fn class_of(&self, client: &Prefix) -> ClientClass {
         let class = match &self.classes {
@@ -123,12 +132,12 @@ impl Audience {
             Some(classes) => classes.lookup(client),
         };
 
-        let bound = self
-            .bound
+        let sticky_bits = self
+            .sticky_prefixes
             .get(usize::from(class.number))
             .map_or(0, |prefix| prefix.bits(client));
         ClientClass {
-            scope: class.scope.max(bound),
+            scope: class.scope.max(sticky_bits),
             ..class
         }
     }
@@ -136,13 +145,20 @@ impl Audience {
     /// Whether an answer of this choice is valid only within the ECS scope of the client's class,
     /// rather than for all clients.
     pub fn narrows(&self, choice: &Choice) -> bool {
-        !choice.classes.is_empty() || !self.bound.is_empty()
+        !choice.classes.is_empty() || !self.sticky_prefixes.is_empty()
     }
 
     /// The policy of each class.
     pub fn trees(&self) -> &[Tree] {
         &self.trees
     }
+}
+
+/// Whether two services have the same classes of clients, and the same policy for each class.
+fn can_share_audience(first: &Service, second: &Service) -> bool {
+    first.policy == second.policy
+        && first.steering.spill == second.steering.spill
+        && (first.salt == second.salt || !uses_service_salt(&second.policy))
 }
 
 /// Whether a `sticky` policy has no salt and so uses the service's. Equal policies then map clients

@@ -22,21 +22,22 @@ impl DrainTarget {
         Self(format!("{service}/{region}"))
     }
 
-    /// Reads the form of [`Self::as_str`].
+    /// Parses `ADDRESS` or `SERVICE/REGION`.
     pub fn parse(text: &str) -> Option<Self> {
-        let place = || {
-            text.split_once('/')
-                .map(|(service, region)| Self::of_place(service, region))
-        };
-        text.parse().ok().map(Self::of_address).or_else(place)
+        if let Ok(address) = text.parse() {
+            return Some(Self::of_address(address));
+        }
+
+        let (service, region) = text.split_once('/')?;
+        Some(Self::of_place(service, region))
     }
 
-    /// The address, if it is one.
+    /// The address; `None` if the target is a region for one service.
     pub fn address(&self) -> Option<IpAddr> {
         self.0.parse().ok()
     }
 
-    /// The names of the service and the region, unless it is an address.
+    /// The names of the service and the region; `None` if the target is an address.
     pub fn place(&self) -> Option<(&str, &str)> {
         self.0.split_once('/')
     }

@@ -47,11 +47,11 @@ impl Duty {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OverrideKind {
-    /// Keep traffic off it.
+    /// Keep traffic off the region.
     Drain,
-    /// Keep traffic on it, whatever its health.
+    /// Keep traffic on the region, whatever its health.
     Force,
-    /// Do not let it fail back once it is out.
+    /// Do not let the region fail back once it is out.
     Hold,
 }
 

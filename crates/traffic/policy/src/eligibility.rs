@@ -3,32 +3,34 @@
 use std::time::Duration;
 
 use pointsman_base::Health;
+use pointsman_region::Fault;
 
 use crate::{EndpointReadiness, Grade};
-use pointsman_region::Fault;
 
 /// What decides whether a region may be a member.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Eligibility {
-    /// Its last known health.
+    /// The region's last known health; `None` if it has none yet.
     pub known: Option<Health>,
-    /// It cannot be measured at present.
+    /// The region cannot be measured at present.
     pub unmeasured: bool,
-    /// An operator keeps traffic off it.
+    /// An operator keeps traffic off the region.
     pub drained: bool,
-    /// An operator keeps traffic on it, whatever its health.
+    /// An operator keeps traffic on the region, whatever its health.
     pub forced: bool,
-    /// An operator holds it out.
+    /// An operator blocks the region's failback.
     pub held: bool,
     /// The region has an open obligation and must not serve until it is met.
     pub quarantined: bool,
-    /// How it fails.
+    /// How the region fails.
     pub fault: Fault,
-    /// Its grade if it fails only by its pool, and that still has working addresses.
+    /// The region's grade if it fails only because its pool is below the minimum, and the pool
+    /// still has working addresses.
     pub pool_grade: Option<Grade>,
-    /// Whether the service has endpoints there.
+    /// Whether the service has ready endpoints in the region.
     pub readiness: EndpointReadiness,
-    /// The shortest time in which its health could change, if every coming result contradicted it.
+    /// The shortest time in which the region's health could change, if every coming result
+    /// contradicted it.
     pub could_change_in: Duration,
 }
 
@@ -47,8 +49,8 @@ impl Eligibility {
         could_change_in: Duration::ZERO,
     };
 
-    /// This region for a service that has no address there. Not even an order can send clients to
-    /// it.
+    /// The eligibility of this region for a service that has no address there. The region counts as
+    /// unreachable, and cannot be forced.
     #[must_use]
     pub fn without_address(self) -> Self {
         let fault = self.fault.max(Fault::Other);
@@ -64,8 +66,9 @@ impl Eligibility {
     /// Whether the region may serve: not drained, not quarantined, and neither known to be bad nor
     /// unready unless it is forced.
     pub fn fit(&self) -> bool {
-        let works = self.known.is_none_or(|health| !health.is_bad())
-            && self.readiness != EndpointReadiness::Unready;
+        let is_known_bad = self.known.is_some_and(Health::is_bad);
+        let works = !is_known_bad && self.readiness != EndpointReadiness::Unready;
+
         !self.drained && !self.quarantined && (self.forced || works)
     }
 
@@ -76,7 +79,7 @@ impl Eligibility {
 }
 
 impl Grade {
-    /// The grade of a region. One that cannot be measured is graded by its last known health.
+    /// The grade of a region. A region that cannot be measured is graded by its last known health.
     pub fn of(region: &Eligibility, is_member: bool) -> Self {
         if region.drained || region.quarantined {
             return Self::Excluded;
@@ -86,13 +89,11 @@ impl Grade {
         }
 
         if region.known.is_some_and(Health::is_bad) {
-            return region
-                .pool_grade
-                .unwrap_or(if region.fault == Fault::Reply {
-                    Self::Erroring
-                } else {
-                    Self::Dead
-                });
+            return match region.pool_grade {
+                Some(grade) => grade,
+                None if region.fault == Fault::Reply => Self::Erroring,
+                None => Self::Dead,
+            };
         }
 
         match (region.readiness, is_member) {
@@ -107,15 +108,13 @@ impl Grade {
         }
     }
 
-    /// The grade by the kind of failure alone, whatever is left of a pool. The floor goes by this
-    /// one.
+    /// The grade that the floor uses. It depends only on the kind of failure, and ignores what is
+    /// left of a pool.
     pub(crate) fn by_fault(region: &Eligibility, is_member: bool) -> Self {
-        Self::of(
-            &Eligibility {
-                pool_grade: None,
-                ..*region
-            },
-            is_member,
-        )
+        let without_pool = Eligibility {
+            pool_grade: None,
+            ..*region
+        };
+        Self::of(&without_pool, is_member)
     }
 }

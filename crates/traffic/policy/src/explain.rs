@@ -1,25 +1,24 @@
 //! Explains to operators, region by region, why a service answers what it does.
 
 use pointsman_base::{Health, RegionId, listed, show_span};
-use pointsman_config::{AllDown, Policy, Service, SwitchedBy};
+use pointsman_config::{AllDown, Location, Policy, Service, SwitchedBy};
 use pointsman_geo::NetworkFacts;
 
-use super::choice::Rule;
-use super::choose::Scene;
-use super::floor::weights;
-use super::tree::{distance, matching};
-use super::{Grade, Isolation, Membership, Pick, PolicyOutcome, Portion, Tree};
+use crate::floor::region_weights;
+use crate::proximity::distance_km;
+use crate::tree::matching_rules;
+use crate::{Grade, Isolation, Pick, PolicyOutcome, Portion, Rule, Scene, Tree};
 
 /// Why one region is answered or not.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Reason {
     /// Name of the region.
     pub region: String,
-    /// Its records are answered.
+    /// The region's records are answered.
     pub chosen: bool,
-    /// Its share, if the answer is drawn at random.
+    /// The region's share, if the answer is drawn at random.
     pub share: Option<u32>,
-    /// The name of its [`Grade`]; `None` if a workflow switches the service.
+    /// The name of the region's [`Grade`]; `None` if a workflow switches the service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grade: Option<String>,
     /// Explanation for operators.
@@ -29,28 +28,9 @@ pub struct Reason {
 
 /// The rule that decided, as text.
 pub fn describe_rule(service: &Service, scene: &Scene<'_>, rule: Rule) -> String {
-    let by = |dialled: bool| match scene.dial {
-        Some(dial) if dialled => {
-            let until = dial.expires.map(|expires| format!(" until {expires}"));
-            format!(
-                "dialled by {}{}: {}",
-                dial.by,
-                until.unwrap_or_default(),
-                dial.reason
-            )
-        }
-        Some(dial) => {
-            format!(
-                "policy {}; the regions that {} dialled cannot serve",
-                service.policy.as_str(),
-                dial.by
-            )
-        }
-        None => format!("policy {}", service.policy.as_str()),
-    };
-
-    let rule_text = match rule {
-        Rule::Dial { dialled: true } => by(true),
+    match rule {
+        Rule::Dial { dialled: true } => describe_dial_or_policy(service, scene, true),
+        Rule::Dial { dialled: false } => "not dialled yet: the policy's first choice".to_owned(),
         Rule::Stays => {
             "stays where it was: a dial to the new policy's first choice would have been refused"
                 .to_owned()
@@ -67,113 +47,98 @@ pub fn describe_rule(service: &Service, scene: &Scene<'_>, rule: Rule) -> String
              from here",
             scene.regions.name(home)
         ),
-        Rule::Dial { dialled: false } => "not dialled yet: the policy's first choice".to_owned(),
-        Rule::Policy {
-            among: Grade::InService,
-            dialled,
-        } => by(dialled),
-        Rule::Policy {
-            among: Grade::Waiting,
-            dialled,
-        } => {
-            format!(
-                "no region is in service, so one that waits for failback is used; {}",
-                by(dialled)
-            )
-        }
-        Rule::Policy {
-            among: Grade::Degraded,
-            dialled,
-        } => {
-            format!(
-                "no region is healthy, so a degraded one is used; {}",
-                by(dialled)
-            )
-        }
-        Rule::Policy {
-            among: Grade::Remembered | Grade::Unconfirmed,
-            dialled,
-        } => {
-            format!(
-                "no region is known to be ready, so one that was last seen ready is used; {}",
-                by(dialled)
-            )
-        }
-        Rule::Policy {
-            among: Grade::Unready,
-            dialled,
-        } => {
-            format!(
-                "no region is ready, so one that passes its checks is used; {}",
-                by(dialled)
-            )
-        }
-        Rule::Policy {
-            among: Grade::Ipv4Only,
-            dialled,
-        } => {
-            format!(
-                "no region is fit, so one that works over IPv4 is used; {}",
-                by(dialled)
-            )
-        }
-        Rule::Policy {
-            among: Grade::Silent,
-            dialled,
-        } => format!(
-            "this site is cut off in a broken region, so one that was fit until it fell silent is \
-             used; {}",
-            by(dialled)
-        ),
-        Rule::Policy {
-            among: Grade::Short | Grade::Ipv6Only | Grade::Erroring | Grade::Dead | Grade::Excluded,
-            dialled,
-        } => {
-            format!("no region is fit; {}", by(dialled))
+        Rule::Policy { among, dialled } => {
+            let mut text = describe_dial_or_policy(service, scene, dialled);
+            if let Some(fallback) = describe_fallback(among) {
+                text = format!("{fallback}; {text}");
+            }
+            if !dialled {
+                text.push_str(&describe_steering(service, scene));
+            }
+            text
         }
         Rule::AllDown => {
-            let dialled = scene.dial.map(|dial| {
-                format!(
+            let setting = all_down_name(service.all_down);
+            let mut text = format!("no region is fit: all_down is {setting}");
+            if let Some(dial) = scene.dial {
+                text.push_str(&format!(
                     "; the dial of {} applies again when a region is fit",
                     dial.by
-                )
-            });
-            let setting = all_down_name(service.all_down);
-            format!(
-                "no region is fit: all_down is {setting}{}",
-                dialled.unwrap_or_default()
-            )
+                ));
+            }
+            text
         }
-    };
-
-    match rule {
-        Rule::Policy { dialled: false, .. } => rule_text + &describe_steering(service, scene),
-        _ => rule_text,
     }
 }
 
-/// What changes the policy's choice, to follow the rule. It has no numbers, so that it stays the
-/// same at each step.
-fn describe_steering(service: &Service, scene: &Scene<'_>) -> String {
-    let steer = &scene.steer;
-    let mut text = String::new();
-    let mut add = |what: &str, is: &dyn Fn(RegionId) -> bool| {
-        let regions = service.regions.iter().filter(|region| is(**region));
-        let names: Vec<&str> = regions
-            .map(|region| &**scene.regions.name(*region))
-            .collect();
-        if !names.is_empty() {
-            text.push_str(&format!("; {what} {}", listed(&names)));
+/// Names the dial if it has decided (`dialled`), and otherwise the policy.
+fn describe_dial_or_policy(service: &Service, scene: &Scene<'_>, dialled: bool) -> String {
+    match scene.dial {
+        Some(dial) if dialled => {
+            let until = dial.expires.map(|expires| format!(" until {expires}"));
+            format!(
+                "dialled by {}{}: {}",
+                dial.by,
+                until.unwrap_or_default(),
+                dial.reason
+            )
+        }
+        Some(dial) => format!(
+            "policy {}; the regions that {} dialled cannot serve",
+            service.policy.as_str(),
+            dial.by
+        ),
+        None => format!("policy {}", service.policy.as_str()),
+    }
+}
+
+/// Says why the policy chooses among regions of this grade; `None` if they are in service.
+fn describe_fallback(best: Grade) -> Option<&'static str> {
+    let text = match best {
+        Grade::InService => return None,
+        Grade::Waiting => "no region is in service, so one that waits for failback is used",
+        Grade::Degraded => "no region is healthy, so a degraded one is used",
+        Grade::Remembered | Grade::Unconfirmed => {
+            "no region is known to be ready, so one that was last seen ready is used"
+        }
+        Grade::Unready => "no region is ready, so one that passes its checks is used",
+        Grade::Ipv4Only => "no region is fit, so one that works over IPv4 is used",
+        Grade::Silent => {
+            "this site is cut off in a broken region, so one that was fit until it fell silent is \
+             used"
+        }
+        Grade::Short | Grade::Ipv6Only | Grade::Erroring | Grade::Dead | Grade::Excluded => {
+            "no region is fit"
         }
     };
 
-    add("serve_at_least re-admits", &|region| {
+    Some(text)
+}
+
+/// Describes how the floor, ramps and spill change the policy's choice, as a suffix for the rule.
+/// The text has no numbers, so that it stays the same at each step of a ramp or of spill.
+fn describe_steering(service: &Service, scene: &Scene<'_>) -> String {
+    let steer = &scene.steer;
+    let mut text = String::new();
+    let mut add_clause = |phrase: &str, applies_to: &dyn Fn(RegionId) -> bool| {
+        let names: Vec<&str> = service
+            .regions
+            .iter()
+            .filter(|region| applies_to(**region))
+            .map(|region| &**scene.regions.name(*region))
+            .collect();
+        if !names.is_empty() {
+            text.push_str(&format!("; {phrase} {}", listed(&names)));
+        }
+    };
+
+    add_clause("serve_at_least re-admits", &|region| {
         steer.readmitted.contains(&region)
     });
-    add("clients return gradually to", &|region| {
+    add_clause("clients return gradually to", &|region| {
         steer.returns.portion(region) < Portion::ALL
     });
-    add("load spills from", &|region| {
+    add_clause("load spills from", &|region| {
         steer.keep(region) < Portion::ALL
     });
     text
@@ -188,8 +153,11 @@ fn all_down_name(policy: AllDown) -> &'static str {
     }
 }
 
-/// The reasons for every region of the policy, in its order, for clients whose policy is this tree.
-/// `cause`: what to say instead of the health of a region that only counts as unhealthy.
+/// Explains each region of a service, in the service's order, to the clients whose policy is
+/// `tree`.
+///
+/// A region may count as unhealthy although its checks pass. For such a region, `cause` returns the
+/// text to show instead of its health.
 pub fn reasons(
     service: &Service,
     tree: &Tree,
@@ -197,46 +165,35 @@ pub fn reasons(
     outcome: &PolicyOutcome,
     cause: impl Fn(RegionId) -> Option<String>,
 ) -> Vec<Reason> {
-    let led = tree.preferences();
-    let preferred: Vec<&str> = outcome
-        .pick
-        .regions()
-        .into_iter()
-        .map(|region| &**scene.regions.name(region))
-        .collect();
-    let each = service.regions.iter().map(|&region| {
+    let preferences = tree.preferences();
+    let follows_health = service.switched_by == SwitchedBy::Health;
+
+    let mut reasons = Vec::with_capacity(service.regions.len());
+    for &region in &service.regions {
         let chosen = outcome.pick.has(region);
-        let description = match service.switched_by {
-            SwitchedBy::Workflow => describe_dial(scene, chosen, region),
-            SwitchedBy::Health => {
-                let zeros = led
-                    .iter()
-                    .find(|(there, _)| *there == region)
-                    .map(|(_, zeros)| *zeros);
-                let health = cause(region).unwrap_or_else(|| describe_health(scene, region));
-                let detail = describe_choice(
-                    service,
-                    scene,
-                    outcome.rule,
-                    region,
-                    chosen,
-                    zeros,
-                    &preferred,
-                );
-                format!("{health}; {detail}")
-            }
+        let description = if follows_health {
+            let zero_depth = preferences
+                .iter()
+                .find(|preference| preference.region == region)
+                .map(|preference| preference.zero_depth);
+            let health = cause(region).unwrap_or_else(|| describe_health(scene, region));
+            let detail = describe_restriction(service, scene, outcome, region)
+                .unwrap_or_else(|| describe_preference(scene, outcome, region, zero_depth));
+            format!("{health}; {detail}")
+        } else {
+            describe_dialled_region(scene, chosen, region)
         };
 
-        Reason {
+        reasons.push(Reason {
             region: scene.regions.name(region).to_string(),
             chosen,
             share: share(&outcome.pick, region),
-            grade: (service.switched_by == SwitchedBy::Health)
-                .then(|| scene.grade(region).as_str().to_owned()),
+            grade: follows_health.then(|| scene.grade(region).as_str().to_owned()),
             description,
-        }
-    });
-    each.collect()
+        });
+    }
+
+    reasons
 }
 
 /// A region's share, if the pick has shares; in percent if they are nested.
@@ -247,12 +204,8 @@ pub fn share(pick: &Pick, region: RegionId) -> Option<u32> {
             .find(|(id, _)| *id == region)
             .map(|(_, share)| *share),
         Pick::Weighted(_) | Pick::Sticky(_) | Pick::Ranked(_) => {
-            let shares = pick.shares();
-            let share = shares
-                .into_iter()
-                .find(|(id, _)| *id == region)
-                .map(|(_, share)| share);
-            share.map(|share| (share * 100.0).round().max(1.0) as u32)
+            let (_, fraction) = pick.shares().into_iter().find(|(id, _)| *id == region)?;
+            Some((fraction * 100.0).round().max(1.0) as u32)
         }
         _ => None,
     }
@@ -266,11 +219,11 @@ pub fn branch<'n>(
     name: &impl Fn(RegionId) -> &'n str,
 ) -> Vec<String> {
     let mut description = Vec::new();
-    describe(policy, facts, name, &mut description);
+    add_branches(policy, facts, name, &mut description);
     description
 }
 
-fn describe<'n>(
+fn add_branches<'n>(
     policy: &Policy,
     facts: &NetworkFacts,
     name: &impl Fn(RegionId) -> &'n str,
@@ -278,36 +231,22 @@ fn describe<'n>(
 ) {
     match policy {
         Policy::Geo(geo) => {
-            let holding = matching(geo, facts);
-            for rule in &holding {
-                let rule = &geo.rules[*rule];
+            let positions = matching_rules(geo, facts);
+            for &position in &positions {
+                let rule = &geo.rules[position];
                 description.push(format!("{} → {}", rule.who, rule.to.text(name)));
-                describe(&rule.to, facts, name, description);
+                add_branches(&rule.to, facts, name, description);
             }
 
-            let why = if holding.is_empty() {
+            let prefix = if positions.is_empty() {
                 "no rule matches: default"
             } else {
                 "else default"
             };
-            description.push(format!("{why} → {}", geo.default.text(name)));
-            describe(&geo.default, facts, name, description);
+            description.push(format!("{prefix} → {}", geo.default.text(name)));
+            add_branches(&geo.default, facts, name, description);
         }
-        Policy::Nearest(regions) => description.push(match facts.location {
-            None => "the client's location is unknown: regions as listed".to_owned(),
-            Some(client) => {
-                let mut far: Vec<_> = regions
-                    .iter()
-                    .map(|(region, at)| (distance(client, *at), name(*region)))
-                    .collect();
-                far.sort_by(|(a, _), (b, _)| a.total_cmp(b));
-                let far: Vec<_> = far
-                    .iter()
-                    .map(|(km, region)| format!("{region} {km:.0} km"))
-                    .collect();
-                format!("nearest: {}", far.join(", "))
-            }
-        }),
+        Policy::Nearest(regions) => description.push(describe_nearest(regions, facts, name)),
         Policy::Region(_)
         | Policy::Failover(_)
         | Policy::Weighted(_)
@@ -316,11 +255,35 @@ fn describe<'n>(
         | Policy::Fastest(_)
         | Policy::Sticky(_) => policy
             .parts()
-            .for_each(|part| describe(part, facts, name, description)),
+            .for_each(|part| add_branches(part, facts, name, description)),
     }
 }
 
-fn describe_dial(scene: &Scene<'_>, chosen: bool, region: RegionId) -> String {
+/// Lists the regions of a `nearest` policy by their distance from the client.
+fn describe_nearest<'n>(
+    regions: &[(RegionId, Location)],
+    facts: &NetworkFacts,
+    name: &impl Fn(RegionId) -> &'n str,
+) -> String {
+    let Some(client) = facts.location else {
+        return "the client's location is unknown: regions as listed".to_owned();
+    };
+
+    let mut distances: Vec<_> = regions
+        .iter()
+        .map(|(region, location)| (distance_km(client, *location), name(*region)))
+        .collect();
+    distances.sort_by(|(a, _), (b, _)| a.total_cmp(b));
+
+    let items: Vec<_> = distances
+        .iter()
+        .map(|(km, region)| format!("{region} {km:.0} km"))
+        .collect();
+    format!("nearest: {}", items.join(", "))
+}
+
+/// Explains one region of a service that a workflow switches.
+fn describe_dialled_region(scene: &Scene<'_>, chosen: bool, region: RegionId) -> String {
     let eligibility = &scene.eligibility[region];
     let mut description = if chosen {
         "it gets the clients".to_owned()
@@ -335,9 +298,8 @@ fn describe_dial(scene: &Scene<'_>, chosen: bool, region: RegionId) -> String {
         "dialled to 0: a workflow or an operator moves this service, health does not".to_owned()
     };
 
-    if let Some(health) = eligibility
-        .known
-        .filter(|health| *health != Health::Healthy)
+    if let Some(health) = eligibility.known
+        && health != Health::Healthy
     {
         description.push_str(&format!("; it is {health}"));
     }
@@ -358,72 +320,100 @@ fn describe_health(scene: &Scene<'_>, region: RegionId) -> String {
     }
 }
 
-/// `zeros`: how many nested weights of 0 the region is behind; `None` if the policy does not lead
-/// to it.
-fn describe_choice(
+/// Describes what overrules the policy for a region: an override, `all_down`, the floor, readiness
+/// or a wait for failback. Returns `None` if the policy and the dial alone decide.
+fn describe_restriction(
     service: &Service,
     scene: &Scene<'_>,
-    rule: Rule,
+    outcome: &PolicyOutcome,
     region: RegionId,
-    chosen: bool,
-    zeros: Option<usize>,
-    preferred: &[&str],
-) -> String {
+) -> Option<String> {
     let eligibility = &scene.eligibility[region];
-    let returns = scene.steer.returns;
-    let member = scene.members.get(&region);
-    let failback = returns.failback(service, region);
-    let waiting = member.and_then(|member| member.describe(failback, eligibility.held, scene.now));
-    let waiting = waiting.map(|waiting| match returns.relapses(region) {
-        0 => waiting,
-        1 => format!("{waiting}; it has failed soon after its last return, which doubles the wait"),
-        count => {
-            format!(
-                "{waiting}; it has failed soon after its last {count} returns, and each doubles \
-                 the wait"
-            )
-        }
-    });
+    let chosen = outcome.pick.has(region);
+
     if eligibility.quarantined {
-        "quarantined: it has an open obligation".to_owned()
-    } else if eligibility.drained {
-        "drained by an operator".to_owned()
-    } else if eligibility.forced {
-        "forced by an operator".to_owned()
-    } else if chosen && rule == Rule::AllDown {
-        "answered by the all-down policy".to_owned()
-    } else if scene.steer.readmitted.contains(&region) {
-        describe_readmission(service, scene)
-    } else if let Some(readiness) = describe_readiness(scene.grade(region), chosen) {
-        readiness.to_owned()
-    } else if let Some(limit) = service.steering.forgive
+        return Some("quarantined: it has an open obligation".to_owned());
+    }
+    if eligibility.drained {
+        return Some("drained by an operator".to_owned());
+    }
+    if eligibility.forced {
+        return Some("forced by an operator".to_owned());
+    }
+
+    if chosen && outcome.rule == Rule::AllDown {
+        return Some("answered by the all-down policy".to_owned());
+    }
+    if scene.steer.readmitted.contains(&region) {
+        return Some(describe_readmission(service, scene));
+    }
+    if let Some(readiness) = describe_readiness(scene.grade(region), chosen) {
+        return Some(readiness.to_owned());
+    }
+
+    if let Some(limit) = service.steering.forgive
         && scene.steer.outages.is_brief(region)
         && !eligibility.held
     {
-        format!(
+        return Some(format!(
             "out until it is fit again; it returns without a wait if the outage lasts at most {}",
             show_span(limit)
-        )
-    } else if let Some(waiting) = waiting {
-        waiting
-    } else if chosen {
-        let by_weight = matches!(rule, Rule::Policy { dialled: false, .. });
-        match zeros {
-            Some(1..) if by_weight => "chosen as the last resort: its weight is 0".to_owned(),
+        ));
+    }
+
+    describe_wait(service, scene, region)
+}
+
+/// Describes what a region waits for before it returns; `None` if it is a member.
+fn describe_wait(service: &Service, scene: &Scene<'_>, region: RegionId) -> Option<String> {
+    let returns = scene.steer.returns;
+    let membership = scene.members.get(&region)?;
+    let failback = returns.failback(service, region);
+    let waiting = membership.describe(failback, scene.eligibility[region].held, scene.now)?;
+
+    Some(match returns.relapses(region) {
+        0 => waiting,
+        1 => format!("{waiting}; it has failed soon after its last return, which doubles the wait"),
+        count => format!(
+            "{waiting}; it has failed soon after its last {count} returns, and each doubles the \
+             wait"
+        ),
+    })
+}
+
+/// Says why the policy or the dial has chosen a fit region, or has not.
+///
+/// `zero_depth` is the number of nested weights of 0 that the region is behind, or `None` if the
+/// policy of these clients does not have the region.
+fn describe_preference(
+    scene: &Scene<'_>,
+    outcome: &PolicyOutcome,
+    region: RegionId,
+    zero_depth: Option<usize>,
+) -> String {
+    if outcome.pick.has(region) {
+        let is_by_weight = matches!(outcome.rule, Rule::Policy { dialled: false, .. });
+        return match zero_depth {
+            Some(1..) if is_by_weight => "chosen as the last resort: its weight is 0".to_owned(),
             _ => "chosen".to_owned(),
-        }
-    } else if scene
-        .dial
-        .is_some_and(|dial| dial.share(scene.regions.name(region)) == 0)
-    {
-        "dialled to 0".to_owned()
-    } else {
-        let first = preferred.join(", ");
-        match zeros {
-            None => "fit, but the policy does not send these clients there".to_owned(),
-            Some(0) => format!("fit, but {first} comes first"),
-            Some(_) => format!("fit, but its weight is 0: {first} comes first"),
-        }
+        };
+    }
+
+    if scene.dialled_share(region) == Some(0) {
+        return "dialled to 0".to_owned();
+    }
+
+    let preferred: Vec<&str> = outcome
+        .pick
+        .regions()
+        .into_iter()
+        .map(|other| &**scene.regions.name(other))
+        .collect();
+    let first = preferred.join(", ");
+    match zero_depth {
+        None => "fit, but the policy does not send these clients there".to_owned(),
+        Some(0) => format!("fit, but {first} comes first"),
+        Some(_) => format!("fit, but its weight is 0: {first} comes first"),
     }
 }
 
@@ -448,13 +438,15 @@ fn describe_readiness(grade: Grade, chosen: bool) -> Option<&'static str> {
 }
 
 fn describe_readmission(service: &Service, scene: &Scene<'_>) -> String {
-    let weight = weights(service, scene.regions);
+    let weight_of = region_weights(service, scene.regions);
     let members = service
         .regions
         .iter()
-        .filter(|id| scene.members.get(id).is_none_or(Membership::is_in));
-    let percent = members.map(&weight).sum::<u64>() * 100
-        / service.regions.iter().map(&weight).sum::<u64>().max(1);
+        .filter(|region| scene.is_member(**region));
+    let member_weight: u64 = members.map(&weight_of).sum();
+    let total_weight: u64 = service.regions.iter().map(&weight_of).sum();
+
+    let percent = member_weight * 100 / total_weight.max(1);
     let floor = service.steering.floor.unwrap_or_default();
     format!(
         "re-admitted: only {percent} % of the service is in healthy regions, and serve_at_least is \

@@ -6,20 +6,25 @@ use pointsman_base::Diagnostics;
 use pointsman_config::{Config, Fastest, Policy};
 use pointsman_geo::{GeoWorld, NetworkFacts};
 
-use super::tree::{by_latency, distance, matching};
+use crate::proximity::{by_latency, distance_km};
+use crate::tree::matching_rules;
 
 /// One line for each `fastest` that applies to a client: its regions in order, with the numbers
 /// that decided.
 pub fn explain_fastest(policy: &Policy, world: &GeoWorld, client: IpAddr) -> Vec<String> {
-    let each = |part: &Policy| explain_fastest(part, world, client);
+    let explain_part = |part: &Policy| explain_fastest(part, world, client);
     let facts = world.lookup(client).facts;
+
     match policy {
-        Policy::Fastest(fastest) => vec![describe(fastest, world, client, facts)],
+        Policy::Fastest(fastest) => vec![describe_order(fastest, world, client, facts)],
         Policy::Geo(geo) => {
-            let rules = matching(geo, facts)
+            let rules = matching_rules(geo, facts)
                 .into_iter()
-                .map(|rule| &geo.rules[rule].to);
-            rules.chain([&*geo.default]).flat_map(each).collect()
+                .map(|position| &geo.rules[position].to);
+            rules
+                .chain([&*geo.default])
+                .flat_map(explain_part)
+                .collect()
         }
         Policy::Region(_)
         | Policy::Failover(_)
@@ -27,15 +32,22 @@ pub fn explain_fastest(policy: &Policy, world: &GeoWorld, client: IpAddr) -> Vec
         | Policy::All(_)
         | Policy::Several { .. }
         | Policy::Nearest(_)
-        | Policy::Sticky(_) => policy.parts().flat_map(each).collect(),
+        | Policy::Sticky(_) => policy.parts().flat_map(explain_part).collect(),
     }
 }
 
-fn describe(policy: &Fastest, world: &GeoWorld, client: IpAddr, facts: &NetworkFacts) -> String {
+/// Lists the regions in the order that a client gets, each with its round-trip time or distance,
+/// and says where that order comes from.
+fn describe_order(
+    policy: &Fastest,
+    world: &GeoWorld,
+    client: IpAddr,
+    facts: &NetworkFacts,
+) -> String {
     let entry = world.measured(client);
-    let is_measured = !policy
-        .measured(facts.by_latency.as_deref().unwrap_or_default())
-        .is_empty();
+    let latency_order = facts.by_latency.as_deref().unwrap_or_default();
+    let is_measured = !policy.measured(latency_order).is_empty();
+
     let mut times = Vec::new();
     let mut regions = Vec::new();
     for region in by_latency(policy, facts) {
@@ -45,19 +57,21 @@ fn describe(policy: &Fastest, world: &GeoWorld, client: IpAddr, facts: &NetworkF
             .position(|(id, _)| *id == region)
             .unwrap_or_default();
         let name = &policy.names[position];
-        let location = policy.regions[position].1;
-        let time = if is_measured {
-            entry.and_then(|it| it.times().find(|(other, _)| other == name))
+        let (_, location) = policy.regions[position];
+
+        if is_measured
+            && let Some(entry) = entry
+            && let Some((_, time)) = entry.times().find(|(other, _)| other == name)
+        {
+            times.push(time);
+            regions.push(format!("{name} {time} ms"));
+        } else if let Some(client) = facts.location {
+            regions.push(format!("{name} {:.0} km", distance_km(client, location)));
+        } else if is_measured {
+            regions.push(format!("{name} not measured"));
         } else {
-            None
-        };
-        times.extend(time.map(|(_, time)| time));
-        regions.push(match (time, facts.location) {
-            (Some((_, time)), _) => format!("{name} {time} ms"),
-            (None, Some(client)) => format!("{name} {:.0} km", distance(client, location)),
-            (None, None) if is_measured => format!("{name} not measured"),
-            (None, None) => name.clone(),
-        });
+            regions.push(name.clone());
+        }
     }
 
     let fallback = match facts.location {
@@ -97,11 +111,12 @@ fn describe(policy: &Fastest, world: &GeoWorld, client: IpAddr, facts: &NetworkF
 pub fn idle_fastest(config: &Config, world: &GeoWorld) -> Diagnostics {
     let mut diagnostics = Diagnostics::default();
     let mut has_locations = None;
-    for service in config
-        .services
-        .values()
-        .filter(|service| service.policy.uses_latency())
-    {
+
+    for service in config.services.values() {
+        if !service.policy.uses_latency() {
+            continue;
+        }
+
         if config.geo.latency.is_none() {
             diagnostics
                 .warn(
@@ -113,8 +128,11 @@ pub fn idle_fastest(config: &Config, world: &GeoWorld) -> Diagnostics {
                      build`",
                 );
         }
-        if !*has_locations.get_or_insert_with(|| world.any_facts(|facts| facts.location.is_some()))
-        {
+
+        // The search is costly, so it is done at most once, and only if a service needs it.
+        let has_locations =
+            *has_locations.get_or_insert_with(|| world.any_facts(|facts| facts.location.is_some()));
+        if !has_locations {
             diagnostics
                 .warn(
                     &service.place,

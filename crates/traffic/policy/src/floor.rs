@@ -1,14 +1,16 @@
-//! The floor of a service (`serve_at_least`): while too little of it is in service, regions that
-//! only reply with errors are answered again. If most regions fail in that way together, a broken
-//! health endpoint is more likely than a broken service, and the rest could not carry all clients.
+//! The floor of a service (`serve_at_least`). While too little of the service is in healthy
+//! regions, the regions that only reply with errors are answered again. If most regions fail in
+//! that way together, a broken health endpoint is more likely than a broken service, and the
+//! remaining regions could not carry all clients.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use pointsman_base::{Named, RegionId};
 use pointsman_config::{Policy, Region, Service};
+use pointsman_region::Fault;
 
 use super::{Eligibility, Grade, Membership, Portion, Returns};
-use pointsman_region::Fault;
 
 /// What the floor of a service is decided from.
 #[derive(Debug)]
@@ -19,7 +21,7 @@ pub(crate) struct Floor<'a> {
     pub returns: &'a Returns,
     /// The regions that were re-admitted until now.
     pub readmitted: &'a [RegionId],
-    /// The regions that have been members until now.
+    /// The regions that have ceased to be members in this step.
     pub leaving: &'a [RegionId],
 }
 
@@ -36,58 +38,65 @@ pub(crate) struct Admission {
 /// Why a region can fill the floor, in the order of preference.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Reserve {
-    /// It has recovered while it was re-admitted, and keeps its clients during its wait.
+    /// The region has recovered while it was re-admitted, and keeps its clients during its wait.
     Recovered,
-    /// It is on its ramp, or waits for its failback.
+    /// The region is on its ramp, or waits for its failback.
     Working(Grade),
+    /// The region replies with errors.
     Failing,
 }
 
 impl Floor<'_> {
-    /// Admits no more regions than the floor needs, because they may really be broken. Of the
-    /// failing ones, those that have clients come first, so that no client is moved from one
-    /// failing region to another.
+    /// Selects the regions that fill the floor. It admits no more regions than the floor needs,
+    /// because they may really be broken.
     pub fn admit(&self, service: &Service) -> Admission {
         let mut admission = Admission::default();
-        let Some(percent) = service.steering.floor else {
+        let Some(floor_percent) = service.steering.floor else {
             return admission;
         };
         if self.members.values().all(Membership::is_in) {
             return admission;
         }
 
-        let weight = weights(service, self.regions);
-        let needed = service.regions.iter().map(&weight).sum::<u64>() * u64::from(percent);
-        let is_whole = |id: &&RegionId| {
-            self.grade(**id) == Grade::InService && self.returns.portion(**id) == Portion::ALL
-        };
-        let mut have: u64 = service.regions.iter().filter(is_whole).map(&weight).sum();
-        let others = service
-            .regions
+        let weight_of = region_weights(service, self.regions);
+        let mut total_weight = 0;
+        let mut serving_weight = 0;
+        let mut reserves = Vec::new();
+        for &region in &service.regions {
+            let weight = weight_of(&region);
+            total_weight += weight;
+
+            if self.serves_fully(region) {
+                serving_weight += weight;
+            } else if weight > 0
+                && let Some(reserve) = self.reserve(region)
+            {
+                reserves.push((reserve, region));
+            }
+        }
+
+        // A wait or a ramp is cut short only to avoid the re-admission of a failing region.
+        let has_failing = reserves
             .iter()
-            .filter(|region| !is_whole(region) && weight(region) > 0);
-        let mut reserves: Vec<_> = others
-            .filter_map(|region| Some((self.reserve(*region)?, *region)))
-            .collect();
-        if reserves
-            .iter()
-            .all(|(reserve, _)| *reserve != Reserve::Failing)
-        {
+            .any(|(reserve, _)| *reserve == Reserve::Failing);
+        if !has_failing {
             reserves.retain(|(reserve, _)| *reserve == Reserve::Recovered);
         }
 
-        reserves.sort_by_key(|(it, id)| {
-            (
-                *it,
-                !self.readmitted.contains(id),
-                !self.leaving.contains(id),
-            )
+        // Regions that have clients come first, so that no client is moved from one failing region
+        // to another.
+        reserves.sort_by_key(|(reserve, region)| {
+            let was_readmitted = self.readmitted.contains(region);
+            let was_member = self.leaving.contains(region);
+            (*reserve, Reverse(was_readmitted), Reverse(was_member))
         });
+
         for (reserve, region) in reserves {
-            if have * 100 >= needed {
+            if serving_weight * 100 >= total_weight * u64::from(floor_percent) {
                 break;
             }
-            have += weight(&region);
+
+            serving_weight += weight_of(&region);
             match reserve {
                 Reserve::Working(_) => admission.early.push(region),
                 Reserve::Recovered | Reserve::Failing => admission.readmitted.push(region),
@@ -98,23 +107,28 @@ impl Floor<'_> {
         admission
     }
 
-    fn grade(&self, region: RegionId) -> Grade {
-        Grade::by_fault(
-            &self.eligibility[region],
-            self.members.get(&region).is_none_or(Membership::is_in),
-        )
+    /// Whether a region is in service and not on its ramp.
+    fn serves_fully(&self, region: RegionId) -> bool {
+        self.grade(region) == Grade::InService && self.returns.portion(region) == Portion::ALL
     }
 
+    fn grade(&self, region: RegionId) -> Grade {
+        let is_member = self.members.get(&region).is_none_or(Membership::is_in);
+        Grade::by_fault(&self.eligibility[region], is_member)
+    }
+
+    /// Why a region that does not serve fully could fill the floor; `None` if it cannot.
     fn reserve(&self, region: RegionId) -> Option<Reserve> {
         let eligibility = &self.eligibility[region];
-        let is_answered = self.readmitted.contains(&region);
+        let is_readmitted = self.readmitted.contains(&region);
+
         match self.grade(region) {
             grade @ Grade::InService => Some(Reserve::Working(grade)),
             _ if eligibility.held => None,
-            Grade::Waiting | Grade::Degraded if is_answered => Some(Reserve::Recovered),
+            Grade::Waiting | Grade::Degraded if is_readmitted => Some(Reserve::Recovered),
             grade @ (Grade::Waiting | Grade::Degraded) => Some(Reserve::Working(grade)),
             Grade::Erroring => Some(Reserve::Failing),
-            Grade::Dead if is_answered && eligibility.fault == Fault::Unclear => {
+            Grade::Dead if is_readmitted && eligibility.fault == Fault::Unclear => {
                 Some(Reserve::Failing)
             }
             Grade::Ipv4Only | Grade::Silent | Grade::Short | Grade::Ipv6Only => None,
@@ -127,9 +141,10 @@ impl Floor<'_> {
     }
 }
 
-/// The capacity of each region, or 1 unless all regions of the service have one. A last resort
-/// counts as 0, because it gets no clients while any other region does.
-pub(crate) fn weights<'a>(
+/// Returns a function that gives each region's weight in the floor. The weight is the region's
+/// capacity if all regions of the service have one, and otherwise 1. A last resort has weight 0,
+/// because it gets no clients while any other region does.
+pub(crate) fn region_weights<'a>(
     service: &'a Service,
     regions: &'a Named<RegionId, Region>,
 ) -> impl Fn(&RegionId) -> u64 + use<'a> {
@@ -139,15 +154,14 @@ pub(crate) fn weights<'a>(
             .is_some_and(|capacity| capacity > 0)
     };
     let by_capacity = service.regions.iter().all(has_capacity);
+
     move |region| {
-        if is_regular(&service.policy, *region) {
-            if by_capacity {
-                regions[*region].capacity.map_or(1, u64::from)
-            } else {
-                1
-            }
-        } else {
+        if !is_regular(&service.policy, *region) {
             0
+        } else if by_capacity {
+            regions[*region].capacity.map_or(1, u64::from)
+        } else {
+            1
         }
     }
 }

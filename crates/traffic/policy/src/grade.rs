@@ -6,32 +6,33 @@ use serde::{Deserialize, Serialize};
 /// How good a region is for the clients of a service. The best grade sorts first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Grade {
-    /// It is a member of the service, and nothing speaks against it.
+    /// The region is a member of the service, and is ready.
     InService,
-    /// It is healthy again, and waits for its failback.
+    /// The region is healthy again, and waits for its failback.
     Waiting,
-    /// It has recovered only as far as degraded.
+    /// The region has recovered from an outage only as far as `degraded`.
     Degraded,
-    /// It is a member, but is ready only by memory.
+    /// The region is a member, but its readiness is only
+    /// [remembered](EndpointReadiness::Remembered).
     Remembered,
-    /// It is ready only by memory, and has been out of service since. Its cluster may have been
-    /// rebuilt.
+    /// The region's readiness is only remembered, and the region has been out of service since. Its
+    /// Kubernetes cluster may have been rebuilt.
     Unconfirmed,
-    /// It passes its checks, but the service has no ready endpoint there.
+    /// The region passes its checks, but the service has no ready endpoint there.
     Unready,
-    /// It works, but its pool has too few IPv6 addresses.
+    /// The region passes its checks, but its pool has too few IPv6 addresses.
     Ipv4Only,
-    /// It was fit until a partition hid it from this site, whose own region is broken.
+    /// The region was fit until a partition hid it from this site, whose own region is broken.
     Silent,
-    /// It works, but its pool is below its minimum.
+    /// The region passes its checks, but its pool is below its minimum.
     Short,
-    /// It works, but its pool has no IPv4 address left.
+    /// The region passes its checks, but its pool has no IPv4 address left.
     Ipv6Only,
-    /// It fails only because its application replies with errors.
+    /// The region fails only because its application replies with errors.
     Erroring,
-    /// It fails in another way.
+    /// The region fails in any other way.
     Dead,
-    /// It is drained or quarantined.
+    /// The region is drained or quarantined.
     Excluded,
 }
 
@@ -39,12 +40,12 @@ pub enum Grade {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EndpointReadiness {
-    /// It has a ready endpoint, or does not report endpoints.
+    /// The service has a ready endpoint, or does not report endpoints.
     #[default]
     Ready,
-    /// It was ready when its cluster last reported on it.
+    /// The service was ready when its Kubernetes cluster last reported on it.
     Remembered,
-    /// It has no ready endpoint.
+    /// The service has no ready endpoint.
     Unready,
 }
 
@@ -54,7 +55,7 @@ impl Grade {
         self < Self::Short
     }
 
-    /// Its name in `explain`.
+    /// The name that `pointsman explain` shows.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::InService => "in_service",

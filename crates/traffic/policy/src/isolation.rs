@@ -1,14 +1,14 @@
 //! What a site answers while it is cut off in a region that has lost its database.
 //!
 //! Suppose that the link between two data centres is cut, and clients still reach both. The site on
-//! the minority's side finds its own region broken and the other region silent. It knows that the
-//! first is of no use, whereas the second most likely works, and has taken over.
+//! the minority's side finds its own region broken and the other region silent. Its own region is
+//! certainly of no use, whereas the other region most likely works and has taken over.
 
 use pointsman_base::{Health, Mono, Named, RegionId};
 
 use crate::{Eligibility, Grade};
 
-/// The view of such a site on one service.
+/// What an isolated site knows about one service.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Isolation {
     /// A workflow switches the service, and may have moved it out of the site's region.
@@ -35,7 +35,7 @@ pub struct Failures {
 }
 
 impl Failures {
-    /// Notes which of these regions fail now.
+    /// Records which of these regions fail now.
     pub fn observe(
         &mut self,
         regions: &[RegionId],
@@ -46,7 +46,9 @@ impl Failures {
         self.since.retain(|(region, _)| fails(*region));
 
         for &region in regions {
-            if fails(region) && self.since.iter().all(|(known, _)| *known != region) {
+            let is_new_failure =
+                fails(region) && self.since.iter().all(|(other, _)| *other != region);
+            if is_new_failure {
                 self.since.push((region, self.has_observed.then_some(now)));
             }
         }
@@ -68,13 +70,20 @@ impl Failures {
             return Vec::new();
         }
 
-        let was_fit = |region: RegionId, last_response: Option<Mono>| {
-            let failure = self.since.iter().find(|(known, _)| *known == region);
-            failure.is_some_and(|(_, since)| since.is_none() || *since > last_response)
-        };
-        let fit = silent
+        silent
             .iter()
-            .filter(|(region, last_response)| was_fit(*region, *last_response));
-        fit.map(|(region, _)| *region).collect()
+            .filter(|(region, last_response)| self.was_fit_until(*region, *last_response))
+            .map(|(region, _)| *region)
+            .collect()
+    }
+
+    /// Whether a region that fails now began to fail only after its last response.
+    fn was_fit_until(&self, region: RegionId, last_response: Option<Mono>) -> bool {
+        let Some((_, failing_since)) = self.since.iter().find(|(other, _)| *other == region) else {
+            return false;
+        };
+
+        // A failure whose beginning was not observed is attributed to the partition.
+        failing_since.is_none() || *failing_since > last_response
     }
 }

@@ -25,12 +25,15 @@ mod offer;
 mod outages;
 mod pool;
 mod portion;
+mod prefer;
+mod proximity;
 mod ramp;
 mod roster;
 mod serving;
 mod several;
 mod steer;
 mod subsets;
+mod svcb_hints;
 mod tree;
 mod unmatched_rules;
 

@@ -24,9 +24,9 @@ pub enum Membership {
     In,
     /// The region is not a member.
     Out {
-        /// It was a member before, so its return is a failback and follows those rules.
+        /// The region was a member before, so its return is a failback and follows those rules.
         was_member: bool,
-        /// Since when it is fit again; `None` while it is not.
+        /// Since when the region has been fit again; `None` while it is not fit.
         fit_since: Option<Mono>,
         /// An operator has released the region, so it returns as soon as it is fit.
         released: bool,
@@ -57,46 +57,50 @@ impl Membership {
         }
     }
 
-    /// Moves to the next state. `alone`: no other region of the service is fully fit, so that a
-    /// degraded one may return.
-    pub fn step(&mut self, eligibility: &Eligibility, failback: Failback, alone: bool, now: Mono) {
-        match self {
-            Self::In if !eligibility.fit() => {
+    /// Moves to the next state. `is_alone` means that no other region of the service is fully fit.
+    pub fn step(
+        &mut self,
+        eligibility: &Eligibility,
+        failback: Failback,
+        is_alone: bool,
+        now: Mono,
+    ) {
+        let Self::Out {
+            was_member,
+            fit_since,
+            released,
+        } = self
+        else {
+            if !eligibility.fit() {
                 *self = Self::Out {
                     was_member: true,
                     fit_since: None,
                     released: false,
-                }
+                };
             }
-            Self::In => {}
-            Self::Out {
-                was_member,
-                fit_since,
-                released,
-            } => {
-                let may_return = eligibility.fully_fit()
-                    || (alone
-                        && eligibility.fit()
-                        && !eligibility.unmeasured
-                        && eligibility.known.is_some());
-                if !may_return {
-                    // Time without a measurement does not reset the time that the region has been
-                    // fit; a known failure does.
-                    if !eligibility.fit() || !eligibility.unmeasured {
-                        *fit_since = None;
-                    }
-                    return;
-                }
+            return;
+        };
 
-                let fit_for = now.since(*fit_since.get_or_insert(now));
-                let has_waited = matches!(failback, Failback::Auto { after } if fit_for >= after);
-                let is_due = !*was_member || (!eligibility.held && (*released || has_waited));
-                if eligibility.forced
-                    || (is_due && eligibility.readiness == EndpointReadiness::Ready)
-                {
-                    *self = Self::In;
-                }
+        // A degraded region may return only if the service has no better one.
+        let is_measured = eligibility.known.is_some() && !eligibility.unmeasured;
+        let may_return = eligibility.fully_fit() || (is_alone && eligibility.fit() && is_measured);
+        if !may_return {
+            // A known failure restarts the wait. A time without measurements does not.
+            let lacks_only_measurements = eligibility.fit() && eligibility.unmeasured;
+            if !lacks_only_measurements {
+                *fit_since = None;
             }
+            return;
+        }
+
+        let fit_for = now.since(*fit_since.get_or_insert(now));
+        let has_waited = matches!(failback, Failback::Auto { after } if fit_for >= after);
+        let may_fail_back = !eligibility.held && (*released || has_waited);
+        let is_due = !*was_member || may_fail_back;
+        let is_ready = eligibility.readiness == EndpointReadiness::Ready;
+
+        if eligibility.forced || (is_due && is_ready) {
+            *self = Self::In;
         }
     }
 
@@ -125,7 +129,7 @@ impl Membership {
     }
 
     /// Whether the region was a member and is out. This is kept in the store.
-    pub fn was_member_and_lost_it(&self) -> bool {
+    pub fn is_former_member(&self) -> bool {
         matches!(
             self,
             Self::Out {
@@ -137,16 +141,15 @@ impl Membership {
 
     /// The time until a fit region returns automatically; `None` if it will not.
     pub(crate) fn returns_in(&self, failback: Failback, now: Mono) -> Option<Duration> {
-        match (self, failback) {
-            (
-                Self::Out {
-                    fit_since: Some(since),
-                    ..
-                },
-                Failback::Auto { after },
-            ) => Some(after.saturating_sub(now.since(*since))),
-            _ => None,
-        }
+        let Self::Out { fit_since, .. } = *self else {
+            return None;
+        };
+        let Failback::Auto { after } = failback else {
+            return None;
+        };
+
+        let fit_for = now.since(fit_since?);
+        Some(after.saturating_sub(fit_for))
     }
 
     /// Why the region is out, as text for operators; `None` if it is a member.
@@ -158,16 +161,19 @@ impl Membership {
             return Some("out until it is fit again".to_owned());
         };
 
-        let for_ = rounded_span(Duration::from_secs(now.since(*since).as_secs()));
+        let fit_for = rounded_span(Duration::from_secs(now.since(*since).as_secs()));
         Some(match failback {
-            _ if held => format!("held: fit for {for_}, and an operator holds it"),
+            _ if held => format!("held: fit for {fit_for}, and an operator holds it"),
             Failback::Auto { after } => {
-                format!("held: fit for {for_}, returns after {}", show_span(after))
+                format!(
+                    "held: fit for {fit_for}, returns after {}",
+                    show_span(after)
+                )
             }
             Failback::Manual => {
                 format!(
-                    "held: fit for {for_}, failback is manual; `pointsman region release` lets it \
-                     back"
+                    "held: fit for {fit_for}, failback is manual; `pointsman region release` lets \
+                     it back"
                 )
             }
         })

@@ -19,21 +19,26 @@ pub enum Note {
 }
 
 impl Note {
-    /// The note on answers that lead to these regions, whichever of them a client gets. The most
-    /// serious one wins.
-    pub fn on(answered: &Choice, eligibility: &Named<RegionId, Eligibility>) -> Self {
-        let [mut fit, mut forced, mut held] = [false; 3];
-        answered.each_region(&mut |region| {
+    /// The most serious note that applies to a choice, whichever of its regions a client gets.
+    pub fn on(choice: &Choice, eligibility: &Named<RegionId, Eligibility>) -> Self {
+        let mut any_fit = false;
+        let mut any_forced = false;
+        let mut any_unmeasured = false;
+        choice.each_region(&mut |region| {
             let eligibility = &eligibility[region];
-            fit |= eligibility.fit();
-            forced |= eligibility.forced;
-            held |= eligibility.unmeasured && eligibility.known.is_some();
+            any_fit |= eligibility.fit();
+            any_forced |= eligibility.forced;
+            any_unmeasured |= eligibility.unmeasured && eligibility.known.is_some();
         });
-        match (fit, forced, held) {
-            (false, ..) => Self::Unfit,
-            (_, true, _) => Self::Forced,
-            (_, _, true) => Self::Held,
-            _ => Self::Plain,
+
+        if !any_fit {
+            Self::Unfit
+        } else if any_forced {
+            Self::Forced
+        } else if any_unmeasured {
+            Self::Held
+        } else {
+            Self::Plain
         }
     }
 }
@@ -70,9 +75,9 @@ mod tests {
                 ..plain
             },
         ]
-        .map(|own| {
+        .map(|facts| {
             eligibility
-                .push(&format!("region{}", eligibility.len()), own)
+                .push(&format!("region{}", eligibility.len()), facts)
                 .unwrap()
         });
         for (answered, expected) in [

@@ -12,7 +12,7 @@ use super::{Pick, Portion, StickyPick};
 /// The records that a region has for a service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Offer {
-    /// None.
+    /// The region has no records.
     Nothing,
     /// A CNAME, which cannot be combined with other records (RFC 1034 §3.6.2).
     Cname,
@@ -23,18 +23,21 @@ pub enum Offer {
 impl Offer {
     /// What a region has in [`Service::answers`].
     pub fn of(service: &Service, region: RegionId) -> Self {
-        match service
-            .answers
-            .get(&region)
-            .filter(|records| !records.is_empty())
-        {
-            None => Self::Nothing,
-            Some(records) if records.set(RecordType::CNAME).is_some() => Self::Cname,
-            Some(_) => Self::Records,
+        let Some(records) = service.answers.get(&region) else {
+            return Self::Nothing;
+        };
+
+        if records.is_empty() {
+            Self::Nothing
+        } else if records.set(RecordType::CNAME).is_some() {
+            Self::Cname
+        } else {
+            Self::Records
         }
     }
 }
 
+/// Returns the offer of a region.
 type Offers<'a> = &'a dyn Fn(RegionId) -> Offer;
 
 impl Pick {
@@ -49,94 +52,81 @@ impl Pick {
         if self.is_answerable(offer) {
             return Cow::Borrowed(self);
         }
+
         let pick = self
-            .offered(offer)
-            .or_else(|| Self::All(all.collect()).offered(offer));
+            .restricted_to_records(offer)
+            .or_else(|| Self::All(all.collect()).restricted_to_records(offer));
         Cow::Owned(pick.unwrap_or(Self::Servfail))
     }
 
-    /// Allocates nothing, since every flip calls this for every service.
+    /// Whether DNS can answer the pick as it is. This must not allocate, because every flip calls
+    /// it for every service.
     fn is_answerable(&self, offer: Offers<'_>) -> bool {
-        fn each<T>(parts: &[T], is: impl Fn(&T) -> bool) -> bool {
-            !parts.is_empty() && parts.iter().all(is)
-        }
         match self {
             Self::Nodata | Self::Servfail => true,
-            Self::One(shares) => each(shares, |(id, share)| {
-                *share > 0 && offer(*id) != Offer::Nothing
+            Self::One(shares) => non_empty_and_all(shares, |(region, share)| {
+                *share > 0 && offer(*region) != Offer::Nothing
             }),
-            Self::All(regions) => each(regions, |region| offer(*region) == Offer::Records),
-            Self::Weighted(parts) => each(parts, |(pick, share)| {
+            Self::All(regions) => {
+                non_empty_and_all(regions, |region| offer(*region) == Offer::Records)
+            }
+            Self::Weighted(parts) => non_empty_and_all(parts, |(pick, share)| {
                 *share > 0 && pick.is_answerable(offer)
             }),
-            Self::Sticky(it) => each(&it.among, |(_, weight, pick)| {
+            Self::Sticky(sticky) => non_empty_and_all(&sticky.among, |(_, weight, pick)| {
                 *weight > 0 && pick.is_answerable(offer)
             }),
-            Self::Ranked(parts) => each(parts, |(_, pick)| pick.is_answerable(offer)),
+            Self::Ranked(parts) => non_empty_and_all(parts, |(_, pick)| pick.is_answerable(offer)),
         }
     }
 
-    /// `None` if the pick has no records to give.
-    fn offered(&self, offer: Offers<'_>) -> Option<Self> {
-        let gives = |region: RegionId| offer(region) != Offer::Nothing;
-        let part = |pick: &Self, weight: u32| {
-            if weight > 0 {
-                pick.offered(offer)
-            } else {
-                None
-            }
-        };
-
+    /// The pick without its regions that have no records, and without its parts of weight 0.
+    /// Returns `None` if nothing is left.
+    fn restricted_to_records(&self, offer: Offers<'_>) -> Option<Self> {
         match self {
             Self::Nodata | Self::Servfail => Some(self.clone()),
+            Self::All(regions) => combine_records(regions, offer),
             Self::One(shares) => {
-                let left: Vec<_> = shares
-                    .iter()
-                    .copied()
-                    .filter(|(id, share)| *share > 0 && gives(*id))
-                    .collect();
-                (!left.is_empty()).then_some(Self::One(left))
+                let mut remaining = shares.clone();
+                remaining.retain(|(region, share)| *share > 0 && offer(*region) != Offer::Nothing);
+                (!remaining.is_empty()).then_some(Self::One(remaining))
             }
-            Self::All(regions) => {
-                let mut left: Vec<_> = regions
-                    .iter()
-                    .copied()
-                    .filter(|region| gives(*region))
-                    .collect();
-                left.sort_unstable();
-                left.dedup();
-                if left.iter().any(|region| offer(*region) == Offer::Cname) {
-                    Some(Self::One(
-                        left.into_iter().map(|region| (region, 1)).collect(),
-                    ))
-                } else {
-                    (!left.is_empty()).then_some(Self::All(left))
+            Self::Weighted(parts) => {
+                let mut remaining = Vec::new();
+                for (part, weight) in parts {
+                    if *weight > 0
+                        && let Some(pick) = part.restricted_to_records(offer)
+                    {
+                        remaining.push((pick, *weight));
+                    }
                 }
+
+                Self::weighted(remaining)
             }
-            Self::Weighted(parts) => Self::weighted(
-                parts
-                    .iter()
-                    .filter_map(|(pick, share)| Some((part(pick, *share)?, *share)))
-                    .collect(),
-            ),
             Self::Sticky(sticky) => {
-                let among = sticky.among.iter();
-                let among = among.filter_map(|(name, weight, pick)| {
-                    Some((*name, *weight, part(pick, *weight)?))
-                });
-                Self::sticky(StickyPick {
-                    among: among.collect(),
-                    ..*sticky
-                })
+                let mut among = Vec::new();
+                for (name_hash, weight, part) in &sticky.among {
+                    if *weight > 0
+                        && let Some(pick) = part.restricted_to_records(offer)
+                    {
+                        among.push((*name_hash, *weight, pick));
+                    }
+                }
+
+                Self::sticky(StickyPick { among, ..*sticky })
             }
-            // The clients of a part without records get the next part, or else the last one.
             Self::Ranked(parts) => {
-                let left = parts
-                    .iter()
-                    .filter_map(|(end, pick)| Some((*end, pick.offered(offer)?)));
-                let mut left: Vec<_> = left.collect();
-                left.last_mut()?.0 = Portion::ALL;
-                Some(Self::Ranked(left))
+                let mut remaining = Vec::new();
+                for (end, part) in parts {
+                    if let Some(pick) = part.restricted_to_records(offer) {
+                        remaining.push((*end, pick));
+                    }
+                }
+
+                // The clients of a part without records get the next part, or else the last one.
+                let (last_end, _) = remaining.last_mut()?;
+                *last_end = Portion::ALL;
+                Some(Self::Ranked(remaining))
             }
         }
     }
@@ -149,16 +139,21 @@ impl Pick {
         variants
     }
 
-    fn add_variants<'a>(&'a self, of: f64, variants: &mut Vec<(&'a [RegionId], f64)>) {
+    /// Appends the variants of a pick that gets this `fraction` of all answers.
+    fn add_variants<'a>(&'a self, fraction: f64, variants: &mut Vec<(&'a [RegionId], f64)>) {
         let parts: Vec<(&Self, u32)> = match self {
             Self::Nodata | Self::Servfail => return,
-            Self::All(regions) => return variants.push((regions, of)),
+            Self::All(regions) => {
+                variants.push((regions, fraction));
+                return;
+            }
             Self::One(shares) => {
                 let total: f64 = shares.iter().map(|(_, share)| f64::from(*share)).sum();
-                let each = shares
-                    .iter()
-                    .map(|(id, it)| (std::slice::from_ref(id), of * f64::from(*it) / total));
-                return variants.extend(each);
+                for (region, share) in shares {
+                    let alone = std::slice::from_ref(region);
+                    variants.push((alone, fraction * f64::from(*share) / total));
+                }
+                return;
             }
             Self::Weighted(parts) => parts.iter().map(|(pick, weight)| (pick, *weight)).collect(),
             Self::Sticky(sticky) => sticky
@@ -171,7 +166,31 @@ impl Pick {
 
         let total: f64 = parts.iter().map(|(_, weight)| f64::from(*weight)).sum();
         for (part, weight) in parts {
-            part.add_variants(of * f64::from(weight) / total, variants);
+            part.add_variants(fraction * f64::from(weight) / total, variants);
         }
     }
+}
+
+/// A pick that answers the records of these regions together; `None` if none of them has records.
+fn combine_records(regions: &[RegionId], offer: Offers<'_>) -> Option<Pick> {
+    let mut regions = regions.to_vec();
+    regions.retain(|region| offer(*region) != Offer::Nothing);
+    if regions.is_empty() {
+        return None;
+    }
+
+    regions.sort_unstable();
+    regions.dedup();
+
+    // A CNAME cannot be combined with other records, so one region is drawn at random instead.
+    if regions.iter().any(|region| offer(*region) == Offer::Cname) {
+        let equal_shares = regions.into_iter().map(|region| (region, 1)).collect();
+        return Some(Pick::One(equal_shares));
+    }
+
+    Some(Pick::All(regions))
+}
+
+fn non_empty_and_all<T>(items: &[T], predicate: impl Fn(&T) -> bool) -> bool {
+    !items.is_empty() && items.iter().all(predicate)
 }

@@ -32,11 +32,11 @@ pub struct Outage {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OutageState {
-    /// It has ended in time.
+    /// The outage has ended within the `forgive` time.
     Forgiven,
-    /// It is forgiven if it ends soon.
+    /// The outage continues, and will be forgiven if it ends soon.
     Brief,
-    /// The region pays the wait and the ramp.
+    /// The outage is not forgiven, so the region goes through the wait and the ramp.
     #[serde(other)]
     Counted,
 }
@@ -46,9 +46,15 @@ pub enum OutageState {
 pub struct Outages(Vec<(RegionId, Outage)>);
 
 impl Outage {
-    /// A clock that is set back must not prolong a brief outage.
+    /// The time since `at`. It is an absolute value, so that a clock that is set back does not
+    /// prolong a brief outage.
     fn age(&self, now: Timestamp) -> Duration {
         now.duration_since(self.at).unsigned_abs()
+    }
+
+    /// Whether the outage is still marked as brief, but can no longer be forgiven within `limit`.
+    fn is_overdue(&self, limit: Option<Duration>, now: Timestamp) -> bool {
+        self.state == OutageState::Brief && limit.is_none_or(|limit| self.age(now) > limit)
     }
 }
 
@@ -61,14 +67,14 @@ impl Outages {
         self.0.iter().copied()
     }
 
-    fn of(&mut self, region: RegionId) -> Option<&mut Outage> {
+    fn get_mut(&mut self, region: RegionId) -> Option<&mut Outage> {
         self.0
             .iter_mut()
             .find(|(other, _)| *other == region)
             .map(|(_, outage)| outage)
     }
 
-    /// The state of a region's latest outage; `None` if that no longer matters.
+    /// The state of a region's latest outage; `None` if the region has had no recent outage.
     pub fn state(&self, region: RegionId) -> Option<OutageState> {
         self.iter()
             .find(|(other, _)| *other == region)
@@ -87,77 +93,76 @@ impl Outages {
                 .any(|(other, outage)| other == region && outage.had_clients)
     }
 
-    /// Records that a member has failed.
+    /// Records that a member has failed. A repeated outage is never brief.
     pub(crate) fn begin(&mut self, region: RegionId, had_clients: bool, now: Timestamp) {
-        match self.of(region) {
-            Some(last) => {
-                *last = Outage {
-                    at: now,
-                    state: OutageState::Counted,
-                    had_clients,
-                }
-            }
-            None => self.0.push((
-                region,
-                Outage {
-                    at: now,
-                    state: OutageState::Brief,
-                    had_clients,
-                },
-            )),
+        let outage = |state| Outage {
+            at: now,
+            state,
+            had_clients,
+        };
+
+        match self.get_mut(region) {
+            Some(previous) => *previous = outage(OutageState::Counted),
+            None => self.0.push((region, outage(OutageState::Brief))),
         }
     }
 
-    /// Records that a region with clients has failed, whose earlier failure has moved none of them.
+    /// Records the failure of a region with clients as its first outage. Its earlier outage is
+    /// forgotten, because that moved no clients.
     pub(crate) fn begin_as_first(&mut self, region: RegionId, now: Timestamp) {
         self.0.retain(|(other, _)| *other != region);
         self.begin(region, true, now);
     }
 
-    /// Counts a brief outage that has lasted longer than `limit`, or any if there is none. Returns
-    /// whether it did.
-    pub(crate) fn lapse(
+    /// Turns a brief outage into a counted one if it has lasted longer than `limit`, or if there is
+    /// no limit. Returns whether it did.
+    pub(crate) fn count_if_overdue(
         &mut self,
         region: RegionId,
         limit: Option<Duration>,
         now: Timestamp,
     ) -> bool {
-        let Some(outage) = self.of(region).filter(|it| it.state == OutageState::Brief) else {
-            return false;
-        };
-        let has_lapsed = limit.is_none_or(|limit| outage.age(now) > limit);
-        if has_lapsed {
+        if let Some(outage) = self.get_mut(region)
+            && outage.is_overdue(limit, now)
+        {
             outage.state = OutageState::Counted;
+            return true;
         }
-        has_lapsed
+
+        false
     }
 
     /// Records that a region is a member again.
     pub(crate) fn end(&mut self, region: RegionId, now: Timestamp) {
-        if let Some(outage) = self.of(region) {
-            let is_brief = outage.state == OutageState::Brief;
-            outage.state = if is_brief {
-                OutageState::Forgiven
-            } else {
-                OutageState::Counted
-            };
-            outage.at = now;
-        }
+        let Some(outage) = self.get_mut(region) else {
+            return;
+        };
+
+        outage.at = now;
+        outage.state = match outage.state {
+            OutageState::Brief => OutageState::Forgiven,
+            OutageState::Forgiven | OutageState::Counted => OutageState::Counted,
+        };
     }
 
-    /// Forgets the outages of members that have been stable for long enough. Returns whether there
-    /// were any, or a brief outage has become too long.
+    /// Forgets the outages of members that have been stable for long enough. Returns whether it has
+    /// forgotten any, or whether a brief outage has exceeded `limit`.
     pub(crate) fn advance(
         &mut self,
         limit: Option<Duration>,
         is_member: impl Fn(RegionId) -> bool,
         now: Timestamp,
     ) -> bool {
-        let before = self.0.len();
+        let count_before = self.0.len();
         self.0
             .retain(|(region, outage)| outage.age(now) < REPEATED_WITHIN || !is_member(*region));
-        let is_due = |it: &Outage| it.state == OutageState::Brief && Some(it.age(now)) > limit;
-        self.0.len() < before || self.0.iter().any(|(_, outage)| is_due(outage))
+        let has_forgotten = self.0.len() < count_before;
+
+        has_forgotten
+            || self
+                .0
+                .iter()
+                .any(|(_, outage)| outage.is_overdue(limit, now))
     }
 }
 

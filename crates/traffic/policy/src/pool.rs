@@ -7,12 +7,12 @@ use std::time::Duration;
 use pointsman_base::{CheckId, Health, Named};
 use pointsman_check::Verdict;
 use pointsman_config::{Pool, PoolMember, PoolMinimum};
+use pointsman_region::{CheckState, Fault};
 use serde::{Deserialize, Serialize};
 
 use crate::{Eligibility, Grade};
-use pointsman_region::{CheckState, Fault};
 
-/// Some members of a pool, by their positions.
+/// A set of members of a pool, with one bit for each position.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct MemberSet(u128);
 
@@ -24,25 +24,34 @@ impl MemberSet {
         Self(u128::MAX >> (u128::BITS as usize - pool.members.len()))
     }
 
-    /// Its members.
+    /// The members of the pool that are in the set.
     pub fn of(self, pool: &Pool) -> impl Iterator<Item = &PoolMember> + Clone {
         pool.members
             .iter()
             .enumerate()
-            .filter(move |(at, _)| self.0 >> at & 1 == 1)
+            .filter(move |(position, _)| (self.0 >> position) & 1 == 1)
             .map(|(_, member)| member)
     }
 
-    fn without(self, pool: &Pool, is_out: impl Fn(&IpAddr) -> bool) -> Self {
-        let out = pool
-            .members
-            .iter()
-            .enumerate()
-            .filter(|(_, member)| is_out(&member.address));
-        Self(out.fold(self.0, |bits, (at, _)| bits & !(1 << at)))
+    fn without(self, pool: &Pool, is_removed: impl Fn(&IpAddr) -> bool) -> Self {
+        let mut bits = self.0;
+        for (position, member) in pool.members.iter().enumerate() {
+            if is_removed(&member.address) {
+                bits &= !(1 << position);
+            }
+        }
+        Self(bits)
     }
 
-    pub(crate) fn is_within(self, other: Self) -> bool {
+    fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    fn intersection(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
+
+    pub(crate) fn is_subset(self, other: Self) -> bool {
         self.0 & !other.0 == 0
     }
 
@@ -50,21 +59,27 @@ impl MemberSet {
         self.0 == 0
     }
 
-    fn or(self, other: Self) -> Self {
-        if self.is_empty() { other } else { self }
+    /// This set, or `fallback` if this set is empty.
+    fn or(self, fallback: Self) -> Self {
+        if self.is_empty() { fallback } else { self }
     }
 
-    fn suffices(self, pool: &Pool, family: Self) -> bool {
-        let weight = |set: Self| {
-            set.of(pool)
-                .map(|member| f64::from(member.weight))
-                .sum::<f64>()
-        };
-        self == family
-            || match pool.at_least {
-                PoolMinimum::Count(count) => self.0.count_ones() as usize >= count,
-                PoolMinimum::Percent(percent) => weight(self) * 100.0 >= weight(family) * percent,
+    /// Whether this subset of `whole` meets the pool's `at_least`. The whole set always does.
+    fn meets_minimum(self, pool: &Pool, whole: Self) -> bool {
+        if self == whole {
+            return true;
+        }
+
+        match pool.at_least {
+            PoolMinimum::Count(count) => self.0.count_ones() as usize >= count,
+            PoolMinimum::Percent(percent) => {
+                self.weight(pool) * 100.0 >= whole.weight(pool) * percent
             }
+        }
+    }
+
+    fn weight(self, pool: &Pool) -> f64 {
+        self.of(pool).map(|member| f64::from(member.weight)).sum()
     }
 }
 
@@ -72,13 +87,13 @@ impl MemberSet {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PoolHealth {
-    /// Their last verdict was a failure.
+    /// The addresses whose last verdict was a failure.
     pub failed: BTreeSet<IpAddr>,
-    /// They cannot be measured now, so their last verdict stays.
+    /// The addresses that cannot be measured now, and so keep their last verdict.
     pub unknown: BTreeSet<IpAddr>,
-    /// They were added to the pool, and they have no verdict yet.
+    /// The addresses that were added to the pool and have no verdict yet.
     pub untested: BTreeSet<IpAddr>,
-    /// How the failed ones fail.
+    /// How the failed addresses fail.
     pub fault: Fault,
     /// The shortest time in which a verdict could change.
     #[serde(skip)]
@@ -94,8 +109,8 @@ impl PoolHealth {
         }
     }
 
-    /// Takes the verdicts of the checks. Returns the members that have failed or recovered; `None`
-    /// if there is nothing new to store.
+    /// Applies the verdicts of the checks. Returns the members that have failed or recovered, or
+    /// `None` if there is nothing new to store.
     pub fn update(
         &mut self,
         pool: &Pool,
@@ -103,54 +118,66 @@ impl PoolHealth {
         is_blind: bool,
     ) -> Option<Vec<PoolMember>> {
         let before = std::mem::take(self);
-        let mut changed = Vec::new();
         self.could_change_in = Duration::MAX;
-        for &member @ PoolMember { address, check, .. } in &pool.members {
-            let check = &checks[check];
-            let has_failed = before.failed.contains(&address);
+
+        let mut changed = Vec::new();
+        for member in &pool.members {
+            let address = member.address;
+            let check = &checks[member.check];
+            let failed_before = before.failed.contains(&address);
+
+            // An unknown result changes nothing, so the address keeps its last verdict.
             let is_unknown = is_blind || check.verdict() == Verdict::Unknown;
             let fails = if is_unknown {
-                has_failed
+                failed_before
             } else {
                 check.verdict() == Verdict::Fail
             };
+
             if is_unknown {
                 self.unknown.insert(address);
-                self.untested.extend(before.untested.get(&address));
+                if before.untested.contains(&address) {
+                    self.untested.insert(address);
+                }
             }
-
             if fails {
-                self.failed.insert(address);
-                self.fault = self.fault.max(if is_unknown {
+                let fault = if is_unknown {
                     Fault::Unclear
                 } else {
                     check.fault()
-                });
+                };
+                self.failed.insert(address);
+                self.fault = self.fault.max(fault);
+            }
+            if fails != failed_before {
+                changed.push(*member);
             }
 
-            changed.extend((fails != has_failed).then_some(member));
             self.could_change_in = self.could_change_in.min(check.window().could_change_in());
         }
 
-        let is_tested = self.untested != before.untested
-            || (self.unknown.is_empty() && !before.unknown.is_empty());
-        (is_tested || !changed.is_empty()).then_some(changed)
+        let is_fully_measured_again = self.unknown.is_empty() && !before.unknown.is_empty();
+        let must_store =
+            !changed.is_empty() || self.untested != before.untested || is_fully_measured_again;
+        must_store.then_some(changed)
     }
 }
 
 /// What follows from a pool's health and the drains of its addresses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PoolVerdict {
-    /// What a service answers that cannot leave the region. No family is empty.
+    /// The addresses to answer if the clients must stay in the region. No address family is empty.
     working: MemberSet,
-    /// Like `working`, but a family below the minimum has all addresses that are not drained.
+    /// The addresses to answer otherwise. They are those of `working`, except that a family below
+    /// the minimum has all of its addresses that are not drained.
     spread: MemberSet,
+    /// An address family is below the minimum.
     is_short: bool,
-    /// It would be short even without drains.
+    /// The pool would be below its minimum even without drains.
     has_failed: bool,
     /// All addresses of a family are drained.
     is_drained: bool,
-    /// Addresses that cannot be measured decide `is_short`.
+    /// Whether the pool is below its minimum depends on addresses that cannot be measured.
     is_unsure: bool,
     /// See [`Eligibility::pool_grade`]. It applies only while the pool is short.
     grade: Option<Grade>,
@@ -171,85 +198,70 @@ impl PoolVerdict {
             could_change_in: health.could_change_in,
             ..Self::default()
         };
-        let families = [IpAddr::is_ipv6, IpAddr::is_ipv4]
-            .map(|other| MemberSet::all(pool).without(pool, other));
-        let mut is_surely_short = false;
-        for (nth, family) in families
+
+        // IPv4 comes first and decides the grade, because nearly all clients can fall back to it.
+        let ipv4 = MemberSet::all(pool).without(pool, IpAddr::is_ipv6);
+        let ipv6 = MemberSet::all(pool).without(pool, IpAddr::is_ipv4);
+        let families = [ipv4, ipv6]
             .into_iter()
-            .filter(|family| !family.is_empty())
-            .enumerate()
-        {
-            let suffices = |set: MemberSet| set.suffices(pool, family);
-            let passing = |set: MemberSet| set.without(pool, |it| health.failed.contains(it));
-            let undrained = family.without(pool, &is_drained);
-            let healthy = passing(undrained);
-            let tested = healthy.without(pool, |it| health.untested.contains(it));
+            .filter(|members| !members.is_empty());
 
-            // An untested address may never be measurable, and must not keep clients in a pool
-            // whose other addresses are gone. So it counts neither for nor against the minimum.
-            let counted = family
-                .without(pool, |it| health.untested.contains(it))
-                .or(family);
-            let is_enough = |set: MemberSet| MemberSet(set.0 & counted.0).suffices(pool, counted);
-            let last_resort = undrained.or(passing(family)).or(family);
-            let working = if suffices(tested) {
-                tested
+        let mut is_surely_short = false;
+        for (position, members) in families.enumerate() {
+            let family = Family::new(pool, health, members, &is_drained);
+            let is_short = !family.is_enough(family.healthy);
+            let working = family.working();
+            let spread = if is_short {
+                family.last_resort()
             } else {
-                healthy.or(last_resort)
+                working
             };
-            verdict.working.0 |= working.0;
-            verdict.spread.0 |= if is_enough(healthy) {
-                working.0
-            } else {
-                last_resort.0
-            };
-            verdict.is_short |= !is_enough(healthy);
 
-            // IPv4 comes first, because nearly all clients can fall back to it.
-            let grade = match nth {
-                0 if is_enough(healthy) => Grade::Ipv4Only,
-                0 => Grade::Short,
-                _ => Grade::Ipv6Only,
-            };
-            verdict.grade = verdict
-                .grade
-                .or((healthy.0 & counted.0 != 0).then_some(grade));
-            verdict.has_failed |= !is_enough(passing(family));
-            verdict.is_drained |= undrained.is_empty();
-            verdict.is_unsure |=
-                !is_enough(healthy.without(pool, |it| health.unknown.contains(it)));
-            is_surely_short |= !is_enough(undrained.without(pool, |it| {
-                health.failed.contains(it) && !health.unknown.contains(it)
-            }));
+            verdict.working = verdict.working.union(working);
+            verdict.spread = verdict.spread.union(spread);
+            verdict.is_short |= is_short;
+            verdict.has_failed |= !family.is_enough(family.passing);
+            verdict.is_drained |= family.undrained.is_empty();
+            verdict.is_unsure |= !family.is_enough(family.surely_healthy());
+            is_surely_short |= !family.is_enough(family.possibly_healthy());
+
+            if verdict.grade.is_none() && family.has_healthy_address() {
+                verdict.grade = Some(match position {
+                    0 if is_short => Grade::Short,
+                    0 => Grade::Ipv4Only,
+                    _ => Grade::Ipv6Only,
+                });
+            }
         }
 
         verdict.is_unsure &= !is_surely_short;
         verdict
     }
 
-    /// Whether a family is below the minimum.
+    /// Whether an address family is below the minimum.
     pub fn is_short(&self) -> bool {
         self.is_short
     }
 
-    /// Whether only drains keep it below the minimum.
-    pub fn is_short_by_order(&self) -> bool {
+    /// Whether only drains keep the pool below its minimum.
+    pub fn is_short_only_by_drains(&self) -> bool {
         self.is_short && !self.has_failed
     }
 
-    /// The members to answer with. `must_stay`: a workflow or an operator keeps the clients in this
-    /// region.
+    /// The members to answer with. `must_stay` means that a workflow or an operator keeps the
+    /// clients in this region.
     pub fn answered(&self, must_stay: bool) -> MemberSet {
         if must_stay { self.working } else { self.spread }
     }
 
-    /// Adds the pool to the evidence on its region, for one service. `is_only_evidence`: there are
-    /// no other checks.
+    /// Adds the verdict to the eligibility of the pool's region for one service. `is_only_evidence`
+    /// means that the region has no other checks.
     pub fn apply(&self, region: &mut Eligibility, follows_health: bool, is_only_evidence: bool) {
         region.could_change_in = region.could_change_in.min(self.could_change_in);
         if !follows_health {
             return;
         }
+
         if is_only_evidence {
             region.known.get_or_insert(Health::Healthy);
             region.unmeasured = false;
@@ -257,14 +269,95 @@ impl PoolVerdict {
 
         region.unmeasured |= self.is_unsure;
         region.drained |= self.is_drained;
+
         if self.is_short {
-            region.pool_grade = if region.known.is_some_and(Health::is_bad) {
-                None
-            } else {
-                self.grade
-            };
+            let fails_other_checks = region.known.is_some_and(Health::is_bad);
+            region.pool_grade = if fails_other_checks { None } else { self.grade };
             region.known = Some(Health::Unreachable);
             region.fault = region.fault.max(self.fault);
         }
+    }
+}
+
+/// The members of a pool that have one address family, IPv4 or IPv6.
+struct Family<'a> {
+    pool: &'a Pool,
+    health: &'a PoolHealth,
+    all: MemberSet,
+    /// The members that have not failed.
+    passing: MemberSet,
+    undrained: MemberSet,
+    /// The members that have not failed and are not drained.
+    healthy: MemberSet,
+    /// The members to which the minimum applies.
+    counted: MemberSet,
+}
+
+impl<'a> Family<'a> {
+    fn new(
+        pool: &'a Pool,
+        health: &'a PoolHealth,
+        all: MemberSet,
+        is_drained: impl Fn(&IpAddr) -> bool,
+    ) -> Self {
+        let passing = all.without(pool, |address| health.failed.contains(address));
+        let undrained = all.without(pool, is_drained);
+
+        // An untested address may never be measurable, and must not keep clients in a pool whose
+        // other addresses are gone. So it counts neither for nor against the minimum.
+        let tested = all.without(pool, |address| health.untested.contains(address));
+
+        Self {
+            pool,
+            health,
+            all,
+            passing,
+            undrained,
+            healthy: passing.intersection(undrained),
+            counted: tested.or(all),
+        }
+    }
+
+    /// Whether these members would meet the pool's minimum.
+    fn is_enough(&self, members: MemberSet) -> bool {
+        members
+            .intersection(self.counted)
+            .meets_minimum(self.pool, self.counted)
+    }
+
+    fn has_healthy_address(&self) -> bool {
+        !self.healthy.intersection(self.counted).is_empty()
+    }
+
+    /// The best members to answer with, never none. Untested addresses are left out if the others
+    /// meet the minimum.
+    fn working(&self) -> MemberSet {
+        let tested = self
+            .healthy
+            .without(self.pool, |address| self.health.untested.contains(address));
+
+        if tested.meets_minimum(self.pool, self.all) {
+            tested
+        } else {
+            self.healthy.or(self.last_resort())
+        }
+    }
+
+    /// The members to answer with when too few are healthy, never none.
+    fn last_resort(&self) -> MemberSet {
+        self.undrained.or(self.passing).or(self.all)
+    }
+
+    /// The members that are healthy if every address that cannot be measured has failed.
+    fn surely_healthy(&self) -> MemberSet {
+        self.healthy
+            .without(self.pool, |address| self.health.unknown.contains(address))
+    }
+
+    /// The members that are healthy if every address that cannot be measured works.
+    fn possibly_healthy(&self) -> MemberSet {
+        self.undrained.without(self.pool, |address| {
+            self.health.failed.contains(address) && !self.health.unknown.contains(address)
+        })
     }
 }

@@ -20,12 +20,12 @@ impl Portion {
         Self((fraction.clamp(0.0, 1.0) * f64::from(Self::ALL.0)).round() as u16)
     }
 
-    /// The number of ranks in it.
+    /// The number of ranks in the portion.
     pub const fn ranks(self) -> u16 {
         self.0
     }
 
-    /// Its fraction of all clients.
+    /// The portion as a fraction of all clients.
     pub fn fraction(self) -> f64 {
         f64::from(self.0) / f64::from(Self::ALL.0)
     }
@@ -33,15 +33,9 @@ impl Portion {
 
 impl fmt::Display for Portion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let percent = (self.fraction() * 100.0).round();
-        write!(
-            f,
-            "{} %",
-            if *self == Self::ALL {
-                percent
-            } else {
-                percent.min(99.0)
-            }
-        )
+        // Rounding must not show "100 %" while some clients are missing.
+        let highest = if *self == Self::ALL { 100.0 } else { 99.0 };
+        let percent = (self.fraction() * 100.0).round().min(highest);
+        write!(f, "{percent} %")
     }
 }

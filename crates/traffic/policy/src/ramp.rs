@@ -35,6 +35,27 @@ pub struct RegionReturn {
     is_suspended: bool,
 }
 
+impl RegionReturn {
+    /// Brings the ramp up to date. `ramp` is the length of a whole ramp, and `elapsed` the time
+    /// since the return.
+    fn advance_ramp(&mut self, ramp: Duration, elapsed: Duration, now: Timestamp) {
+        self.ramps &= elapsed < ramp;
+        if !self.ramps {
+            return;
+        }
+
+        let due_steps = elapsed.as_millis() * u128::from(STEPS - 1) / ramp.as_millis().max(1);
+
+        // A clock that is set back, or a longer `over`, must not take steps back. A restart
+        // computes the steps from `at`, so `at` is moved back to match the steps that were taken.
+        if due_steps < self.steps.into() {
+            let time_for_steps = step_interval(ramp) * self.steps.into() + Duration::from_millis(2);
+            self.at = now.checked_sub(time_for_steps).unwrap_or(now);
+        }
+        self.steps = self.steps.max(due_steps as u8);
+    }
+}
+
 /// The returns that still matter. Empty for a service with neither `over` nor `after_max`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Returns(Vec<(RegionId, RegionReturn)>);
@@ -42,11 +63,11 @@ pub struct Returns(Vec<(RegionId, RegionReturn)>);
 /// What the passing of time has changed. Of several changes, the greatest counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Progress {
-    /// Nothing.
+    /// Nothing has changed.
     None,
     /// A ramp has taken a step.
     Step,
-    /// What is kept in the store has changed.
+    /// State that is kept in the store has changed.
     Stored,
 }
 
@@ -59,55 +80,56 @@ impl Returns {
         self.0.iter().copied()
     }
 
-    /// Records that a region has become a member. `is_cold`: it has had no clients until now.
-    pub(crate) fn joined(
+    /// Records that a region has become a member. `is_cold` means that it has had no clients until
+    /// now, so it needs a ramp.
+    pub(crate) fn record_return(
         &mut self,
         region: RegionId,
         is_cold: bool,
         steering: &Steering,
         now: Timestamp,
     ) {
-        let relapses = self.of(region).map_or(0, |before| before.relapses);
-        let ramps = is_cold && steering.ramp.is_some();
+        let latest = RegionReturn {
+            at: now,
+            relapses: self.relapses(region),
+            ramps: is_cold && steering.ramp.is_some(),
+            steps: 0,
+            is_suspended: false,
+        };
+
         self.0.retain(|(other, _)| *other != region);
-        if ramps || steering.wait_max.is_some() {
-            self.0.push((
-                region,
-                RegionReturn {
-                    at: now,
-                    relapses,
-                    ramps,
-                    steps: 0,
-                    is_suspended: false,
-                },
-            ));
+        if latest.ramps || steering.wait_max.is_some() {
+            self.0.push((region, latest));
         }
     }
 
-    /// Records that a region is no longer a member. `has_failed`: its health is the reason, and not
-    /// an operator.
-    pub(crate) fn left(&mut self, region: RegionId, has_failed: bool) {
-        for (_, last) in self.0.iter_mut().filter(|(other, _)| *other == region) {
-            last.relapses = last.relapses.saturating_add(u8::from(has_failed));
-            last.ramps = false;
+    /// Records that a region is no longer a member. `has_failed` means that its health is the
+    /// reason, and not an operator.
+    pub(crate) fn record_departure(&mut self, region: RegionId, has_failed: bool) {
+        for (_, latest) in self.0.iter_mut().filter(|(other, _)| *other == region) {
+            latest.relapses = latest.relapses.saturating_add(u8::from(has_failed));
+            latest.ramps = false;
         }
     }
 
-    /// Ends the ramps of the regions that must take all of their clients now. Returns whether there
-    /// was one.
-    pub(crate) fn end_ramps(&mut self, ends: impl Fn(RegionId) -> bool) -> bool {
-        let ending = self
-            .0
-            .iter_mut()
-            .filter(|(region, last)| last.ramps && ends(*region));
-        ending.map(|(_, last)| last.ramps = false).count() > 0
+    /// Ends the ramps of the regions that must take all of their clients now. Returns whether any
+    /// ramp has ended.
+    pub(crate) fn end_ramps(&mut self, must_end: impl Fn(RegionId) -> bool) -> bool {
+        let mut has_ended = false;
+        for (region, latest) in &mut self.0 {
+            if latest.ramps && must_end(*region) {
+                latest.ramps = false;
+                has_ended = true;
+            }
+        }
+        has_ended
     }
 
     /// Suspends or resumes all ramps. Their time keeps running.
-    pub(crate) fn suspend(&mut self, is_suspended: bool) {
-        self.0
-            .iter_mut()
-            .for_each(|(_, last)| last.is_suspended = is_suspended);
+    pub(crate) fn set_suspended(&mut self, is_suspended: bool) {
+        for (_, latest) in &mut self.0 {
+            latest.is_suspended = is_suspended;
+        }
     }
 
     /// Advances the ramps, and forgets the returns of members that have been stable for long
@@ -119,79 +141,72 @@ impl Returns {
         now: Timestamp,
     ) -> Progress {
         let mut progress = Progress::None;
-        self.0.retain_mut(|(region, last)| {
-            let before = *last;
-            last.at = last.at.min(now);
-            let passed = Duration::try_from(now.duration_since(last.at)).unwrap_or_default();
-            let over = steering.ramp.unwrap_or_default();
-            last.ramps &= passed < over;
-            if last.ramps {
-                let steps = passed.as_millis() * u128::from(STEPS - 1) / over.as_millis().max(1);
-                // Neither a clock that is set back nor a longer `over` takes steps back, also after
-                // a restart.
-                if steps < last.steps.into() {
-                    let due = step_span(over) * last.steps.into() + Duration::from_millis(2);
-                    last.at = now.checked_sub(due).unwrap_or(now);
-                }
-                last.steps = last.steps.max(steps as u8);
-            }
+        self.0.retain_mut(|(region, latest)| {
+            let before = *latest;
+            let ramp = steering.ramp.unwrap_or_default();
 
-            let is_remembered = |most: Duration| !is_member(*region) || passed < over + most;
-            let stays = last.ramps || steering.wait_max.is_some_and(is_remembered);
-            if !stays || (last.at, last.ramps) != (before.at, before.ramps) {
+            // The clock may have been set back.
+            latest.at = latest.at.min(now);
+            let elapsed = Duration::try_from(now.duration_since(latest.at)).unwrap_or_default();
+            latest.advance_ramp(ramp, elapsed, now);
+
+            // The count of relapses is needed until the region has been a member for its ramp and
+            // the longest wait.
+            let may_relapse = |wait_max| !is_member(*region) || elapsed < ramp + wait_max;
+            let is_needed = latest.ramps || steering.wait_max.is_some_and(may_relapse);
+
+            if !is_needed || latest.at != before.at || latest.ramps != before.ramps {
                 progress = Progress::Stored;
-            } else if last.steps != before.steps {
+            } else if latest.steps != before.steps {
                 progress = progress.max(Progress::Step);
             }
 
-            stays
+            is_needed
         });
+
         progress
     }
 
-    fn of(&self, region: RegionId) -> Option<&RegionReturn> {
+    fn get(&self, region: RegionId) -> Option<&RegionReturn> {
         self.0
             .iter()
             .find(|(other, _)| *other == region)
-            .map(|(_, last)| last)
+            .map(|(_, latest)| latest)
     }
 
     /// Whether any region is on its ramp.
     pub fn any_ramps(&self) -> bool {
-        self.0.iter().any(|(_, last)| last.ramps)
+        self.0.iter().any(|(_, latest)| latest.ramps)
     }
 
     /// The portion of its clients that a region has got back.
     pub fn portion(&self, region: RegionId) -> Portion {
-        let ramp = self
-            .of(region)
-            .filter(|last| last.ramps && !last.is_suspended);
-        ramp.map_or(Portion::ALL, |last| {
-            Portion::of(f64::from(last.steps + 1) / f64::from(STEPS))
-        })
+        match self.get(region) {
+            Some(latest) if latest.ramps && !latest.is_suspended => {
+                Portion::of(f64::from(latest.steps + 1) / f64::from(STEPS))
+            }
+            _ => Portion::ALL,
+        }
     }
 
     /// When the ramp of a region ends; `None` if it has none.
     pub fn ramp_ends(&self, region: RegionId, steering: &Steering) -> Option<Timestamp> {
-        self.of(region)
-            .filter(|last| last.ramps)?
-            .at
-            .checked_add(steering.ramp?)
-            .ok()
+        let latest = self.get(region).filter(|latest| latest.ramps)?;
+        latest.at.checked_add(steering.ramp?).ok()
     }
 
     /// How often in a row a region has failed soon after a return.
     pub fn relapses(&self, region: RegionId) -> u8 {
-        self.of(region).map_or(0, |last| last.relapses)
+        self.get(region).map_or(0, |latest| latest.relapses)
     }
 
     /// The failback of a region: each relapse doubles the service's wait.
     pub fn failback(&self, service: &Service, region: RegionId) -> Failback {
         match (service.failback, service.steering.wait_max) {
-            (Failback::Auto { after }, Some(most)) => {
+            (Failback::Auto { after }, Some(wait_max)) => {
                 let factor = 2u32.saturating_pow(self.relapses(region).into());
                 Failback::Auto {
-                    after: after.saturating_mul(factor).min(most),
+                    after: after.saturating_mul(factor).min(wait_max),
                 }
             }
             (failback, _) => failback,
@@ -206,6 +221,6 @@ impl FromIterator<(RegionId, RegionReturn)> for Returns {
 }
 
 /// The time between two steps of a ramp.
-pub(crate) fn step_span(over: Duration) -> Duration {
-    over / u32::from(STEPS - 1)
+pub(crate) fn step_interval(ramp: Duration) -> Duration {
+    ramp / u32::from(STEPS - 1)
 }

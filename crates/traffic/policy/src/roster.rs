@@ -1,18 +1,18 @@
-//! Decides which regions are members of a service. The wait for failback, brief outages, ramps and
-//! the floor meet only here.
+//! Decides which regions are members of a service. This is the only module that combines the wait
+//! for failback, brief outages, ramps and the floor.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::{Health, Named, Now, RegionId, Timestamp};
 use pointsman_config::{Failback, Region, Service};
+use pointsman_region::Fault;
 
 use super::floor::Floor;
 use super::{
     Allowance, Eligibility, EndpointReadiness, Grade, Membership, Outages, Progress, Returns,
     Serving, Steer,
 };
-use pointsman_region::Fault;
 
 /// The regions of one service, and their recent history.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -41,11 +41,12 @@ pub struct RosterFacts<'a> {
 /// What has happened to the regions in one step.
 #[derive(Default)]
 struct Changes {
-    is_stored: bool,
+    /// State that is kept in the store has changed.
+    must_store: bool,
     /// A region that had clients is out for more than a brief outage.
-    has_lost_one: bool,
+    has_lost_serving_region: bool,
     /// A region that had clients during its wait has become a member.
-    has_confirmed_one: bool,
+    has_confirmed_serving_region: bool,
     /// The regions that were members until now; only for a service with a floor.
     leaving: Vec<RegionId>,
 }
@@ -72,277 +73,298 @@ impl Roster {
         &self.members
     }
 
-    /// Its part of a choice's inputs. `allowances`: empty unless the service spills.
+    /// The roster's part of the inputs of a choice. `allowances` must be empty unless the service
+    /// spills.
     pub fn steer<'a>(&'a self, allowances: &'a [Allowance]) -> Steer<'a> {
-        let Self {
-            returns,
-            outages,
-            readmitted,
-            reinstated,
-            ..
-        } = self;
         Steer {
-            returns,
-            outages,
-            readmitted,
-            reinstated,
+            returns: &self.returns,
+            outages: &self.outages,
+            readmitted: &self.readmitted,
+            reinstated: &self.reinstated,
             allowances,
         }
     }
 
     /// Lets regions back as soon as they are fit, by an operator's order.
     pub fn release(&mut self, is_released: impl Fn(RegionId) -> bool) {
-        self.members
-            .iter_mut()
-            .filter(|(id, _)| is_released(**id))
-            .for_each(|(_, member)| member.release());
+        for (region, membership) in &mut self.members {
+            if is_released(*region) {
+                membership.release();
+            }
+        }
     }
 
     /// Makes a region wait for its failback again.
     pub fn withdraw(&mut self, region: RegionId) {
-        self.members
-            .entry(region)
-            .and_modify(|member| *member = Membership::restored_out());
+        if let Some(membership) = self.members.get_mut(&region) {
+            *membership = Membership::restored_out();
+        }
     }
 
-    /// Lets time pass. If anything has changed, [`Self::step`] must follow.
+    /// Advances ramps and outages to the present time. If anything has changed, the caller must
+    /// call [`Self::step`] next.
     pub fn advance(&mut self, service: &Service, now: Timestamp) -> Progress {
         let is_member = |region| self.members.get(&region).is_none_or(Membership::is_in);
         let progress = self.returns.advance(&service.steering, is_member, now);
-        if self
+        let have_outages_changed = self
             .outages
-            .advance(service.steering.forgive, is_member, now)
-        {
+            .advance(service.steering.forgive, is_member, now);
+
+        if have_outages_changed {
             Progress::Stored
         } else {
             progress
         }
     }
 
-    /// Applies the evidence. Returns whether the stored state has changed.
-    pub fn step(&mut self, service: &Service, evidence: &RosterFacts<'_>) -> bool {
-        // By the last known health, so that an unknown result lets no degraded region back.
-        let is_fully_fit = |id: RegionId| {
-            Eligibility {
+    /// Updates the memberships, ramps and floor. Returns whether the stored state has changed.
+    pub fn step(&mut self, service: &Service, facts: &RosterFacts<'_>) -> bool {
+        // This goes by the last known health. Otherwise an unknown result for the only healthy
+        // region would let a degraded region back.
+        let is_fully_fit = |region: RegionId| {
+            let last_known = Eligibility {
                 unmeasured: false,
-                ..evidence.eligibility[id]
-            }
-            .fully_fit()
+                ..facts.eligibility[region]
+            };
+            last_known.fully_fit()
         };
-
-        let fully_fit = service
+        let fully_fit_count = service
             .regions
             .iter()
             .filter(|region| is_fully_fit(**region))
             .count();
+
         let mut changes = Changes::default();
         self.reinstated.clear();
         for &region in &service.regions {
-            let is_alone = fully_fit == usize::from(is_fully_fit(region));
-            self.leave(service, evidence, region, &mut changes);
-            let is_brief = self.outages.is_brief(region);
-            if self.rejoin(service, evidence, region, is_alone) {
-                changes.is_stored = true;
-                changes.has_confirmed_one |= !is_brief && evidence.serving.answers(region);
+            self.withdraw_if_unfit(service, facts, region, &mut changes);
+            self.count_overdue_outage(service, facts, region, &mut changes);
+
+            let fully_fit_others = fully_fit_count - usize::from(is_fully_fit(region));
+            let is_alone = fully_fit_others == 0;
+            let was_brief = self.outages.is_brief(region);
+            if self.rejoin_if_due(service, facts, region, is_alone) {
+                changes.must_store = true;
+                changes.has_confirmed_serving_region |= !was_brief && facts.serving.answers(region);
             }
         }
 
-        if changes.has_confirmed_one && service.failback != Failback::Manual {
-            self.confirm_serving(service, evidence);
+        if changes.has_confirmed_serving_region && service.failback != Failback::Manual {
+            self.confirm_serving_regions(service, facts);
         }
 
-        let has_ended = self.end_ramps(evidence, changes.has_lost_one);
-        let has_admitted = self.keep_floor(service, evidence, &changes.leaving);
-        changes.is_stored || has_ended || has_admitted
+        let has_ended_ramp = self.update_ramps(facts, changes.has_lost_serving_region);
+        let has_floor_changed = self.apply_floor(service, facts, &changes.leaving);
+        changes.must_store || has_ended_ramp || has_floor_changed
     }
 
-    /// Withdraws a member that is not fit, and decides whether its outage is still a brief one.
-    fn leave(
+    /// Withdraws a member that is no longer fit, and records its outage. A region that is new to
+    /// the roster gets its initial membership here.
+    fn withdraw_if_unfit(
         &mut self,
         service: &Service,
-        evidence: &RosterFacts<'_>,
+        facts: &RosterFacts<'_>,
         region: RegionId,
         changes: &mut Changes,
     ) {
-        let eligibility = &evidence.eligibility[region];
-        let member = self
+        let eligibility = &facts.eligibility[region];
+        let membership = self
             .members
             .entry(region)
             .or_insert_with(|| Membership::initial(eligibility));
-        let has_failed = Grade::of(eligibility, false) != Grade::Excluded;
-        if member.is_in() && !eligibility.fit() {
-            member.step(eligibility, service.failback, false, evidence.now.mono);
-            let had_clients = evidence.serving.answers(region);
-            if has_failed && service.steering.forgive.is_some() {
-                self.outages.begin(region, had_clients, evidence.now.wall);
-            }
-            if !self.outages.is_brief(region) {
-                self.returns.left(region, has_failed);
-                changes.has_lost_one |= had_clients;
-            }
-
-            changes
-                .leaving
-                .extend(service.steering.floor.map(|_| region));
-            changes.is_stored = true;
+        if !membership.is_in() || eligibility.fit() {
+            return;
         }
 
+        membership.step(eligibility, service.failback, false, facts.now.mono);
+        changes.must_store = true;
+        if service.steering.floor.is_some() {
+            changes.leaving.push(region);
+        }
+
+        // A drain or a quarantine is not a failure.
+        let has_failed = Grade::of(eligibility, false) != Grade::Excluded;
+        let had_clients = facts.serving.answers(region);
+        if has_failed && service.steering.forgive.is_some() {
+            self.outages.begin(region, had_clients, facts.now.wall);
+        }
+        if !self.outages.is_brief(region) {
+            self.returns.record_departure(region, has_failed);
+            changes.has_lost_serving_region |= had_clients;
+        }
+    }
+
+    /// Stops treating a region's outage as brief once it has lasted too long, or once the region
+    /// has lost its quorum, is drained or is quarantined.
+    fn count_overdue_outage(
+        &mut self,
+        service: &Service,
+        facts: &RosterFacts<'_>,
+        region: RegionId,
+        changes: &mut Changes,
+    ) {
+        let eligibility = &facts.eligibility[region];
+        let is_excluded = Grade::of(eligibility, false) == Grade::Excluded;
         let has_lost_quorum =
             eligibility.known == Some(Health::NoQuorum) || eligibility.fault == Fault::Quorum;
-        let limit = if has_failed && !has_lost_quorum {
-            service.steering.forgive
-        } else {
+        let limit = if is_excluded || has_lost_quorum {
             None
+        } else {
+            service.steering.forgive
         };
+
         let had_clients = self.outages.has_displaced(region);
-        if self.outages.lapse(region, limit, evidence.now.wall) {
-            self.returns.left(region, true);
-            changes.has_lost_one |= had_clients;
-            changes.is_stored = true;
+        if self.outages.count_if_overdue(region, limit, facts.now.wall) {
+            self.returns.record_departure(region, true);
+            changes.has_lost_serving_region |= had_clients;
+            changes.must_store = true;
         }
     }
 
     /// Lets a region back if its failback allows that. Returns whether it has become a member.
-    fn rejoin(
+    fn rejoin_if_due(
         &mut self,
         service: &Service,
-        evidence: &RosterFacts<'_>,
+        facts: &RosterFacts<'_>,
         region: RegionId,
         is_alone: bool,
     ) -> bool {
-        let Some(member) = self
-            .members
-            .get_mut(&region)
-            .filter(|member| !member.is_in())
-        else {
+        let Some(membership) = self.members.get_mut(&region) else {
             return false;
         };
+        if membership.is_in() {
+            return false;
+        }
 
-        let mut eligibility = evidence.eligibility[region];
+        let mut eligibility = facts.eligibility[region];
         let mut failback = self.returns.failback(service, region);
         if self.outages.is_brief(region) {
             failback = Failback::Auto {
                 after: Duration::ZERO,
             };
-            // No cluster is rebuilt within seconds.
+
+            // After a longer outage, remembered readiness is not enough, because the Kubernetes
+            // cluster may have been rebuilt and be empty. No cluster is rebuilt within a brief
+            // outage.
             if eligibility.readiness == EndpointReadiness::Remembered {
                 eligibility.readiness = EndpointReadiness::Ready;
             }
         }
 
-        member.step(&eligibility, failback, is_alone, evidence.now.mono);
-        let has_joined = member.is_in();
-        if has_joined {
-            self.join(
-                service,
-                region,
-                !evidence.serving.answers(region),
-                evidence.now.wall,
-            );
+        membership.step(&eligibility, failback, is_alone, facts.now.mono);
+        if !membership.is_in() {
+            return false;
         }
 
-        has_joined
+        let is_cold = !facts.serving.answers(region);
+        self.join(service, region, is_cold, facts.now.wall);
+        true
     }
 
-    /// Regions that share the clients during their waits return together. Otherwise the first one
-    /// would get all clients, and the others would then ramp as if they were cold.
-    fn confirm_serving(&mut self, service: &Service, evidence: &RosterFacts<'_>) {
+    /// Ends the waits of all regions that have clients already.
+    ///
+    /// While no region is in service, the waiting regions share the clients. If the first to finish
+    /// its wait returned alone, it would get all clients, and the others would later ramp as if
+    /// they were cold.
+    fn confirm_serving_regions(&mut self, service: &Service, facts: &RosterFacts<'_>) {
         for &region in &service.regions {
-            let eligibility = &evidence.eligibility[region];
+            let eligibility = &facts.eligibility[region];
             let waits = Grade::of(eligibility, self.members[&region].is_in()) == Grade::Waiting;
-            if waits && !eligibility.held && evidence.serving.answers(region) {
-                self.join(service, region, false, evidence.now.wall);
+            if waits && !eligibility.held && facts.serving.answers(region) {
+                self.join(service, region, false, facts.now.wall);
             }
         }
     }
 
-    fn join(&mut self, service: &Service, region: RegionId, ramps: bool, now: Timestamp) {
+    /// Makes a region a member. `is_cold` means that it has no clients yet, so it needs a ramp.
+    fn join(&mut self, service: &Service, region: RegionId, is_cold: bool, now: Timestamp) {
         self.members.insert(region, Membership::In);
-        self.reinstated
-            .extend(self.outages.has_displaced(region).then_some(region));
+
+        if self.outages.has_displaced(region) {
+            self.reinstated.push(region);
+        }
         if !self.outages.is_brief(region) {
-            self.returns.joined(region, ramps, &service.steering, now);
+            self.returns
+                .record_return(region, is_cold, &service.steering, now);
         }
         self.outages.end(region, now);
     }
 
-    /// A ramp keeps clients where they are. It must not send those of a lost region past their
-    /// first choice, so a brief outage suspends it, and a longer one ends it. Returns whether one
-    /// has ended.
-    fn end_ramps(&mut self, evidence: &RosterFacts<'_>, has_lost_one: bool) -> bool {
-        let Self {
-            members,
-            returns,
-            outages,
-            readmitted,
-            ..
-        } = self;
-        returns.suspend(members.keys().any(|region| outages.has_displaced(*region)));
-        if !returns.any_ramps() {
+    /// Suspends, resumes or ends ramps. Returns whether a ramp has ended.
+    ///
+    /// A ramp leaves clients in the region that they have. If that region is lost, the ramp must
+    /// not send them past their first choice. So a brief outage of a region with clients suspends
+    /// all ramps, and a longer outage ends them.
+    fn update_ramps(&mut self, facts: &RosterFacts<'_>, has_lost_serving_region: bool) -> bool {
+        let has_displaced_clients = self
+            .members
+            .keys()
+            .any(|region| self.outages.has_displaced(*region));
+        self.returns.set_suspended(has_displaced_clients);
+        if !self.returns.any_ramps() {
             return false;
         }
 
-        let stays =
-            |id: RegionId| members.get(&id).is_some_and(Membership::is_in) || outages.is_brief(id);
-        let is_alone =
-            members.keys().filter(|region| stays(**region)).count() < 2 && readmitted.is_empty();
-        returns.end_ramps(|id| {
-            !stays(id) || has_lost_one || is_alone || evidence.eligibility[id].forced
+        let is_available = |region: RegionId| {
+            self.members.get(&region).is_some_and(Membership::is_in)
+                || self.outages.is_brief(region)
+        };
+        let available_count = self
+            .members
+            .keys()
+            .filter(|region| is_available(**region))
+            .count();
+        let lacks_other_region = available_count < 2 && self.readmitted.is_empty();
+        let must_end_all = has_lost_serving_region || lacks_other_region;
+
+        self.returns.end_ramps(|region| {
+            must_end_all || !is_available(region) || facts.eligibility[region].forced
         })
     }
 
-    /// Returns whether the floor has changed anything.
-    fn keep_floor(
+    /// Ends waits and ramps, and re-admits regions, as far as the service's floor needs them.
+    /// Returns whether that has changed anything.
+    fn apply_floor(
         &mut self,
         service: &Service,
-        evidence: &RosterFacts<'_>,
+        facts: &RosterFacts<'_>,
         leaving: &[RegionId],
     ) -> bool {
-        let Self {
-            members,
-            returns,
-            readmitted,
-            ..
-        } = &*self;
-        let RosterFacts {
-            regions,
-            eligibility,
-            ..
-        } = *evidence;
-        let admission = Floor {
-            regions,
-            eligibility,
-            members,
-            returns,
-            readmitted,
+        let floor = Floor {
+            regions: facts.regions,
+            eligibility: facts.eligibility,
+            members: &self.members,
+            returns: &self.returns,
+            readmitted: &self.readmitted,
             leaving,
-        }
-        .admit(service);
+        };
+        let admission = floor.admit(service);
         let has_changed = admission.readmitted != self.readmitted || !admission.early.is_empty();
+
         for &region in &admission.early {
             if !self.members[&region].is_in() {
-                self.join(service, region, false, evidence.now.wall);
+                self.join(service, region, false, facts.now.wall);
             }
         }
-
         self.returns
             .end_ramps(|region| admission.early.contains(&region));
 
-        // The fix of a health endpoint comes with a restart, which must not cost a re-admitted
-        // region its clients.
+        // A broken health endpoint is fixed with a restart, during which the re-admitted region
+        // stops replying. That begins a new brief outage, so that the region gets its clients back
+        // without a wait.
         if service.steering.forgive.is_some() {
-            for &region in self.readmitted.iter() {
-                if Grade::by_fault(&eligibility[region], false) == Grade::Dead
-                    && eligibility[region].fault == Fault::Other
-                {
-                    self.outages.begin_as_first(region, evidence.now.wall);
+            for &region in &self.readmitted {
+                let eligibility = &facts.eligibility[region];
+                let is_dead = Grade::by_fault(eligibility, false) == Grade::Dead;
+                if is_dead && eligibility.fault == Fault::Other {
+                    self.outages.begin_as_first(region, facts.now.wall);
                 }
             }
         }
 
         self.readmitted = admission.readmitted;
         if has_changed {
-            self.end_ramps(evidence, false);
+            self.update_ramps(facts, false);
         }
 
         has_changed

@@ -5,57 +5,62 @@ use pointsman_base::RegionId;
 use super::{Pick, Tree};
 
 /// Fractional shares, which come from nested policies, are scaled by this factor.
-const PARTS: f64 = 1_000_000.0;
+const WEIGHT_SCALE: f64 = 1_000_000.0;
 
 impl Tree {
     /// Picks `count` regions of this policy, or as many as there are. They are chosen one after the
-    /// other, each as if the earlier ones could not serve. A region for which `stays` is false is
-    /// added only if that is also so for the first region.
-    pub(super) fn several(
+    /// other, each as if the earlier ones could not serve. The other arguments are those of
+    /// [`Self::pick_within`].
+    pub(crate) fn pick_several(
         &self,
         count: usize,
-        zeros: usize,
-        may: &dyn Fn(RegionId) -> bool,
-        stays: &dyn Fn(RegionId) -> bool,
+        zero_depth: usize,
+        may_serve: &dyn Fn(RegionId) -> bool,
+        keeps_priority: &dyn Fn(RegionId) -> bool,
     ) -> Option<Pick> {
         let mut chosen: Vec<RegionId> = Vec::with_capacity(count);
         while chosen.len() < count {
-            let is_strict = chosen.first().is_some_and(|region| stays(*region));
-            let may_join =
-                |region| may(region) && !chosen.contains(&region) && (!is_strict || stays(region));
-            let Some(pick) =
-                self.pick_within(zeros, &(&may_join as &dyn Fn(RegionId) -> bool), &stays)
-            else {
+            // A region that has lost its priority is added only if the first region has lost its
+            // priority too.
+            let needs_priority = chosen.first().is_some_and(|first| keeps_priority(*first));
+            let may_join: &dyn Fn(RegionId) -> bool = &|region| {
+                may_serve(region)
+                    && !chosen.contains(&region)
+                    && (!needs_priority || keeps_priority(region))
+            };
+            let Some(pick) = self.pick_within(zero_depth, &may_join, &keeps_priority) else {
                 break;
             };
 
-            let weights = match &pick {
-                Pick::One(shares) => shares
-                    .iter()
-                    .map(|(region, share)| (*region, u64::from(*share)))
-                    .collect(),
-                pick => weights(&pick.shares()),
-            };
-
-            if weights.len() > count - chosen.len() {
-                return sample(&chosen, weights, count - chosen.len());
+            let weights = integer_weights(&pick);
+            let missing = count - chosen.len();
+            if weights.len() > missing {
+                return sample(&chosen, weights, missing);
             }
 
             chosen.extend(weights.into_iter().map(|(region, _)| region));
         }
 
-        together(chosen)
+        answer_together(chosen)
     }
 }
 
-fn weights(shares: &[(RegionId, f64)]) -> Vec<(RegionId, u64)> {
-    shares
+/// The regions of a pick, each with a weight in proportion to its share.
+fn integer_weights(pick: &Pick) -> Vec<(RegionId, u64)> {
+    if let Pick::One(shares) = pick {
+        return shares
+            .iter()
+            .map(|(region, share)| (*region, u64::from(*share)))
+            .collect();
+    }
+
+    pick.shares()
         .iter()
-        .map(|(region, share)| (*region, (share * PARTS).round().max(1.0) as u64))
+        .map(|(region, share)| (*region, (share * WEIGHT_SCALE).round().max(1.0) as u64))
         .collect()
 }
 
-fn together(regions: Vec<RegionId>) -> Option<Pick> {
+fn answer_together(regions: Vec<RegionId>) -> Option<Pick> {
     match regions.as_slice() {
         [] => None,
         [only] => Some(Pick::certain(*only)),
@@ -63,8 +68,8 @@ fn together(regions: Vec<RegionId>) -> Option<Pick> {
     }
 }
 
-/// The regions in `always`, and `count` more of a longer list, so that each is in as many answers
-/// as its weight says.
+/// Picks the regions in `always`, and `count` more from the longer list `weights`. Each of those is
+/// in a number of answers that is in proportion to its weight.
 ///
 /// This is systematic sampling. The regions lie one after the other on a circle, each as long as
 /// its weight. `count` marks at equal distances are turned by a random angle, and each region that
@@ -75,57 +80,57 @@ fn sample(
     mut weights: Vec<(RegionId, u64)>,
     mut count: usize,
 ) -> Option<Pick> {
-    let mut chosen = always.to_vec();
-    let total = loop {
-        let total: u64 = weights.iter().map(|(_, weight)| weight).sum();
+    let mut in_every_answer = always.to_vec();
+    let mut total: u64 = weights.iter().map(|(_, weight)| weight).sum();
 
-        // A region with more than the distance between two marks is in every answer, and the others
-        // share the rest.
-        let certain = weights
+    // A region that is at least as long as the distance between two marks is in every answer. The
+    // other regions share the remaining marks.
+    while count > 0
+        && let Some(position) = weights
             .iter()
-            .position(|(_, weight)| weight * count as u64 >= total);
-        match certain {
-            Some(certain) if count > 0 => chosen.push(weights.remove(certain).0),
-            _ => break total,
-        }
-
+            .position(|(_, weight)| weight * count as u64 >= total)
+    {
+        let (region, weight) = weights.remove(position);
+        in_every_answer.push(region);
+        total -= weight;
         count -= 1;
-    };
+    }
 
     if count == 0 {
-        return together(chosen);
+        return answer_together(in_every_answer);
     }
 
     // All lengths are multiplied by `count`, so that the marks are `total` apart and every angle is
     // a whole number.
+    let mut ends = Vec::with_capacity(weights.len());
     let mut end = 0;
-    let ends: Vec<u64> = weights
-        .iter()
-        .map(|(_, weight)| {
-            end += weight * count as u64;
-            end
-        })
-        .collect();
+    for (_, weight) in &weights {
+        end += weight * count as u64;
+        ends.push(end);
+    }
 
-    // The answer changes only where a mark passes from one region to the next.
-    let mut turns: Vec<u64> = ends.iter().map(|end| end % total).collect();
-    turns.sort_unstable();
-    turns.dedup();
-    let spans = turns.iter().zip(turns.iter().skip(1).chain([&total]));
-    let answers = spans.map(|(from, to)| {
-        let marks = (0..count as u64).map(|nth| from + nth * total);
-        let marked = marks.filter_map(|mark| weights.get(ends.partition_point(|end| *end <= mark)));
-        let regions = chosen
-            .iter()
-            .copied()
-            .chain(marked.map(|(region, _)| *region))
-            .collect();
-        (
-            Pick::All(regions),
-            u32::try_from(to - from).unwrap_or(u32::MAX),
-        )
-    });
-    Pick::weighted(answers.collect())
+    // The answer changes only at the angles where a mark passes from one region to the next.
+    let mut angles: Vec<u64> = ends.iter().map(|end| end % total).collect();
+    angles.sort_unstable();
+    angles.dedup();
+
+    let mut answers = Vec::with_capacity(angles.len());
+    for (position, &angle) in angles.iter().enumerate() {
+        let mut regions = Vec::with_capacity(in_every_answer.len() + count);
+        regions.extend_from_slice(&in_every_answer);
+        for mark_number in 0..count as u64 {
+            let mark = angle + mark_number * total;
+            if let Some((region, _)) = weights.get(ends.partition_point(|end| *end <= mark)) {
+                regions.push(*region);
+            }
+        }
+
+        let next_angle = angles.get(position + 1).copied().unwrap_or(total);
+        let weight = u32::try_from(next_angle - angle).unwrap_or(u32::MAX);
+        answers.push((Pick::All(regions), weight));
+    }
+
+    Pick::weighted(answers)
 }
 
 #[cfg(test)]

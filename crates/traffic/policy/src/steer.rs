@@ -24,10 +24,11 @@ pub const SPILL_ROUND: Duration = Duration::from_secs(30);
 /// How many clients a region takes because of its load.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Allowance {
-    /// The clients that it takes.
+    /// The portion of its clients that the region takes.
     pub keep: Portion,
-    /// If its load is stale: the keep of each region at the time when it became so. It takes only
-    /// the clients of another region that were spilled then.
+    /// Set while the region's load is stale: the keep of each region at the time when the load
+    /// became stale. From another region, this region takes only the clients that were spilled at
+    /// that time.
     pub frozen: Option<Vec<Portion>>,
 }
 
@@ -42,7 +43,7 @@ pub struct Steer<'a> {
     pub reinstated: &'a [RegionId],
     /// The regions that the floor has re-admitted.
     pub readmitted: &'a [RegionId],
-    /// By the region's position; empty if the service does not spill.
+    /// The allowance of each region, by its position; empty if the service does not spill.
     pub allowances: &'a [Allowance],
 }
 
@@ -65,175 +66,201 @@ impl Steer<'_> {
 
     /// The lowest rank of the clients that `to` takes from `from`.
     fn lowest_spilled(&self, from: RegionId, to: RegionId) -> Portion {
-        let frozen = self
-            .allowances
-            .get(to.position())
-            .and_then(|allowance| allowance.frozen.as_ref());
-        frozen
-            .and_then(|keeps| keeps.get(from.position()))
-            .copied()
-            .unwrap_or(Portion::NONE)
+        if let Some(allowance) = self.allowances.get(to.position())
+            && let Some(frozen_keeps) = &allowance.frozen
+            && let Some(keep) = frozen_keeps.get(from.position())
+        {
+            return *keep;
+        }
+
+        Portion::NONE
     }
 
-    /// Divides the clients of a pick by rank, if one of its regions does not take them all. `may`
-    /// and `stays` are those that `home` was chosen with.
+    /// Divides the clients of a pick by rank, if one of its regions does not take them all.
+    /// `preferred` is the result of [`Tree::prefer`] for the same `may_serve` and `keeps_priority`.
     pub(crate) fn divide(
         &self,
         tree: &Tree,
-        home: Pick,
-        may: &impl Fn(RegionId) -> bool,
-        stays: &impl Fn(RegionId) -> bool,
+        preferred: Pick,
+        may_serve: &impl Fn(RegionId) -> bool,
+        keeps_priority: &impl Fn(RegionId) -> bool,
     ) -> Pick {
         if self.allowances.is_empty() && !self.returns.any_ramps() {
-            return home;
+            return preferred;
         }
 
         let mut parts: Vec<(Portion, Pick)> = Vec::new();
         let mut rank = Portion::NONE;
         while rank < Portion::ALL {
-            let mut limits = Limits {
-                rank,
-                next: Portion::ALL,
+            let mut range = RankRange {
+                start: rank,
+                end: Portion::ALL,
             };
-            home.each_region(&mut |region| self.note_limits(region, &mut limits));
-            if rank == Portion::NONE && limits.next == Portion::ALL {
-                return home;
+            self.limit_range(&preferred, &mut range);
+            if range.start == Portion::NONE && range.end == Portion::ALL {
+                return preferred;
             }
 
-            let pick = self.pick_at(tree, &home, may, stays, &mut limits);
-            rank = limits.next;
+            let pick = match self.apply_ramps(tree, &preferred, may_serve, keeps_priority, rank) {
+                Some(ramped) => {
+                    self.apply_spill(tree, ramped, may_serve, keeps_priority, &mut range)
+                }
+                None => preferred.clone(),
+            };
+
             match parts.last_mut() {
-                Some((end, last)) if *last == pick => *end = rank,
-                _ => parts.push((rank, pick)),
+                Some((end, previous)) if *previous == pick => *end = range.end,
+                _ => parts.push((range.end, pick)),
             }
+            rank = range.end;
         }
 
-        match parts.len() {
-            1 => parts.swap_remove(0).1,
-            _ => Pick::Ranked(parts),
+        if parts.len() == 1 {
+            let (_, only) = parts.swap_remove(0);
+            return only;
         }
+
+        Pick::Ranked(parts)
     }
 
-    /// The pick for the clients of one rank. Lowers `limits.next` to the first rank whose pick may
-    /// differ.
-    fn pick_at(
+    /// The pick for the clients of one rank, without the regions whose ramp has not reached that
+    /// rank. Returns `None` if no region is left.
+    fn apply_ramps(
         &self,
         tree: &Tree,
-        home: &Pick,
-        may: &impl Fn(RegionId) -> bool,
-        stays: &impl Fn(RegionId) -> bool,
-        limits: &mut Limits,
+        preferred: &Pick,
+        may_serve: &impl Fn(RegionId) -> bool,
+        keeps_priority: &impl Fn(RegionId) -> bool,
+        rank: Portion,
+    ) -> Option<Pick> {
+        let has_returned = |region| may_serve(region) && rank < self.returns.portion(region);
+        if !preferred.any_region(|region| !has_returned(region)) {
+            return Some(preferred.clone());
+        }
+
+        // Unlike spill, a ramp may use the whole policy, because its clients only stay where they
+        // were during the outage. It gives no clients to a degraded region that has none, because
+        // that region would keep them after the ramp.
+        let takes_rank =
+            |region| has_returned(region) && (keeps_priority(region) || preferred.has(region));
+        tree.prefer(&takes_rank, keeps_priority)
+    }
+
+    /// The pick for the clients of rank `range.start`, after spill has moved them away from the
+    /// regions of `ramped` that shed them. Lowers `range.end` to the first rank whose pick may
+    /// differ.
+    fn apply_spill(
+        &self,
+        tree: &Tree,
+        ramped: Pick,
+        may_serve: &impl Fn(RegionId) -> bool,
+        keeps_priority: &impl Fn(RegionId) -> bool,
+        range: &mut RankRange,
     ) -> Pick {
-        let rank = limits.rank;
-        let has_returned = |region| may(region) && rank < self.returns.portion(region);
+        let rank = range.start;
+        let sheds_rank = |region| rank >= self.keep(region);
 
-        // A ramp may use the whole policy: its clients stay where they were during the outage. It
-        // gives none to a degraded region that has none, which would keep them after the ramp.
-        let ramped = if home.any(|region| !has_returned(region)) {
-            tree.prefer(
-                &|region| has_returned(region) && (stays(region) || home.has(region)),
-                stays,
-            )
-        } else {
-            Some(home.clone())
-        };
-
-        let Some(ramped) = ramped else {
-            return home.clone();
-        };
-
-        ramped.each_region(&mut |region| self.note_limits(region, limits));
-        if !ramped.any(|region| rank >= self.keep(region)) {
+        self.limit_range(&ramped, range);
+        if !ramped.any_region(sheds_rank) {
             return ramped;
         }
 
-        let mut reach = tree.spill_reach(&ramped);
+        // A region with stale load takes only the ranks that were spilled before its load became
+        // stale.
+        let mut targets = tree.spill_reach(&ramped);
         ramped.each_region(&mut |from| {
-            if rank >= self.keep(from) {
-                reach
-                    .iter()
-                    .for_each(|to| limits.note(self.lowest_spilled(from, *to)));
-                reach.retain(|to| rank >= self.lowest_spilled(from, *to));
+            if sheds_rank(from) {
+                for &to in &targets {
+                    range.end_at(self.lowest_spilled(from, to));
+                }
+                targets.retain(|to| rank >= self.lowest_spilled(from, *to));
             }
         });
-        let is_refused = |region| rank >= self.keep(region);
 
-        // A region with stale load keeps its own clients, but takes none of a region that the pick
-        // has besides it.
-        let has_closed = ramped.any(|region| !is_refused(region) && !reach.contains(&region));
-        let takes = |region| {
-            let is_choice = reach.contains(&region) && (ramped.has(region) || stays(region));
-            is_choice && has_returned(region) && !is_refused(region)
+        let takes_rank = |region| {
+            let is_target =
+                targets.contains(&region) && (ramped.has(region) || keeps_priority(region));
+            let has_returned = may_serve(region) && rank < self.returns.portion(region);
+            is_target && has_returned && !sheds_rank(region)
         };
-        let Some(mut spilled) = tree.prefer(&takes, stays) else {
+        let Some(mut spilled) = tree.prefer(&takes_rank, keeps_priority) else {
             return ramped;
         };
-        if has_closed {
-            spilled = ramped.replacing(&is_refused, &spilled);
+
+        // If a region with stale load is in the pick but not among the targets, it must still keep
+        // its own clients. So only the clients of the shedding regions move.
+        let has_stale_region =
+            ramped.any_region(|region| !sheds_rank(region) && !targets.contains(&region));
+        if has_stale_region {
+            spilled = ramped.replacing(&sheds_rank, &spilled);
         }
 
-        spilled.each_region(&mut |region| self.note_limits(region, limits));
+        self.limit_range(&spilled, range);
         spilled
     }
 
-    fn note_limits(&self, region: RegionId, limits: &mut Limits) {
-        limits.note(self.returns.portion(region));
-        limits.note(self.keep(region));
+    /// Ends a range at the next rank where the ramp or the keep of one of the pick's regions ends.
+    fn limit_range(&self, pick: &Pick, range: &mut RankRange) {
+        pick.each_region(&mut |region| {
+            range.end_at(self.returns.portion(region));
+            range.end_at(self.keep(region));
+        });
     }
 }
 
-/// A rank, and the lowest limit above it that was noted.
-struct Limits {
-    rank: Portion,
-    next: Portion,
+/// Consecutive ranks that get the same pick, from `start` up to but not including `end`.
+struct RankRange {
+    start: Portion,
+    end: Portion,
 }
 
-impl Limits {
-    fn note(&mut self, limit: Portion) {
-        if limit > self.rank {
-            self.next = self.next.min(limit);
+impl RankRange {
+    /// Shortens the range, if `limit` lies inside it.
+    fn end_at(&mut self, limit: Portion) {
+        if limit > self.start {
+            self.end = self.end.min(limit);
         }
     }
 }
 
 impl Pick {
-    /// This pick, with another one for the clients of some regions. Regions that are answered
-    /// together stay.
-    fn replacing(&self, is_replaced: &impl Fn(RegionId) -> bool, other: &Self) -> Self {
+    /// This pick, with `replacement` for the clients of some regions. Regions that are answered
+    /// together are not replaced.
+    fn replacing(&self, is_replaced: &impl Fn(RegionId) -> bool, replacement: &Self) -> Self {
         let replaced = match self {
             Self::One(shares) => {
-                let pick = |region| {
-                    if is_replaced(region) {
-                        other.clone()
+                let mut parts = Vec::with_capacity(shares.len());
+                for &(region, share) in shares {
+                    let pick = if is_replaced(region) {
+                        replacement.clone()
                     } else {
                         Self::certain(region)
-                    }
-                };
-                Self::weighted(
-                    shares
-                        .iter()
-                        .map(|(region, share)| (pick(*region), *share))
-                        .collect(),
-                )
+                    };
+                    parts.push((pick, share));
+                }
+                Self::weighted(parts)
             }
-            Self::Weighted(parts) => Self::weighted(
-                parts
+            Self::Weighted(parts) => {
+                let parts = parts
                     .iter()
-                    .map(|(pick, share)| (pick.replacing(is_replaced, other), *share))
-                    .collect(),
-            ),
+                    .map(|(pick, share)| (pick.replacing(is_replaced, replacement), *share))
+                    .collect();
+                Self::weighted(parts)
+            }
             Self::Sticky(sticky) => {
-                let among = sticky.among.iter();
-                let among = among.map(|(name, weight, pick)| {
-                    (*name, *weight, pick.replacing(is_replaced, other))
-                });
-                Self::sticky(StickyPick {
-                    among: among.collect(),
-                    ..*sticky
-                })
+                let mut among = Vec::with_capacity(sticky.among.len());
+                for (name_hash, weight, pick) in &sticky.among {
+                    among.push((
+                        *name_hash,
+                        *weight,
+                        pick.replacing(is_replaced, replacement),
+                    ));
+                }
+                Self::sticky(StickyPick { among, ..*sticky })
             }
             Self::All(_) | Self::Ranked(_) | Self::Nodata | Self::Servfail => None,
         };
+
         replaced.unwrap_or_else(|| self.clone())
     }
 }
@@ -245,44 +272,50 @@ impl Tree {
     pub fn spill_reach(&self, pick: &Pick) -> Vec<RegionId> {
         let mut reach = Vec::new();
         pick.each_region(&mut |region| {
-            let within = self.rule_of(region).unwrap_or(self);
-            let mut own_zeros = usize::MAX;
-            within.each(0, &mut |other, zeros| {
+            let scope = self.enclosing_rule(region).unwrap_or(self);
+
+            let mut region_depth = usize::MAX;
+            scope.visit_regions(&mut |other, zero_depth| {
                 if other == region {
-                    own_zeros = own_zeros.min(zeros);
+                    region_depth = region_depth.min(zero_depth);
                 }
             });
-            within.each(0, &mut |other, zeros| {
-                if zeros <= own_zeros && !reach.contains(&other) {
+
+            scope.visit_regions(&mut |other, zero_depth| {
+                if zero_depth <= region_depth && !reach.contains(&other) {
                     reach.push(other);
                 }
             });
         });
+
         reach
     }
 
     /// The innermost `geo` rule around the first mention of a region; `None` if that is in no rule.
-    fn rule_of(&self, region: RegionId) -> Option<&Self> {
-        let first = match self {
+    fn enclosing_rule(&self, region: RegionId) -> Option<&Self> {
+        let mentioning_part = match self {
             Self::Region(_) => None,
-            Self::Rule(inner) => return inner.rule_of(region).or(Some(self)),
-            Self::Several { of, .. } => Some(&**of),
-            Self::First(parts) | Self::All(parts) => parts.iter().find(|part| part.names(region)),
+            Self::Rule(inner) => return inner.enclosing_rule(region).or(Some(self)),
+            Self::Several { of: inner, .. } => Some(&**inner),
+            Self::First(parts) | Self::All(parts) => {
+                parts.iter().find(|part| part.mentions(region))
+            }
             Self::Weighted(parts) => parts
                 .iter()
                 .map(|(_, part)| part)
-                .find(|part| part.names(region)),
+                .find(|part| part.mentions(region)),
             Self::Sticky { among, .. } => among
                 .iter()
                 .map(|(_, _, part)| part)
-                .find(|part| part.names(region)),
+                .find(|part| part.mentions(region)),
         };
-        first?.rule_of(region)
+
+        mentioning_part?.enclosing_rule(region)
     }
 
-    fn names(&self, region: RegionId) -> bool {
-        let mut is_named = false;
-        self.each(0, &mut |other, _| is_named |= other == region);
-        is_named
+    fn mentions(&self, region: RegionId) -> bool {
+        let mut is_mentioned = false;
+        self.visit_regions(&mut |other, _| is_mentioned |= other == region);
+        is_mentioned
     }
 }

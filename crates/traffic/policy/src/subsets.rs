@@ -14,27 +14,29 @@ use pointsman_config::{Pool, PoolMember, Records, Service};
 use pointsman_wire::RecordType;
 
 use crate::MemberSet;
+use crate::svcb_hints::with_answered_hints;
 
 /// The distance between two points.
 const UNIT: u64 = 1 << 28;
-/// The keys of `ipv4hint` and `ipv6hint` (RFC 9460 §14.3.2), with the type and length of their
-/// addresses.
-const HINTS: [(u16, RecordType, usize); 2] = [(4, RecordType::A, 4), (6, RecordType::AAAA, 16)];
 
-/// The addresses that a service answers from its pools. The default is all of them.
+/// The addresses that a service answers from its pools. Only the pools that lack an address are
+/// listed, so the default is all addresses.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct PoolAddresses(Box<[(RegionId, MemberSet)]>);
 
 impl PoolAddresses {
-    /// `answered`: the members of each pool.
+    /// `answered` returns the members of a pool that may be answered.
     #[inline]
     pub fn new(service: &Service, answered: impl Fn(&Pool) -> MemberSet) -> Self {
-        let each = service.pools.values().map(|pool| (pool, answered(pool)));
-        Self(
-            each.filter(|(pool, set)| *set != MemberSet::all(pool))
-                .map(|(pool, set)| (pool.region, set))
-                .collect(),
-        )
+        let mut incomplete = Vec::new();
+        for pool in service.pools.values() {
+            let members = answered(pool);
+            if members != MemberSet::all(pool) {
+                incomplete.push((pool.region, members));
+            }
+        }
+
+        Self(incomplete.into_boxed_slice())
     }
 
     /// The members of a pool that may be answered.
@@ -42,17 +44,19 @@ impl PoolAddresses {
         &self,
         pool: &'a Pool,
     ) -> impl Iterator<Item = &'a PoolMember> + Clone + use<'a> {
-        self.set(pool).of(pool)
+        self.member_set(pool).of(pool)
     }
 
-    /// Whether they have a member of this pool that the other addresses lack.
+    /// Whether these addresses include a member of the pool that `other` lacks.
     pub fn exceed(&self, other: &Self, pool: &Pool) -> bool {
-        !self.set(pool).is_within(other.set(pool))
+        !self.member_set(pool).is_subset(other.member_set(pool))
     }
 
-    fn set(&self, pool: &Pool) -> MemberSet {
-        let own = self.0.iter().find(|(region, _)| *region == pool.region);
-        own.map_or_else(|| MemberSet::all(pool), |(_, set)| *set)
+    fn member_set(&self, pool: &Pool) -> MemberSet {
+        match self.0.iter().find(|(region, _)| *region == pool.region) {
+            Some((_, members)) => *members,
+            None => MemberSet::all(pool),
+        }
     }
 
     /// All records that a region may answer with.
@@ -64,74 +68,74 @@ impl PoolAddresses {
                 .map(Cow::Borrowed)
                 .unwrap_or_default();
         };
-        Cow::Owned(with_addresses(
-            &service.answers[&region],
-            self.members(pool).map(|member| member.address),
-        ))
+
+        let addresses = self.members(pool).map(|member| member.address);
+        Cow::Owned(with_addresses(&service.answers[&region], addresses))
     }
 
     /// Whether a region answers with exactly its configured records, which need no
     /// [subsets](Self::subsets).
     #[inline]
     pub fn is_as_configured(&self, service: &Service, region: RegionId) -> bool {
-        service.pools.get(&region).is_none_or(|pool| {
-            let is_whole = |(rtype, rdatas): (RecordType, &[Box<[u8]>])| {
-                !rtype.is_binding() && rdatas.len() <= pool.answer_at_most
-            };
-            self.0.iter().all(|(lacking, _)| *lacking != region)
-                && service.answers[&region].sets().all(is_whole)
-        })
+        let Some(pool) = service.pools.get(&region) else {
+            return true;
+        };
+
+        let lacks_addresses = self.0.iter().any(|(other, _)| *other == region);
+        if lacks_addresses {
+            return false;
+        }
+
+        service.answers[&region]
+            .sets()
+            .all(|(rtype, rdatas)| !rtype.is_binding() && rdatas.len() <= pool.answer_at_most)
     }
 
     /// The answers of regions that serve together, each with its weight.
     pub fn subsets(&self, service: &Service, regions: &[RegionId]) -> Vec<(Records, u32)> {
-        let lines = regions.iter().map(|region| {
-            let pool = service.pools.get(region)?;
-            let family = |is_v4| {
-                self.members(pool)
-                    .filter(|it| it.address.is_ipv4() == is_v4)
-                    .collect()
-            };
-            Some(
-                [true, false]
-                    .map(|is_v4| stretches(family(is_v4), pool.answer_at_most))
-                    .concat(),
-            )
-        });
-        let lines: Vec<Option<Vec<Stretch>>> = lines.collect();
-        let mut points: Vec<u64> = lines
+        // A region without a pool has no line.
+        let lines: Vec<Option<Vec<Stretch>>> = regions
             .iter()
-            .flatten()
-            .flatten()
-            .map(|it| it.start % UNIT)
-            .chain([0, UNIT])
+            .map(|region| service.pools.get(region).map(|pool| self.line(pool)))
             .collect();
-        points.sort_unstable();
-        points.dedup();
-        let subset = |point: u64| {
-            let each = regions.iter().zip(&lines).filter_map(|(region, line)| {
-                let given = service.answers.get(region)?;
-                let Some(line) = line else {
-                    return Some(given.clone());
-                };
 
-                Some(with_addresses(
-                    given,
-                    line.iter()
-                        .filter(|it| it.covers(point))
-                        .map(|it| it.address),
-                ))
-            });
-            each.reduce(united).unwrap_or_default()
-        };
+        // The answer changes only at the offsets where a stretch begins.
+        let mut offsets = vec![0, UNIT];
+        for line in lines.iter().flatten() {
+            offsets.extend(line.iter().map(|stretch| stretch.start % UNIT));
+        }
+        offsets.sort_unstable();
+        offsets.dedup();
 
-        points
-            .windows(2)
-            .map(|pair| (subset(pair[0]), (pair[1] - pair[0]) as u32))
-            .collect()
+        let mut subsets = Vec::with_capacity(offsets.len() - 1);
+        for pair in offsets.windows(2) {
+            let offset = pair[0];
+            let weight = (pair[1] - offset) as u32;
+            let records = regions
+                .iter()
+                .zip(&lines)
+                .filter_map(|(region, line)| records_at(offset, service, *region, line.as_deref()))
+                .reduce(merge_records)
+                .unwrap_or_default();
+            subsets.push((records, weight));
+        }
+
+        subsets
+    }
+
+    /// The stretches of a pool's answered addresses. Each address family is laid out separately.
+    fn line(&self, pool: &Pool) -> Vec<Stretch> {
+        let (ipv4, ipv6) = self
+            .members(pool)
+            .partition(|member| member.address.is_ipv4());
+
+        let mut line = lay_out_family(ipv4, pool.answer_at_most);
+        line.extend(lay_out_family(ipv6, pool.answer_at_most));
+        line
     }
 }
 
+/// The part of the line that belongs to one address.
 #[derive(Clone, Copy)]
 struct Stretch {
     address: IpAddr,
@@ -140,105 +144,102 @@ struct Stretch {
 }
 
 impl Stretch {
-    fn covers(&self, point: u64) -> bool {
-        (point + UNIT - self.start % UNIT) % UNIT < self.length
+    /// Whether the stretch contains one of the points `offset`, `offset + UNIT`, and so on.
+    fn covers(&self, offset: u64) -> bool {
+        (offset + UNIT - self.start % UNIT) % UNIT < self.length
     }
 }
 
-/// Lays out one family. An address can be in an answer only once, so the others share what a heavy
-/// one cannot take.
-fn stretches(mut members: Vec<&PoolMember>, at_most: usize) -> Vec<Stretch> {
+/// Lays out the addresses of one family on the line, for answers of up to `answer_at_most`
+/// addresses.
+fn lay_out_family(mut members: Vec<&PoolMember>, answer_at_most: usize) -> Vec<Stretch> {
     members.sort_by_key(|member| Reverse(member.weight));
-    let mut places = at_most.min(members.len()) as u64;
-    let mut total: u64 = members.iter().map(|member| u64::from(member.weight)).sum();
-    let mut before = 0;
-    let line = members.into_iter().map(
-        |&PoolMember {
-             address, weight, ..
-         }| {
-            let weight = u64::from(weight);
-            if weight * places >= total {
-                places -= 1;
-                total -= weight;
-                return Stretch {
-                    address,
-                    start: 0,
-                    length: UNIT,
-                };
-            }
 
-            let [start, end] = [before, before + weight].map(|sum| sum * places * UNIT / total);
-            before += weight;
-            Stretch {
+    let mut slots = answer_at_most.min(members.len()) as u64;
+    let mut total_weight: u64 = members.iter().map(|member| u64::from(member.weight)).sum();
+    let mut placed_weight = 0;
+    let mut line = Vec::with_capacity(members.len());
+    for member in members {
+        let address = member.address;
+        let weight = u64::from(member.weight);
+
+        // An address can be in an answer only once. So an address with at least the weight of a
+        // whole slot is in every answer, and the others share the remaining slots.
+        if weight * slots >= total_weight {
+            slots -= 1;
+            total_weight -= weight;
+            line.push(Stretch {
                 address,
-                start,
-                length: end - start,
-            }
-        },
-    );
-    line.collect()
+                start: 0,
+                length: UNIT,
+            });
+            continue;
+        }
+
+        let start = placed_weight * slots * UNIT / total_weight;
+        placed_weight += weight;
+        let end = placed_weight * slots * UNIT / total_weight;
+        line.push(Stretch {
+            address,
+            start,
+            length: end - start,
+        });
+    }
+
+    line
 }
 
-fn united(mut all: Records, more: Records) -> Records {
+/// A region's records in the answer whose first point is at `offset`. `line` is `None` if the
+/// region has no pool.
+fn records_at(
+    offset: u64,
+    service: &Service,
+    region: RegionId,
+    line: Option<&[Stretch]>,
+) -> Option<Records> {
+    let configured = service.answers.get(&region)?;
+    let Some(line) = line else {
+        return Some(configured.clone());
+    };
+
+    let addresses = line
+        .iter()
+        .filter(|stretch| stretch.covers(offset))
+        .map(|stretch| stretch.address);
+    Some(with_addresses(configured, addresses))
+}
+
+fn merge_records(mut merged: Records, more: Records) -> Records {
     for (rtype, rdatas) in more.sets() {
         for rdata in rdatas {
-            all.add(rtype, rdata);
+            merged.add(rtype, rdata);
         }
     }
-    all
+    merged
 }
 
 /// A region's records with these addresses in place of the whole pool.
-fn with_addresses(given: &Records, addresses: impl Iterator<Item = IpAddr>) -> Records {
+fn with_addresses(configured: &Records, addresses: impl Iterator<Item = IpAddr>) -> Records {
     let mut records = Records::default();
-    addresses.for_each(|address| records.add_address(address));
-    for (rtype, rdatas) in given
-        .sets()
-        .filter(|(rtype, _)| !matches!(*rtype, RecordType::A | RecordType::AAAA))
-    {
+    for address in addresses {
+        records.add_address(address);
+    }
+
+    for (rtype, rdatas) in configured.sets() {
+        if matches!(rtype, RecordType::A | RecordType::AAAA) {
+            continue;
+        }
+
         for rdata in rdatas {
-            let hinted = rtype
-                .is_binding()
-                .then(|| with_hints(rdata, given, &records))
-                .flatten();
-            records.add(rtype, hinted.as_deref().unwrap_or(rdata));
+            if rtype.is_binding()
+                && let Some(rewritten) = with_answered_hints(rdata, configured, &records)
+            {
+                records.add(rtype, &rewritten);
+            } else {
+                records.add(rtype, rdata);
+            }
         }
     }
 
     records
-}
-
-/// An HTTPS or SVCB record whose hints for the pool are the answered addresses. A hint is for the
-/// pool if the record's target is its own name, or if it has one of the pool's addresses.
-fn with_hints(rdata: &[u8], pool: &Records, answered: &Records) -> Option<Vec<u8>> {
-    const TARGET_AT: usize = 2;
-    let mut root = TARGET_AT;
-    while let length @ 1.. = *rdata.get(root)? {
-        root += 1 + usize::from(length);
-    }
-
-    let (head, mut parameters) = rdata.split_at(root + 1);
-    let mut hinted = head.to_vec();
-    while let Some((&[k0, k1, l0, l1], rest)) = parameters.split_first_chunk() {
-        let (value, rest) = rest.split_at_checked(u16::from_be_bytes([l0, l1]).into())?;
-        let hint = HINTS
-            .iter()
-            .find(|(key, ..)| key.to_be_bytes() == [k0, k1])
-            .and_then(|&(_, rtype, size)| {
-                let is_member = pool
-                    .set(rtype)?
-                    .iter()
-                    .any(|member| value.chunks(size).any(|it| *it == **member));
-                if is_member || root == TARGET_AT {
-                    answered.set(rtype).map(<[_]>::concat)
-                } else {
-                    None
-                }
-            });
-        let value = hint.as_deref().unwrap_or(value);
-        hinted.extend([&[k0, k1], &(value.len() as u16).to_be_bytes(), value].concat());
-        parameters = rest;
-    }
-
-    Some(hinted)
 }

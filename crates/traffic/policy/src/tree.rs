@@ -4,15 +4,10 @@
 use std::hash::{Hash as _, Hasher};
 
 use pointsman_base::{RegionId, stable_hash};
-use pointsman_config::{Fastest, GeoPolicy, Location, Policy, Service, StickyPrefix, Who};
+use pointsman_config::{Country, GeoPolicy, Policy, Service, Sticky, StickyPrefix, Who};
 use pointsman_geo::NetworkFacts;
 
-/// Only this many of the nearest regions are sorted by each client's own distance. The others
-/// follow by their distance from the nearest one. Regions on one continent have few orders, but all
-/// orders of thirty regions would make more classes of clients than there are cities.
-const NEAREST_RANKS: usize = 4;
-/// The mean radius of the Earth in kilometres (IUGG).
-const EARTH_RADIUS: f64 = 6371.0;
+use crate::proximity::{by_distance, by_latency};
 
 /// A policy as it applies to one class of clients. It is in its simplest form, so that clients who
 /// are treated alike have equal trees; equal trees make one class.
@@ -41,115 +36,151 @@ pub enum Tree {
         among: Vec<(u64, u32, Tree)>,
         /// How many leading bits of an address count as one client.
         prefix: StickyPrefix,
-        /// Hashed along with the client, so that services bind clients differently.
+        /// Hashed together with the client, so that different services divide the clients
+        /// differently.
         salt: u64,
     },
+}
+
+/// A region of a policy. The policy prefers the regions with a lower `zero_depth`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Preference {
+    pub region: RegionId,
+    /// The number of nested weights of 0 that the region is behind.
+    pub zero_depth: usize,
 }
 
 impl Tree {
     /// The policy of a service for clients with these facts.
     pub fn of(service: &Service, facts: &NetworkFacts) -> Self {
-        Self::grow(&service.policy, service, facts)
+        Self::build(&service.policy, service, facts)
     }
 
-    fn grow(policy: &Policy, service: &Service, facts: &NetworkFacts) -> Self {
-        let grow = |part: &Policy| Self::grow(part, service, facts);
+    fn build(policy: &Policy, service: &Service, facts: &NetworkFacts) -> Self {
+        let build = |part: &Policy| Self::build(part, service, facts);
+
         match policy {
             Policy::Region(region) => Self::Region(*region),
-            Policy::Failover(parts) => first(parts.iter().map(grow)),
+            Policy::Failover(parts) => failover_list(parts.iter().map(build)),
             Policy::All(parts) => match parts.as_slice() {
-                [only] => grow(only),
-                parts => Self::All(parts.iter().map(grow).collect()),
+                [only] => build(only),
+                parts => Self::All(parts.iter().map(build).collect()),
             },
             Policy::Weighted(parts) => match parts.as_slice() {
-                [(_, only)] => grow(only),
+                [(_, only)] => build(only),
                 parts => Self::Weighted(
                     parts
                         .iter()
-                        .map(|(weight, part)| (*weight, grow(part)))
+                        .map(|(weight, part)| (*weight, build(part)))
                         .collect(),
                 ),
             },
-            Policy::Several { count, of } => match grow(of) {
+            Policy::Several { count, of: inner } => match build(inner) {
                 only @ Self::Region(_) => only,
-                of => Self::Several {
+                inner => Self::Several {
                     count: *count,
-                    of: Box::new(of),
+                    of: Box::new(inner),
                 },
             },
-            Policy::Geo(geo) => {
-                let rules = matching(geo, facts)
-                    .into_iter()
-                    .map(|rule| grow(&geo.rules[rule].to));
-                let rules = rules.map(|rule| {
-                    if service.steering.spill {
-                        Self::Rule(Box::new(rule))
-                    } else {
-                        rule
-                    }
-                });
-                first(rules.chain([grow(&geo.default)]))
-            }
+            Policy::Geo(geo) => Self::build_geo(geo, service, facts),
             Policy::Nearest(regions) => {
-                first(by_distance(regions, facts.location).map(Self::Region))
+                failover_list(by_distance(regions, facts.location).map(Self::Region))
             }
             Policy::Fastest(fastest) => {
-                first(by_latency(fastest, facts).into_iter().map(Self::Region))
+                failover_list(by_latency(fastest, facts).into_iter().map(Self::Region))
             }
-            Policy::Sticky(sticky) => match sticky.among.as_slice() {
-                [(_, _, only)] => grow(only),
-                among => Self::Sticky {
-                    among: among
-                        .iter()
-                        .map(|(weight, name, part)| {
-                            (stable_hash(name.as_bytes()), *weight, grow(part))
-                        })
-                        .collect(),
-                    prefix: sticky.prefix,
-                    salt: sticky
-                        .salt
-                        .as_ref()
-                        .map_or(service.salt, |salt| stable_hash(salt.as_bytes())),
-                },
-            },
+            Policy::Sticky(sticky) => Self::build_sticky(sticky, service, facts),
         }
     }
 
-    /// Visits all regions, some more than once, each with the number of nested weights of 0 that it
-    /// is behind.
-    pub(crate) fn each(&self, zeros: usize, visit: &mut impl FnMut(RegionId, usize)) {
-        let past = |weight: u32| zeros + usize::from(weight == 0);
+    /// A failover list of the rules that match the client, followed by the default.
+    fn build_geo(geo: &GeoPolicy, service: &Service, facts: &NetworkFacts) -> Self {
+        let rules = matching_rules(geo, facts).into_iter().map(|position| {
+            let rule = Self::build(&geo.rules[position].to, service, facts);
+            if service.steering.spill {
+                Self::Rule(Box::new(rule))
+            } else {
+                rule
+            }
+        });
+        let default = Self::build(&geo.default, service, facts);
+
+        failover_list(rules.chain([default]))
+    }
+
+    fn build_sticky(sticky: &Sticky, service: &Service, facts: &NetworkFacts) -> Self {
+        if let [(_, _, only)] = sticky.among.as_slice() {
+            return Self::build(only, service, facts);
+        }
+
+        let mut among = Vec::with_capacity(sticky.among.len());
+        for (weight, name, part) in &sticky.among {
+            let name_hash = stable_hash(name.as_bytes());
+            among.push((name_hash, *weight, Self::build(part, service, facts)));
+        }
+
+        let salt = match &sticky.salt {
+            Some(salt) => stable_hash(salt.as_bytes()),
+            None => service.salt,
+        };
+        Self::Sticky {
+            among,
+            prefix: sticky.prefix,
+            salt,
+        }
+    }
+
+    /// Calls `visit` for each mention of a region, with the number of nested weights of 0 that the
+    /// mention is behind.
+    pub(crate) fn visit_regions(&self, visit: &mut impl FnMut(RegionId, usize)) {
+        self.visit_at_depth(0, visit);
+    }
+
+    fn visit_at_depth(&self, zero_depth: usize, visit: &mut impl FnMut(RegionId, usize)) {
+        let depth_behind = |weight: u32| zero_depth + usize::from(weight == 0);
+
         match self {
-            Self::Region(region) => visit(*region, zeros),
-            Self::First(parts) | Self::All(parts) => {
-                parts.iter().for_each(|part| part.each(zeros, visit))
+            Self::Region(region) => visit(*region, zero_depth),
+            Self::Several { of: inner, .. } | Self::Rule(inner) => {
+                inner.visit_at_depth(zero_depth, visit);
             }
-            Self::Weighted(parts) => parts
-                .iter()
-                .for_each(|(weight, part)| part.each(past(*weight), visit)),
-            Self::Several { of, .. } | Self::Rule(of) => of.each(zeros, visit),
+            Self::First(parts) | Self::All(parts) => {
+                for part in parts {
+                    part.visit_at_depth(zero_depth, visit);
+                }
+            }
+            Self::Weighted(parts) => {
+                for (weight, part) in parts {
+                    part.visit_at_depth(depth_behind(*weight), visit);
+                }
+            }
             Self::Sticky { among, .. } => {
-                among
-                    .iter()
-                    .for_each(|(_, weight, part)| part.each(past(*weight), visit));
+                for (_, weight, part) in among {
+                    part.visit_at_depth(depth_behind(*weight), visit);
+                }
             }
         }
     }
 
-    /// Its regions, each once, in order of preference: those of weight 0 come last. Each comes with
-    /// the number of nested weights of 0 that it is behind.
-    pub(crate) fn preferences(&self) -> Vec<(RegionId, usize)> {
-        let mut ways = Vec::new();
-        self.each(0, &mut |region, zeros| ways.push((region, zeros)));
-        ways.sort_by_key(|(_, zeros)| *zeros);
-        let mut regions: Vec<(RegionId, usize)> = Vec::with_capacity(ways.len());
-        for (region, zeros) in ways {
-            if !regions.iter().any(|(there, _)| *there == region) {
-                regions.push((region, zeros));
+    /// The regions of the policy, each once, in order of preference. Those of weight 0 come last.
+    pub(crate) fn preferences(&self) -> Vec<Preference> {
+        let mut mentions = Vec::new();
+        self.visit_regions(&mut |region, zero_depth| {
+            mentions.push(Preference { region, zero_depth });
+        });
+        mentions.sort_by_key(|mention| mention.zero_depth);
+
+        let mut preferences: Vec<Preference> = Vec::with_capacity(mentions.len());
+        for mention in mentions {
+            if preferences
+                .iter()
+                .all(|other| other.region != mention.region)
+            {
+                preferences.push(mention);
             }
         }
 
-        regions
+        preferences
     }
 
     /// The longest address prefix that counts as one client in any sticky part, whichever region
@@ -160,61 +191,70 @@ impl Tree {
                 .map(Self::sticky_prefix)
                 .fold(StickyPrefix::NONE, StickyPrefix::longer)
         };
+
         match self {
             Self::Region(_) => StickyPrefix::NONE,
             Self::First(parts) | Self::All(parts) => longest(&mut parts.iter()),
             Self::Weighted(parts) => longest(&mut parts.iter().map(|(_, part)| part)),
-            Self::Several { of, .. } | Self::Rule(of) => of.sticky_prefix(),
+            Self::Several { of: inner, .. } | Self::Rule(inner) => inner.sticky_prefix(),
             Self::Sticky { among, prefix, .. } => {
                 prefix.longer(longest(&mut among.iter().map(|(_, _, part)| part)))
             }
         }
     }
 
-    /// Hashes what decides the shares of regions. That is everything except which clients `sticky`
-    /// binds to them.
+    /// Hashes everything that decides the shares of regions. It leaves out only what decides which
+    /// clients `sticky` assigns to them.
     pub fn hash_shares(&self, hasher: &mut impl Hasher) {
         std::mem::discriminant(self).hash(hasher);
-        let mut part = |weight: usize, part: &Self| {
-            weight.hash(hasher);
+
+        let mut hash_part = |number: usize, part: &Self| {
+            number.hash(hasher);
             part.hash_shares(hasher);
         };
         match self {
             Self::Region(region) => region.hash(hasher),
-            Self::Rule(inner) => part(0, inner),
-            Self::Several { count, of } => part(*count, of),
+            Self::Rule(inner) => hash_part(0, inner),
+            Self::Several { count, of: inner } => hash_part(*count, inner),
             Self::First(parts) | Self::All(parts) => {
-                parts.iter().for_each(|it| part(parts.len(), it))
+                for part in parts {
+                    hash_part(parts.len(), part);
+                }
             }
-            Self::Weighted(parts) => parts
-                .iter()
-                .for_each(|(weight, it)| part(*weight as usize, it)),
-            Self::Sticky { among, .. } => among
-                .iter()
-                .for_each(|(_, weight, it)| part(*weight as usize, it)),
+            Self::Weighted(parts) => {
+                for (weight, part) in parts {
+                    hash_part(*weight as usize, part);
+                }
+            }
+            Self::Sticky { among, .. } => {
+                for (_, weight, part) in among {
+                    hash_part(*weight as usize, part);
+                }
+            }
         }
 
         // Marks the end, so that nested parts differ from consecutive ones.
         hasher.write_u8(u8::MAX);
     }
 
-    /// Its regions, each once, in order of preference.
+    /// The regions of the policy, each once, in order of preference.
     pub fn regions(&self) -> Vec<RegionId> {
         self.preferences()
             .into_iter()
-            .map(|(region, _)| region)
+            .map(|preference| preference.region)
             .collect()
     }
 }
 
 /// A failover list of these parts. Nested lists are joined, and repeated parts left out.
-fn first(parts: impl Iterator<Item = Tree>) -> Tree {
+fn failover_list(parts: impl Iterator<Item = Tree>) -> Tree {
     let mut list: Vec<Tree> = Vec::new();
     let mut add = |part: Tree| {
         if !list.contains(&part) {
             list.push(part);
         }
     };
+
     for part in parts {
         match part {
             Tree::First(inner) => inner.into_iter().for_each(&mut add),
@@ -228,109 +268,56 @@ fn first(parts: impl Iterator<Item = Tree>) -> Tree {
     }
 }
 
-/// The positions of the rules that hold for a client: the most specific first, then as written.
-pub(super) fn matching(geo: &GeoPolicy, facts: &NetworkFacts) -> Vec<usize> {
-    let mut holding: Vec<(u8, usize)> = geo
-        .rules
-        .iter()
-        .enumerate()
-        .filter_map(|(position, rule)| Some((rank(&rule.who, facts)?, position)))
-        .collect();
-    holding.sort_unstable();
-    holding.into_iter().map(|(_, position)| position).collect()
+/// The positions of the rules that match a client: the most specific first, then as written.
+pub(crate) fn matching_rules(geo: &GeoPolicy, facts: &NetworkFacts) -> Vec<usize> {
+    let mut matches = Vec::new();
+    for (position, rule) in geo.rules.iter().enumerate() {
+        if let Some(kind) = match_kind(&rule.who, facts) {
+            matches.push((kind, position));
+        }
+    }
+
+    matches.sort_unstable();
+    matches.into_iter().map(|(_, position)| position).collect()
 }
 
-/// The rank of a rule for a client, 0 being the most specific; `None` if the rule does not hold.
-fn rank(who: &Who, facts: &NetworkFacts) -> Option<u8> {
-    match who {
+/// The fact by which a rule matches a client. The most specific sorts first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum MatchKind {
+    Network,
+    Asn,
+    Subdivision,
+    Country,
+    Continent,
+}
+
+/// The most specific way in which a rule matches a client; `None` if it does not match.
+fn match_kind(clients: &Who, facts: &NetworkFacts) -> Option<MatchKind> {
+    match clients {
         Who::Networks(labels) => labels
             .iter()
             .any(|label| facts.has_label(label))
-            .then_some(0),
-        Who::Asns(numbers) => facts
-            .asn
-            .is_some_and(|asn| numbers.contains(&asn))
-            .then_some(1),
-        Who::Countries(countries) => {
-            let here = countries
-                .iter()
-                .filter(|country| facts.country == Some(country.code));
-            let ranks = here.filter_map(|country| match &country.part {
-                None => Some(3),
-                Some(part) => facts
-                    .subdivision
-                    .is_some_and(|here| here.as_str() == part)
-                    .then_some(2),
-            });
-            ranks.min()
-        }
-        Who::Continents(codes) => facts
-            .continent
-            .is_some_and(|here| codes.contains(&here))
-            .then_some(4),
+            .then_some(MatchKind::Network),
+        Who::Asns(numbers) => numbers.contains(&facts.asn?).then_some(MatchKind::Asn),
+        Who::Countries(countries) => countries
+            .iter()
+            .filter_map(|country| match_country(country, facts))
+            .min(),
+        Who::Continents(codes) => codes
+            .contains(&facts.continent?)
+            .then_some(MatchKind::Continent),
     }
 }
 
-/// Regions by their distance from a client; as listed if its location is unknown.
-fn by_distance(
-    regions: &[(RegionId, Location)],
-    client: Option<Location>,
-) -> impl Iterator<Item = RegionId> + use<> {
-    let mut order = regions.to_vec();
-    if let Some(client) = client {
-        sort_by_distance(&mut order, client);
-        if let ([(_, nearest), ..], true) = (order.as_slice(), order.len() > NEAREST_RANKS) {
-            let nearest = *nearest;
-            sort_by_distance(&mut order[NEAREST_RANKS..], nearest);
+fn match_country(country: &Country, facts: &NetworkFacts) -> Option<MatchKind> {
+    if facts.country != Some(country.code) {
+        return None;
+    }
+
+    match &country.part {
+        None => Some(MatchKind::Country),
+        Some(subdivision) => {
+            (facts.subdivision?.as_str() == subdivision).then_some(MatchKind::Subdivision)
         }
     }
-
-    order.into_iter().map(|(region, _)| region)
-}
-
-/// Regions in the order of the latency map, then the unmeasured ones by distance.
-pub(super) fn by_latency(policy: &Fastest, facts: &NetworkFacts) -> Vec<RegionId> {
-    let mut order = policy.measured(facts.by_latency.as_deref().unwrap_or_default());
-    let Some(&(_, fastest)) = order.first() else {
-        return by_distance(&policy.regions, facts.location).collect();
-    };
-
-    // Unlike distances, measurements can give any order. These ranks keep all possible orders below
-    // the limit on classes.
-    let ranks = match policy.regions.len() {
-        0..=8 => NEAREST_RANKS,
-        9..=32 => 3,
-        _ => 2,
-    };
-    let measured = order.len();
-    for region in &policy.regions {
-        if !order[..measured].contains(region) {
-            order.push(*region);
-        }
-    }
-
-    if measured < ranks {
-        sort_by_distance(&mut order[measured..], facts.location.unwrap_or(fastest));
-    }
-
-    sort_by_distance(order.get_mut(ranks..).unwrap_or_default(), fastest);
-    order.into_iter().map(|(region, _)| region).collect()
-}
-
-fn sort_by_distance(regions: &mut [(RegionId, Location)], from: Location) {
-    // Regions at the same distance keep the order of their ids, so that every site agrees.
-    regions.sort_by(|(a, here), (b, there)| {
-        distance(from, *here)
-            .total_cmp(&distance(from, *there))
-            .then(a.cmp(b))
-    });
-}
-
-/// Kilometres along a great circle (the haversine formula).
-pub(super) fn distance(from: Location, to: Location) -> f64 {
-    let [a, b] = [from.latitude, to.latitude].map(f64::to_radians);
-    let dy = b - a;
-    let dx = (to.longitude - from.longitude).to_radians();
-    let h = (dy / 2.0).sin().powi(2) + a.cos() * b.cos() * (dx / 2.0).sin().powi(2);
-    2.0 * EARTH_RADIUS * h.clamp(0.0, 1.0).sqrt().asin()
 }

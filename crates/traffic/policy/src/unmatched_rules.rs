@@ -8,69 +8,85 @@ use pointsman_geo::{Code, GeoWorld};
 
 /// Every value that the geo data and network lists have for any client.
 #[derive(Default)]
-struct Known<'w> {
+struct KnownValues<'w> {
     continents: HashSet<Code>,
     countries: HashSet<Code>,
-    parts: HashSet<(Code, &'w str)>,
+    /// Each with the code of its country.
+    subdivisions: HashSet<(Code, &'w str)>,
     asns: HashSet<u32>,
     labels: HashSet<&'w str>,
     has_locations: bool,
 }
 
-impl<'w> Known<'w> {
+impl<'w> KnownValues<'w> {
     fn of(world: &'w GeoWorld) -> Self {
         let mut known = Self::default();
         for facts in world.facts() {
             known.continents.extend(facts.continent);
             known.countries.extend(facts.country);
-            known.parts.extend(
-                facts
-                    .country
-                    .zip(facts.subdivision.as_ref().map(|part| part.as_str())),
-            );
             known.asns.extend(facts.asn);
-            known.has_locations |= facts.location.is_some();
             known
                 .labels
                 .extend(facts.networks.iter().map(|label| &**label));
+            known.has_locations |= facts.location.is_some();
+
+            if let Some(country) = facts.country
+                && let Some(subdivision) = &facts.subdivision
+            {
+                known.subdivisions.insert((country, subdivision.as_str()));
+            }
         }
 
         known
     }
 
     /// The values in a rule that no client network has, as text.
-    fn lacks(&self, who: &Who) -> Vec<String> {
-        let has_country = |country: &&Country| match &country.part {
-            Some(part) => self.parts.contains(&(country.code, part.as_str())),
-            None => self.countries.contains(&country.code),
-        };
-        let texts = |values: &mut dyn Iterator<Item = String>| values.collect();
-        match who {
-            Who::Networks(labels) => texts(
-                &mut labels
-                    .iter()
-                    .filter(|label| !self.labels.contains(label.as_str()))
-                    .cloned(),
-            ),
-            Who::Asns(numbers) => texts(
-                &mut numbers
-                    .iter()
-                    .filter(|asn| !self.asns.contains(asn))
-                    .map(|asn| format!("AS{asn}")),
-            ),
-            Who::Countries(countries) => texts(
-                &mut countries
-                    .iter()
-                    .filter(|country| !has_country(country))
-                    .map(Country::to_string),
-            ),
-            Who::Continents(codes) => texts(
-                &mut codes
-                    .iter()
-                    .filter(|code| !self.continents.contains(*code))
-                    .map(|code| code.escape_ascii().to_string()),
-            ),
+    fn missing_values(&self, clients: &Who) -> Vec<String> {
+        match clients {
+            Who::Networks(labels) => labels
+                .iter()
+                .filter(|label| !self.labels.contains(label.as_str()))
+                .cloned()
+                .collect(),
+            Who::Asns(numbers) => numbers
+                .iter()
+                .filter(|asn| !self.asns.contains(asn))
+                .map(|asn| format!("AS{asn}"))
+                .collect(),
+            Who::Countries(countries) => countries
+                .iter()
+                .filter(|country| !self.has_country(country))
+                .map(Country::to_string)
+                .collect(),
+            Who::Continents(codes) => codes
+                .iter()
+                .filter(|code| !self.continents.contains(*code))
+                .map(|code| code.escape_ascii().to_string())
+                .collect(),
         }
+    }
+
+    fn has_country(&self, country: &Country) -> bool {
+        match &country.part {
+            Some(subdivision) => self
+                .subdivisions
+                .contains(&(country.code, subdivision.as_str())),
+            None => self.countries.contains(&country.code),
+        }
+    }
+
+    /// Advice for a rule with missing values. It suggests a similar network label if there is one.
+    fn help(&self, clients: &Who, missing: &[String]) -> String {
+        if matches!(clients, Who::Networks(_)) {
+            for label in missing {
+                if let Some(meant) = nearest(label, self.labels.iter().copied()) {
+                    return format!("did you mean `{meant}`?");
+                }
+            }
+        }
+
+        "add a database or a list of networks that contains it under `geo:`, or remove it here"
+            .to_owned()
     }
 }
 
@@ -79,41 +95,32 @@ impl<'w> Known<'w> {
 pub fn idle_rules(config: &Config, world: &GeoWorld) -> Diagnostics {
     let mut diagnostics = Diagnostics::default();
     let services = &config.services;
-    let views = config.zones.iter().flat_map(|zone| &zone.views);
-    let views: Vec<_> = views
+    let view_rules: Vec<_> = config
+        .zones
+        .iter()
+        .flat_map(|zone| &zone.views)
         .map(|view| (Who::Networks(vec![view.label.clone()]), view.place.clone()))
         .collect();
-    if views.is_empty()
-        && services
-            .values()
-            .all(|service| service.rules.is_empty() && service.nearest.is_empty())
-    {
+
+    let has_geo_policies = services
+        .values()
+        .any(|service| !service.rules.is_empty() || !service.nearest.is_empty());
+    if !has_geo_policies && view_rules.is_empty() {
         return diagnostics;
     }
 
-    let known = Known::of(world);
-    for (who, place) in services
-        .values()
-        .flat_map(|service| &service.rules)
-        .chain(&views)
-    {
-        let lacks = known.lacks(who);
-        if !lacks.is_empty() {
-            let message = format!("no geo data or network list contains {}", lacks.join(", "));
-            let meant = match who {
-                Who::Networks(_) => lacks
-                    .iter()
-                    .find_map(|label| nearest(label, known.labels.iter().copied())),
-                _ => None,
-            };
-            diagnostics.warn(place, message).help(match meant {
-                Some(meant) => format!("did you mean `{meant}`?"),
-                None => {
-                    "add a database or a list of networks that contains it under `geo:`, or remove \
-                     it here"
-                        .to_owned()
-                }
-            });
+    let known = KnownValues::of(world);
+    let policy_rules = services.values().flat_map(|service| &service.rules);
+    for (clients, place) in policy_rules.chain(&view_rules) {
+        let missing = known.missing_values(clients);
+        if !missing.is_empty() {
+            let message = format!(
+                "no geo data or network list contains {}",
+                missing.join(", ")
+            );
+            diagnostics
+                .warn(place, message)
+                .help(known.help(clients, &missing));
         }
     }
 
