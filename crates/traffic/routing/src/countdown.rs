@@ -10,11 +10,10 @@ use std::time::Duration;
 use pointsman_base::{Health, Mono, ServiceId};
 use pointsman_cluster::{Facts, NodeView, Round, Standing};
 use pointsman_config::Config;
+use pointsman_health_tracker::{GroupState, HealthTracker};
 use pointsman_workflow::{Approach, Plan};
 
 use crate::Traffic;
-use pointsman_health_tracker::GroupState;
-use pointsman_health_tracker::HealthTracker;
 
 /// The longest countdown. A workflow that is stuck must not multiply the queries for ever.
 const COUNTDOWN_MAX: Duration = Duration::from_secs(120);
@@ -29,14 +28,16 @@ pub struct Countdowns(BTreeMap<Arc<str>, Countdown>);
 struct Countdown {
     /// When the TTL fell below the service's usual minimum.
     began: Option<Mono>,
+    /// In the last step, the move waited only for cached answers to expire.
     is_awaited: bool,
-    /// From then on, no cached answer outlives one with the shortest TTL.
+    /// From this time on, no cached answer outlives an answer with the shortest TTL.
     caches_expire: Mono,
 }
 
 impl Countdowns {
-    /// Returns [`Outside::dialling`](crate::Outside::dialling). `traffic` must still have the TTLs
-    /// that are served.
+    /// Advances the countdowns of the services in `ahead`, and returns the value for
+    /// [`Outside::dialling`](crate::Outside::dialling). `traffic` must still have the TTLs that are
+    /// being served.
     pub fn step(
         &mut self,
         config: &Config,
@@ -44,41 +45,40 @@ impl Countdowns {
         ahead: impl Iterator<Item = (ServiceId, Approach)>,
         now: Mono,
     ) -> BTreeMap<ServiceId, Duration> {
+        // Several workflows may be about to dial one service.
         let mut nearest = BTreeMap::new();
         for (id, approach) in ahead {
-            nearest
-                .entry(id)
-                .and_modify(|other| *other = approach.min(*other))
-                .or_insert(approach);
+            let earliest = nearest.entry(id).or_insert(approach);
+            *earliest = approach.min(*earliest);
         }
 
-        let earlier = std::mem::take(&mut self.0);
-        let each = nearest.into_iter().map(|(id, approach)| {
+        let previous = std::mem::take(&mut self.0);
+        let mut ttls = BTreeMap::new();
+        for (id, approach) in nearest {
             let name = config.services.name(id);
             let bounds = config.services[id].ttl;
             if !counts_down(config, name) {
-                return (id, bounds.min);
+                ttls.insert(id, bounds.min);
+                continue;
             }
 
-            let mut countdown = earlier.get(name).copied().unwrap_or_default();
-
-            // A restart or a reload drops the choice.
-            let unknown = if earlier.contains_key(name) {
-                Duration::ZERO
-            } else {
-                bounds.max
+            // A restart or a reload drops the choice. A running countdown has already counted the
+            // TTLs that were served, but a new one must assume the longest.
+            let served_ttl = match traffic.choice(id) {
+                Some(choice) => Duration::from_secs(choice.ttl.into()),
+                None if previous.contains_key(name) => Duration::ZERO,
+                None => bounds.max,
             };
-            let served = traffic
-                .choice(id)
-                .map_or(unknown, |choice| Duration::from_secs(choice.ttl.into()));
-            countdown.caches_expire = countdown
-                .caches_expire
-                .max(now + served.saturating_sub(bounds.before_move));
-            let ttl = countdown.step(approach, bounds.min, now);
+
+            let mut countdown = previous.get(name).copied().unwrap_or_default();
+            let caches_expire = now + served_ttl.saturating_sub(bounds.before_move);
+            countdown.caches_expire = countdown.caches_expire.max(caches_expire);
+
+            ttls.insert(id, countdown.step(approach, bounds.min, now));
             self.0.insert(Arc::clone(name), countdown);
-            (id, ttl)
-        });
-        each.collect()
+        }
+
+        ttls
     }
 
     /// Makes an operator's plan wait for longer TTLs before it fences, if clients gain from that.
@@ -92,64 +92,73 @@ impl Countdowns {
 
     /// Until when a plan should wait before it fences.
     pub fn wait_ends(&self, config: &Config, health_tracker: &HealthTracker, plan: &Plan) -> Mono {
-        // The move would otherwise replace a writer that is only restarting, and lose commits that
-        // a trigger would keep.
+        // While a writer may only be restarting, the plan waits. It would otherwise replace that
+        // writer, and lose commits that a trigger would keep.
         if databases(config, health_tracker, plan).any(may_be_restarting) {
             return Mono(Duration::MAX);
         }
 
-        let ends = plan
+        let caches_expire = plan
             .dialled()
-            .filter_map(|service| Some(self.0.get(service)?.caches_expire));
-        match ends.max() {
+            .filter_map(|service| self.0.get(service))
+            .map(|countdown| countdown.caches_expire)
+            .max();
+        match caches_expire {
             Some(end) if !has_outage(config, health_tracker, plan) => end,
-            _ => Default::default(),
+            _ => Mono::default(),
         }
     }
 }
 
 impl Countdown {
-    /// Returns whole seconds, so that the service is decided again only when its TTL changes.
-    fn step(&mut self, approach: Approach, usual: Duration, now: Mono) -> Duration {
-        let left = match approach {
+    /// Returns the TTL for this moment, at most `usual_ttl`. It is in whole seconds, so that the
+    /// service is decided again only when its TTL changes.
+    fn step(&mut self, approach: Approach, usual_ttl: Duration, now: Mono) -> Duration {
+        let until_move = match approach {
             Approach::Awaited => Duration::ZERO,
-            Approach::In(left) => Duration::from_secs(left.saturating_sub(TICK).as_secs()),
-            Approach::Held => usual,
+            Approach::In(span) => Duration::from_secs(span.saturating_sub(TICK).as_secs()),
+            Approach::Held => usual_ttl,
         };
 
-        // Earlier stages may have used up the time, and the wait would then achieve nothing.
-        let was_awaited = std::mem::replace(&mut self.is_awaited, approach == Approach::Awaited);
-        let began = if was_awaited || !self.is_awaited {
-            self.began.unwrap_or(now)
-        } else {
+        // The countdown begins again when the move starts to wait for caches. Earlier stages may
+        // have used up `COUNTDOWN_MAX`, and the wait would then achieve nothing.
+        let is_awaited = approach == Approach::Awaited;
+        let starts_waiting = is_awaited && !self.is_awaited;
+        let began = if starts_waiting {
             now
-        };
-        self.began = (left < usual).then_some(began);
-        if now.since(began) < COUNTDOWN_MAX {
-            left.min(usual)
         } else {
-            usual
+            self.began.unwrap_or(now)
+        };
+        self.is_awaited = is_awaited;
+        self.began = (until_move < usual_ttl).then_some(began);
+
+        if now.since(began) < COUNTDOWN_MAX {
+            until_move.min(usual_ttl)
+        } else {
+            usual_ttl
         }
     }
 }
 
+/// Whether a service lowers its TTL before a move.
 fn counts_down(config: &Config, service: &str) -> bool {
     config
         .services
         .get(service)
-        .is_some_and(|it| it.ttl.counts_down() && it.publish.has_dns())
+        .is_some_and(|service| service.ttl.counts_down() && service.publish.has_dns())
 }
 
 /// Whether the source region has failed, or a database has no writer. A wait would prolong that
 /// outage.
 fn has_outage(config: &Config, health_tracker: &HealthTracker, plan: &Plan) -> bool {
-    let source = config
+    let source_health = config
         .regions
         .id(&plan.deactivate)
         .and_then(|id| health_tracker.regions[id].known_health());
     let mut rounds =
         databases(config, health_tracker, plan).filter_map(|group| group.round.as_ref());
-    source.is_some_and(Health::is_bad) || rounds.any(lacks_writer)
+
+    source_health.is_some_and(Health::is_bad) || rounds.any(lacks_writer)
 }
 
 fn databases<'a>(
@@ -157,34 +166,35 @@ fn databases<'a>(
     health_tracker: &'a HealthTracker,
     plan: &'a Plan,
 ) -> impl Iterator<Item = &'a GroupState> {
-    let groups = plan
-        .clusters()
+    plan.clusters()
         .filter_map(|name| config.clusters.get(name))
-        .flat_map(|it| &it.groups);
-    groups.map(|group| &health_tracker.groups[*group])
+        .flat_map(|cluster| &cluster.groups)
+        .map(|group| &health_tracker.groups[*group])
 }
 
 fn lacks_writer(round: &Round) -> bool {
     !round.views.iter().any(may_accept_writes)
 }
 
-/// Whether the writer has not answered for less than `time_to_truth`.
+/// Whether the writer is unreachable, but for less than `time_to_truth` so far.
 fn may_be_restarting(database: &GroupState) -> bool {
+    let (Some((judgement, _)), Some(round)) = (&database.judgement, &database.round) else {
+        return false;
+    };
+
     let is_absent = |server: &NodeView| !matches!(server, NodeView::Answered(_));
-    database
-        .judgement
-        .as_ref()
-        .is_some_and(|(it, _)| it.verdict == Standing::Electing)
-        && database
-            .round
-            .as_ref()
-            .is_some_and(|it| lacks_writer(it) && it.views.iter().any(is_absent))
+    judgement.verdict == Standing::Electing
+        && lacks_writer(round)
+        && round.views.iter().any(is_absent)
 }
 
 fn may_accept_writes(server: &NodeView) -> bool {
     match server {
-        NodeView::Answered(Facts::Database(it)) => !(it.standby || it.read_only || it.fenced),
-        other => matches!(other, NodeView::Answered(_)),
+        NodeView::Answered(Facts::Database(facts)) => {
+            !facts.standby && !facts.read_only && !facts.fenced
+        }
+        NodeView::Answered(_) => true,
+        _ => false,
     }
 }
 

@@ -38,29 +38,38 @@ pub struct DialBook {
 impl DialBook {
     /// Replaces or removes the entry of a service.
     pub fn set(&mut self, service: &str, stored: Option<StoredDial>) {
-        for name in self
-            .dials
-            .remove(service)
-            .into_iter()
-            .flat_map(|before| before.names)
-        {
-            if let Some(services) = self.by_name.get_mut(&name)
+        self.remove(service);
+        let Some(stored) = stored else { return };
+
+        for name in &stored.names {
+            let services = self.by_name.entry(name.clone()).or_default();
+            services.insert(service.to_owned());
+        }
+        self.dials.insert(service.to_owned(), stored);
+    }
+
+    fn remove(&mut self, service: &str) {
+        let Some(removed) = self.dials.remove(service) else {
+            return;
+        };
+
+        for name in &removed.names {
+            if let Some(services) = self.by_name.get_mut(name)
                 && services.remove(service)
                 && services.is_empty()
             {
-                self.by_name.remove(&name);
+                self.by_name.remove(name);
             }
         }
+    }
 
-        let Some(stored) = stored else { return };
-        for name in &stored.names {
-            self.by_name
-                .entry(name.clone())
-                .or_default()
-                .insert(service.to_owned());
-        }
-
-        self.dials.insert(service.to_owned(), stored);
+    /// The services whose entry has one of these DNS names. A service may be repeated.
+    fn services_with_names(&self, names: &[String]) -> impl Iterator<Item = &str> {
+        names
+            .iter()
+            .filter_map(|name| self.by_name.get(name))
+            .flatten()
+            .map(String::as_str)
     }
 
     /// The entry that was stored under this service name.
@@ -71,55 +80,68 @@ impl DialBook {
     /// Whether a service's entry can be removed: it moves no clients, and hides no older entry for
     /// its names that would.
     pub fn has_ended(&self, service: &str, now: Timestamp) -> bool {
-        let names = self
-            .get(service)
-            .into_iter()
-            .flat_map(|stored| &stored.names);
-        let related = names
-            .filter_map(|name| self.by_name.get(name))
-            .flatten()
-            .map(String::as_str)
-            .chain([service]);
-        let mut dials = related.filter_map(|service| self.get(service)?.dial.as_ref());
-        dials.all(|dial| {
-            dial.shares.is_empty() || dial.expires.as_ref().is_some_and(|expiry| expiry.at <= now)
-        })
+        let Some(stored) = self.get(service) else {
+            return true;
+        };
+
+        let has_no_effect = |dial: &Dial| {
+            let has_expired = dial.expires.as_ref().is_some_and(|expiry| expiry.at <= now);
+            dial.shares.is_empty() || has_expired
+        };
+        self.services_with_names(&stored.names)
+            .chain([service])
+            .filter_map(|related| self.get(related)?.dial.as_ref())
+            .all(has_no_effect)
     }
 
     /// The entry that applies to a service: its own, or a newer one that was stored for its DNS
     /// names under another service name.
     pub fn applying_to(&self, config: &Config, service: ServiceId) -> Option<&StoredDial> {
         let name = &**config.services.name(service);
-        let own = self.get(name);
+        let own_entry = self.get(name);
         if self.by_name.is_empty() {
-            return own;
+            return own_entry;
         }
 
         let names = names_of(config, service);
-        let overlaps =
-            |one: &[String], other: &[String]| one.iter().any(|name| other.contains(name));
-        let others = names
-            .iter()
-            .filter_map(|name| self.by_name.get(name))
-            .flatten();
-        let inherited = others.filter(|other| *other != name).filter_map(|other| {
-            let stored = self
-                .get(other)
-                .filter(|stored| overlaps(&stored.names, &names))?;
-
-            // Two services that exist side by side, here or at another site, have a dial each.
-            let is_separate = own.filter(|own| own.dial.is_some()).is_some_and(|own| {
-                config.services.id(other).is_some()
-                    || !(own.names.is_empty() || overlaps(&own.names, &stored.names))
+        let inherited = self
+            .services_with_names(&names)
+            .filter(|other| *other != name)
+            .filter_map(|other| {
+                let stored = self.get(other)?;
+                let is_separate =
+                    own_entry.is_some_and(|entry| are_separate(config, entry, other, stored));
+                (overlap(&stored.names, &names) && !is_separate).then_some(stored)
             });
-            (!is_separate).then_some(stored)
-        });
 
         // Of equal tokens the last one wins, which is the service's own.
         inherited
-            .chain(own)
+            .chain(own_entry)
             .max_by_key(|stored| stored.dial.as_ref().map(|dial| dial.token))
     }
+}
+
+/// Whether a service's entry and the entry of the service `other_name` belong to two services that
+/// exist side by side, here or at another site. Such services have a dial each, and inherit
+/// nothing.
+fn are_separate(
+    config: &Config,
+    own_entry: &StoredDial,
+    other_name: &str,
+    other: &StoredDial,
+) -> bool {
+    if own_entry.dial.is_none() {
+        return false;
+    }
+
+    let exists_here = config.services.id(other_name).is_some();
+    let has_disjoint_names =
+        !own_entry.names.is_empty() && !overlap(&own_entry.names, &other.names);
+    exists_here || has_disjoint_names
+}
+
+fn overlap(names: &[String], other_names: &[String]) -> bool {
+    names.iter().any(|name| other_names.contains(name))
 }
 
 /// The DNS names of a service.
@@ -133,24 +155,25 @@ pub fn names_of(config: &Config, service: ServiceId) -> Vec<String> {
 
 /// The regions that a dial sends clients to and that the service's policy lacks.
 pub fn missing_regions(config: &Config, service: ServiceId, dial: &Dial) -> Vec<String> {
-    let policy = &config.services[service].regions;
-    let is_missing = |name: &str| {
-        !config
+    let policy_regions = &config.services[service].regions;
+    let is_in_policy = |name: &str| {
+        config
             .regions
             .id(name)
-            .is_some_and(|region| policy.contains(&region))
+            .is_some_and(|region| policy_regions.contains(&region))
     };
-    let missing = dial
-        .shares
+
+    dial.shares
         .iter()
-        .filter(|(name, share)| **share > 0 && is_missing(name));
-    missing.map(|(name, _)| name.clone()).collect()
+        .filter(|(name, share)| **share > 0 && !is_in_policy(name))
+        .map(|(name, _)| name.clone())
+        .collect()
 }
 
 /// Whether the service's policy has none of the regions that a dial sends clients to.
 pub fn is_unusable(config: &Config, service: ServiceId, dial: &Dial) -> bool {
-    let used = dial.shares.values().filter(|share| **share > 0).count();
-    used > 0 && missing_regions(config, service, dial).len() == used
+    let dialled_count = dial.shares.values().filter(|share| **share > 0).count();
+    dialled_count > 0 && missing_regions(config, service, dial).len() == dialled_count
 }
 
 /// Why a new configuration would move clients away from where a dial sends them; `None` if it moves
@@ -160,43 +183,65 @@ pub fn displaced<'a>(
     new: &Config,
     dial_of: impl Fn(ServiceId) -> Option<&'a Dial>,
 ) -> Option<String> {
-    // This runs in the control loop, and the index of all names is costly.
-    old.services.ids().find_map(&dial_of)?;
-    let owners = old
+    // This runs in the control loop, so the costly index of all names is built only if needed.
+    if old.services.ids().all(|id| dial_of(id).is_none()) {
+        return None;
+    }
+
+    let old_service_by_name: BTreeMap<_, _> = old
         .services
         .iter()
-        .flat_map(|(id, service)| service.names.iter().map(move |(name, _)| (name, id)));
-    let owners: BTreeMap<_, _> = owners.collect();
+        .flat_map(|(id, service)| service.names.iter().map(move |(name, _)| (name, id)))
+        .collect();
+
     new.services.iter().find_map(|(id, service)| {
-        let name = new.services.name(id);
-        let sources = service
+        // A service inherits its clients from the old services that had its name or its DNS names.
+        let predecessors = service
             .names
             .iter()
-            .filter_map(|(name, _)| owners.get(name).copied());
-        let sources: BTreeSet<ServiceId> = sources.chain(old.services.id(name)).collect();
-        let (source, dial) = sources
-            .iter()
-            .find_map(|source| Some((*source, dial_of(*source)?)))?;
-        let differs =
-            |other: &&ServiceId| dial_of(**other).is_none_or(|other| other.shares != dial.shares);
-        let source = old.services.name(source);
-        if let Some(other) = sources.iter().find(differs) {
-            let other = old.services.name(*other);
+            .filter_map(|(name, _)| old_service_by_name.get(name).copied())
+            .chain(old.services.id(new.services.name(id)))
+            .collect();
+        inherited_dial_blocker(old, new, id, &predecessors, &dial_of)
+    })
+}
+
+/// Why a service of the new configuration cannot continue the dials of its predecessors; `None` if
+/// it can.
+fn inherited_dial_blocker<'a>(
+    old: &Config,
+    new: &Config,
+    id: ServiceId,
+    predecessors: &BTreeSet<ServiceId>,
+    dial_of: impl Fn(ServiceId) -> Option<&'a Dial>,
+) -> Option<String> {
+    let (source_id, dial) = predecessors
+        .iter()
+        .find_map(|source| Some((*source, dial_of(*source)?)))?;
+    let source = old.services.name(source_id);
+    let name = new.services.name(id);
+
+    for &other_id in predecessors {
+        let is_dialled_alike = dial_of(other_id).is_some_and(|other| other.shares == dial.shares);
+        if !is_dialled_alike {
+            let other = old.services.name(other_id);
             return Some(format!(
                 "{name} would have DNS names of both {source} and {other}, which are dialled \
                  differently: give both the same dial first"
             ));
         }
+    }
 
+    if new.services[id].switched_by == SwitchedBy::Workflow && is_unusable(new, id, dial) {
         let dialled: Vec<&str> = dial.shares.keys().map(String::as_str).collect();
-        (service.switched_by == SwitchedBy::Workflow && is_unusable(new, id, dial)).then(|| {
-            format!(
-                "{source} is dialled to {}, which its new policy does not name: dial it elsewhere \
-                 first, or keep the region",
-                listed(&dialled)
-            )
-        })
-    })
+        return Some(format!(
+            "{source} is dialled to {}, which its new policy does not name: dial it elsewhere \
+             first, or keep the region",
+            listed(&dialled)
+        ));
+    }
+
+    None
 }
 
 #[cfg(test)]

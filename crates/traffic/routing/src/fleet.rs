@@ -1,9 +1,11 @@
 //! How the workflows of a configuration relate: their scopes, shared databases and dependencies.
 
+mod lint;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use pointsman_base::{ClusterId, Diagnostics, ScopeId, ServiceId, no_such};
+use pointsman_base::{ClusterId, ScopeId, ServiceId};
 use pointsman_config::{CheckKind, Config, LayerChecks, ScopeKind, ScopeParts};
 use pointsman_workflow::{DatabaseUsers, Workflow};
 
@@ -12,30 +14,33 @@ use pointsman_workflow::{DatabaseUsers, Workflow};
 pub struct Fleet {
     members: Vec<FleetMember>,
     positions: HashMap<String, usize>,
+    /// The positions of the workflows that promote each database.
     promoters: BTreeMap<ClusterId, Vec<usize>>,
+    /// The services that use each database.
     users: BTreeMap<ClusterId, BTreeSet<ServiceId>>,
     confined: Arc<DatabaseUsers>,
 }
 
-/// One workflow. A scope of `None` is the region itself.
+/// One workflow. If one of its scopes is `None`, the health of the whole region applies instead.
 #[derive(Debug, Default)]
 pub struct FleetMember {
-    /// The services that it dials.
+    /// The services that the workflow dials.
     pub services: BTreeSet<ServiceId>,
-    /// The databases that it promotes.
+    /// The databases that the workflow promotes.
     pub promoted: BTreeSet<ClusterId>,
-    /// Those of them that other services use too.
+    /// The promoted databases that other services use too.
     pub shared: BTreeSet<ClusterId>,
-    /// Its services and databases.
+    /// The scope with the checks of the workflow's services and databases.
     pub own_scope: Option<ScopeId>,
-    /// Only its databases.
+    /// The scope with the checks of the workflow's databases only.
     pub database_scope: Option<ScopeId>,
+    /// The positions of the workflows that this one comes after.
     after: Vec<usize>,
 }
 
 impl FleetMember {
-    /// The scope that its triggers follow. One service's failure must not move the database of
-    /// others.
+    /// The scope that the workflow's triggers follow. If the workflow shares a database, only the
+    /// databases count, because the failure of one service must not move the database of others.
     pub fn trigger_scope(&self) -> Option<ScopeId> {
         if self.shared.is_empty() {
             self.own_scope
@@ -54,82 +59,75 @@ impl std::ops::Index<usize> for Fleet {
 }
 
 impl Fleet {
-    /// Also adds the scopes to the configuration.
+    /// Relates the workflows to each other, and adds their scopes to the configuration.
     pub(crate) fn new(config: &mut Arc<Config>, workflows: &[Workflow]) -> Self {
-        let positions = workflows
-            .iter()
-            .enumerate()
-            .map(|(at, it)| (it.name.clone(), at))
-            .collect();
-        let mut fleet = Self {
-            positions,
-            ..Self::default()
-        };
-        for (at, workflow) in workflows.iter().enumerate() {
-            let after = config.workflows[at]
-                .after
-                .iter()
-                .filter_map(|(name, _)| fleet.position(name))
-                .collect();
-            let mut member = FleetMember {
-                services: workflow.services(),
-                promoted: workflow.promoted(),
-                after,
-                ..FleetMember::default()
-            };
-            if config.workflows[at].scope == ScopeKind::Own {
-                let mut add = |services| {
-                    Arc::make_mut(config).add_scope(
-                        &workflow.name,
-                        ScopeParts {
-                            services,
-                            databases: workflow.clusters(),
-                        },
-                    )
-                };
-
-                member.database_scope = add(BTreeSet::new());
-                member.own_scope = add(member.services.clone());
-            }
-
-            for cluster in workflow.clusters() {
-                fleet
-                    .users
-                    .entry(cluster)
-                    .or_default()
-                    .extend(&member.services);
-            }
-
-            member
-                .promoted
-                .iter()
-                .for_each(|id| fleet.promoters.entry(*id).or_default().push(at));
-            fleet.members.push(member);
+        let mut fleet = Self::default();
+        for (position, workflow) in workflows.iter().enumerate() {
+            fleet.positions.insert(workflow.name.clone(), position);
         }
-
+        for (position, workflow) in workflows.iter().enumerate() {
+            fleet.add_member(config, position, workflow);
+        }
         fleet.add_checking_users(config);
+
         for member in &mut fleet.members {
+            let has_other_users =
+                |cluster: &ClusterId| !fleet.users[cluster].is_subset(&member.services);
             member.shared = member
                 .promoted
                 .iter()
                 .copied()
-                .filter(|id| !fleet.users[id].is_subset(&member.services))
+                .filter(has_other_users)
                 .collect();
         }
 
-        fleet.confined = Arc::new(fleet.confine(config));
+        fleet.confined = Arc::new(fleet.find_confined(config));
         fleet
     }
 
-    /// A service also uses the databases in its own layers.
+    fn add_member(&mut self, config: &mut Arc<Config>, position: usize, workflow: &Workflow) {
+        let entry = &config.workflows[position];
+        let after = entry
+            .after
+            .iter()
+            .filter_map(|(name, _)| self.position(name))
+            .collect();
+        let mut member = FleetMember {
+            services: workflow.services(),
+            promoted: workflow.promoted(),
+            after,
+            ..FleetMember::default()
+        };
+
+        if entry.scope == ScopeKind::Own {
+            let mut add_scope = |services| {
+                let parts = ScopeParts {
+                    services,
+                    databases: workflow.clusters(),
+                };
+                Arc::make_mut(config).add_scope(&workflow.name, parts)
+            };
+            member.database_scope = add_scope(BTreeSet::new());
+            member.own_scope = add_scope(member.services.clone());
+        }
+
+        for cluster in workflow.clusters() {
+            self.users
+                .entry(cluster)
+                .or_default()
+                .extend(&member.services);
+        }
+        for &cluster in &member.promoted {
+            self.promoters.entry(cluster).or_default().push(position);
+        }
+        self.members.push(member);
+    }
+
+    /// Counts a service as a user of each database that its own layers check.
     fn add_checking_users(&mut self, config: &Config) {
         for (id, service) in config.services.iter() {
-            for check in service
-                .layers
-                .values()
-                .flat_map(BTreeMap::values)
-                .flat_map(LayerChecks::deciding)
-            {
+            let layers = service.layers.values().flat_map(BTreeMap::values);
+            for check in layers.flat_map(LayerChecks::deciding) {
                 if let CheckKind::Cluster(cluster) = config.checks[check].kind
                     && let Some(users) = self.users.get_mut(&cluster)
                 {
@@ -139,19 +137,31 @@ impl Fleet {
         }
     }
 
-    /// Any service may use a database that is in a region's layers.
-    fn confine(&self, config: &Config) -> DatabaseUsers {
-        let mut scoped =
-            BTreeSet::from_iter(config.scopes.all.values().flat_map(|it| &it.databases));
-        scoped.retain(|id| !self.users[id].is_empty() && !is_regional(config, **id));
-        let names = |id| {
-            self.users(id)
-                .map(|it| config.services.name(it).to_string())
+    /// The databases of scopes whose users are all known, each with the names of those users. That
+    /// excludes a database in a region's layers, because any service may use it.
+    fn find_confined(&self, config: &Config) -> DatabaseUsers {
+        let scoped: BTreeSet<ClusterId> = config
+            .scopes
+            .all
+            .values()
+            .flat_map(|scope| &scope.databases)
+            .copied()
+            .collect();
+        let user_names = |cluster| {
+            self.users(cluster)
+                .map(|service| config.services.name(service).to_string())
                 .collect()
         };
+
         scoped
             .into_iter()
-            .map(|id| (config.clusters.name(*id).to_string(), names(*id)))
+            .filter(|cluster| !self.users[cluster].is_empty() && !is_regional(config, *cluster))
+            .map(|cluster| {
+                (
+                    config.clusters.name(cluster).to_string(),
+                    user_names(cluster),
+                )
+            })
             .collect()
     }
 
@@ -172,24 +182,27 @@ impl Fleet {
 
     /// The databases that several workflows promote for different services.
     pub fn shared_databases(&self) -> impl Iterator<Item = ClusterId> {
-        let shared = self.promoters.iter().filter(|(id, all)| {
-            all.len() > 1 && all.iter().any(|at| self[*at].shared.contains(id))
-        });
-        shared.map(|(id, _)| *id)
+        self.promoters.iter().filter_map(|(cluster, promoters)| {
+            let has_other_users = |position: &usize| self[*position].shared.contains(cluster);
+            let is_shared = promoters.len() > 1 && promoters.iter().any(has_other_users);
+            is_shared.then_some(*cluster)
+        })
     }
 
     /// These databases, and all that move with them because some workflow promotes both.
-    pub fn linked(&self, mut found: BTreeSet<ClusterId>) -> BTreeSet<ClusterId> {
-        let mut ahead = Vec::from_iter(found.clone());
-        while let Some(cluster) = ahead.pop() {
-            let others = self
-                .promoters(cluster)
-                .iter()
-                .flat_map(|at| &self[*at].promoted);
-            ahead.extend(others.filter(|it| found.insert(**it)));
+    pub fn linked(&self, mut databases: BTreeSet<ClusterId>) -> BTreeSet<ClusterId> {
+        let mut pending: Vec<ClusterId> = databases.iter().copied().collect();
+        while let Some(cluster) = pending.pop() {
+            for &position in self.promoters(cluster) {
+                for &other in &self[position].promoted {
+                    if databases.insert(other) {
+                        pending.push(other);
+                    }
+                }
+            }
         }
 
-        found
+        databases
     }
 
     /// The services that use a database.
@@ -202,8 +215,8 @@ impl Fleet {
         &self.confined
     }
 
-    /// Applies `find` to the workflows that one comes after. Where it finds nothing, it continues
-    /// with their dependencies.
+    /// Calls `find` for each workflow that `workflow` comes after, and returns the results. Where
+    /// `find` returns `None`, the search continues with the workflows that this one comes after.
     pub fn dependencies<T>(
         &self,
         workflow: usize,
@@ -211,82 +224,23 @@ impl Fleet {
     ) -> Vec<T> {
         let mut found = Vec::new();
         let mut seen = BTreeSet::new();
-        let mut ahead = self[workflow].after.clone();
-        while let Some(next) = ahead.pop() {
-            match seen.insert(next).then(|| find(next)) {
-                Some(Some(it)) => found.push(it),
-                Some(None) => ahead.extend(&self[next].after),
-                None => {}
+        let mut pending = self[workflow].after.clone();
+        while let Some(next) = pending.pop() {
+            if !seen.insert(next) {
+                continue;
+            }
+
+            match find(next) {
+                Some(result) => found.push(result),
+                None => pending.extend(&self[next].after),
             }
         }
 
         found
     }
-
-    /// Errors in `after`, and warnings about scopes that cannot fail alone.
-    pub fn lint(&self, config: &Config) -> Diagnostics {
-        let mut diagnostics = Diagnostics::default();
-        for (at, use_) in config.workflows.iter().enumerate() {
-            for (name, place) in &use_.after {
-                match self.position(name) {
-                    None => {
-                        diagnostics.error(
-                            place,
-                            no_such(
-                                "workflow",
-                                name,
-                                &Vec::from_iter(BTreeSet::from_iter(self.positions.keys())),
-                            ),
-                        );
-                    }
-                    Some(other)
-                        if !self
-                            .dependencies(other, |it| (it == at).then_some(()))
-                            .is_empty() =>
-                    {
-                        diagnostics
-                            .error(
-                                place,
-                                format!(
-                                    "`{name}` itself comes after this workflow, so neither could \
-                                     start"
-                                ),
-                            )
-                            .help("remove one `after` of the cycle");
-                    }
-                    Some(_) => {}
-                }
-            }
-        }
-
-        let scoped = || {
-            self.members
-                .iter()
-                .zip(&config.workflows)
-                .filter(|(_, it)| it.scope == ScopeKind::Own)
-        };
-        for &cluster in self.promoters.keys().filter(|id| is_regional(config, **id)) {
-            if let Some((_, use_)) = scoped().find(|(it, _)| !it.promoted.contains(&cluster)) {
-                let name = config.clusters.name(cluster);
-                diagnostics
-                    .warn(
-                        &use_.place,
-                        format!(
-                            "the loss of `{name}` starts this workflow \
-                     too, because that database is in a region's layers"
-                        ),
-                    )
-                    .help(format!(
-                        "give the workflows of `{name}` `scope: own`, and remove it from \
-                         the regions' layers"
-                    ));
-            }
-        }
-
-        diagnostics
-    }
 }
 
+/// Whether a database is checked in the layers of any region.
 fn is_regional(config: &Config, cluster: ClusterId) -> bool {
     config
         .regions

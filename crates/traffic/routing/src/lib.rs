@@ -1,4 +1,4 @@
-//! From the health of regions to the regions that each service answers with.
+//! Turns the health of regions into the regions that each service answers with.
 //!
 //! [`Setup`] is everything that was loaded from files.
 //! [`Traffic`] turns health and orders into choices. [`trigger`] turns health into the moment when
@@ -20,7 +20,8 @@ pub use fleet::{Fleet, FleetMember};
 pub use parameters::{DatabaseServices, ParameterChanges};
 pub use refusals::Refusals;
 pub use setup::returns::return_triggers;
-pub use setup::{Declared, Setup, Sources, Unguarded, digest, in_place_of_refused};
+pub use setup::zone_changes::digest;
+pub use setup::{Declared, Setup, Sources, Unguarded, in_place_of_refused};
 pub use traffic::{
     AssignmentCondition, MovedServices, Outlook, Outside, PlaceCondition, RegionCondition,
     ServiceCondition, ServiceMemory, Shortcoming, Shortcomings, StoredAbsence, Traffic,

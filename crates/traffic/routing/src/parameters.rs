@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{ClusterId, ServiceId, listed};
-use pointsman_config::{CheckKind, LayerChecks, Layers};
+use pointsman_config::{CheckKind, Config, LayerChecks, Layers};
 
 use crate::Setup;
 
@@ -49,27 +49,32 @@ impl Setup {
         let entry = &self.config.workflows[position];
         let changed = configured.with(given, entry, &self.config)?;
 
-        let is_replaced = |name: &String, value: &String| {
-            entry.parameters.get(name).is_some_and(|own| own != value)
+        let replaces_entry_value = |name: &String, value: &String| {
+            entry
+                .parameters
+                .get(name)
+                .is_some_and(|entry_value| entry_value != value)
         };
-        let (replaced, open): (BTreeMap<_, _>, BTreeMap<_, _>) = given
+        let (replaced, others): (BTreeMap<_, _>, BTreeMap<_, _>) = given
             .clone()
             .into_iter()
-            .partition(|(name, value)| is_replaced(name, value));
+            .partition(|(name, value)| replaces_entry_value(name, value));
 
-        // Other values that the entry sets, such as a percentage, are the caller's to change.
+        // A caller may replace values of the entry, such as a percentage, as long as the workflow
+        // still selects the same services and databases.
         let selects_the_same = replaced.is_empty()
             || configured
-                .with(&open, entry, &self.config)
-                .is_ok_and(|kept| kept.selects_like(&changed));
+                .with(&others, entry, &self.config)
+                .is_ok_and(|unreplaced| unreplaced.selects_like(&changed));
+        let replaced = if selects_the_same {
+            Vec::new()
+        } else {
+            replaced.into_keys().collect()
+        };
 
         Ok(ParameterChanges {
             added_databases: &changed.affected_clusters() - &configured.affected_clusters(),
-            replaced: if selects_the_same {
-                Vec::new()
-            } else {
-                replaced.into_keys().collect()
-            },
+            replaced,
         })
     }
 
@@ -88,12 +93,10 @@ impl Setup {
             ));
         }
 
-        let is_unowned =
-            |cluster: &&ClusterId| self.services_of(**cluster) == DatabaseServices::Unknown;
-        let database = self
-            .config
-            .clusters
-            .name(*changes.added_databases.iter().find(is_unowned)?);
+        let mut added = changes.added_databases.iter().copied();
+        let unused =
+            added.find(|cluster| self.services_of(*cluster) == DatabaseServices::Unknown)?;
+        let database = self.config.clusters.name(unused);
         Some(format!(
             "the token of `{workflow}` cannot select `{database}`, because no service uses that \
              database: give it a workflow entry of its own"
@@ -103,29 +106,34 @@ impl Setup {
     /// The services that use a database.
     pub fn services_of(&self, cluster: ClusterId) -> DatabaseServices {
         let config = &self.config;
-        let checks_it = |layers: &Layers| {
-            let mut checks = layers.values().flat_map(LayerChecks::deciding);
-            checks.any(|check| matches!(config.checks[check].kind, CheckKind::Cluster(id) if id == cluster))
-        };
+        let checks_database = |layers: &Layers| checks_cluster(config, layers, cluster);
 
-        let checking = config
-            .services
-            .iter()
-            .filter(|(_, service)| service.layers.values().any(checks_it));
-        let services: BTreeSet<ServiceId> = checking
-            .map(|(id, _)| id)
-            .chain(self.fleet.users(cluster))
-            .collect();
+        let mut services: BTreeSet<ServiceId> = self.fleet.users(cluster).collect();
+        for (id, service) in config.services.iter() {
+            if service.layers.values().any(checks_database) {
+                services.insert(id);
+            }
+        }
         if services.is_empty() {
-            DatabaseServices::Unknown
-        } else if config
+            return DatabaseServices::Unknown;
+        }
+
+        let is_regional = config
             .regions
             .values()
-            .any(|region| checks_it(&region.layers))
-        {
+            .any(|region| checks_database(&region.layers));
+        if is_regional {
             DatabaseServices::All
         } else {
             DatabaseServices::Only(services)
         }
     }
+}
+
+/// Whether a check of this cluster decides the health of any of the layers.
+fn checks_cluster(config: &Config, layers: &Layers, cluster: ClusterId) -> bool {
+    layers
+        .values()
+        .flat_map(LayerChecks::deciding)
+        .any(|check| matches!(config.checks[check].kind, CheckKind::Cluster(id) if id == cluster))
 }

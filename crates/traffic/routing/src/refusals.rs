@@ -8,8 +8,8 @@ use pointsman_base::Mono;
 use pointsman_cluster::{NodeView, Round};
 use pointsman_config::{Config, Endpoint, HostPort};
 
-/// The shortest series that counts, whatever the `time_to_truth`. It is longer than the tries that
-/// it replaces.
+/// The shortest series that counts, whatever the `time_to_truth`. It is longer than the connection
+/// attempts of a promotion, which such a series replaces.
 const LASTING_MIN: Duration = Duration::from_secs(2);
 /// A series ends after this many intervals without a round, because the server may have worked
 /// meanwhile.
@@ -23,9 +23,9 @@ pub struct Refusals(BTreeMap<String, BTreeMap<HostPort, Series>>);
 #[derive(Clone, Copy, Debug)]
 struct Series {
     began: Mono,
-    /// When it ends unless another round continues it.
+    /// When the series ends, unless another round continues it.
     expires: Mono,
-    /// Whether its rounds span more time than a restart may take.
+    /// Whether the rounds of the series span more time than a restart may take.
     is_lasting: bool,
 }
 
@@ -45,36 +45,39 @@ impl Refusals {
             .entry(config.clusters.name(group.cluster).to_string())
             .or_default();
         let earlier = std::mem::take(servers);
+
         for (member, view) in group.members.iter().zip(&round.views) {
-            let address = match (
-                &member.endpoint,
-                matches!(view, NodeView::Refused(_) | NodeView::Silent(_)),
-            ) {
-                (Endpoint::Postgres(target), true) => &target.address,
-                (Endpoint::Port(address), true) => address,
+            if !matches!(view, NodeView::Refused(_) | NodeView::Silent(_)) {
+                continue;
+            }
+            let address = match &member.endpoint {
+                Endpoint::Postgres(target) => &target.address,
+                Endpoint::Port(address) => address,
                 _ => continue,
             };
 
             let continued = earlier.get(address).filter(|series| now <= series.expires);
             let began = continued.map_or(now, |series| series.began);
-            let is_lasting = now.since(began) >= cluster.time_to_truth.max(LASTING_MIN);
-            let expires = now + cluster.schedule.interval * INTERVALS_MAX;
-            servers.insert(
-                address.clone(),
-                Series {
-                    began,
-                    expires,
-                    is_lasting,
-                },
-            );
+            let series = Series {
+                began,
+                expires: now + cluster.schedule.interval * INTERVALS_MAX,
+                is_lasting: now.since(began) >= cluster.time_to_truth.max(LASTING_MIN),
+            };
+            servers.insert(address.clone(), series);
         }
     }
 
     /// The servers of a cluster that have failed every check for its `time_to_truth`, up to now.
     pub fn lasting(&self, cluster: &str, now: Mono) -> Vec<HostPort> {
-        let servers = self.0.get(cluster).into_iter().flatten();
-        let lasting = servers.filter(|(_, series)| series.is_lasting && now <= series.expires);
-        lasting.map(|(address, _)| address.clone()).collect()
+        let Some(servers) = self.0.get(cluster) else {
+            return Vec::new();
+        };
+
+        servers
+            .iter()
+            .filter(|(_, series)| series.is_lasting && now <= series.expires)
+            .map(|(address, _)| address.clone())
+            .collect()
     }
 }
 

@@ -41,8 +41,10 @@ const IDLE_FOR: Duration = Duration::from_secs(10 * 60);
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Spill(BTreeMap<String, Keep>);
 
+/// The controller's state for one region.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Keep {
+    /// The fraction of its clients that the region takes.
     keep: f64,
     /// The region is taking its clients back, and continues until it reaches its target.
     #[serde(default)]
@@ -71,24 +73,34 @@ impl Keep {
         now.since(*self.since.get_or_insert(now)) >= span
     }
 
-    /// `is_crowded`: the target is the mean of the regions, which none is far below.
-    fn corrected(&mut self, load: f64, target: f64, is_crowded: bool, now: Mono) -> f64 {
-        let error = (target - load) / load.max(f64::MIN_POSITIVE);
+    /// Returns the keep after one round of the controller, and updates `returns`.
+    fn correct(&mut self, reading: Reading, now: Mono) -> f64 {
+        let Reading {
+            load,
+            target_load,
+            is_target_raised,
+        } = reading;
+        let error = (target_load - load) / load.max(f64::MIN_POSITIVE);
+
         let may_return =
-            self.returns || load < RETURN_BELOW * target || self.has_waited(RETRY_AFTER, now);
+            self.returns || load < RETURN_BELOW * target_load || self.has_waited(RETRY_AFTER, now);
         self.returns = may_return && error > -DEAD_BAND;
-        if error.abs() < DEAD_BAND || (error > 0.0 && !may_return && !is_crowded) {
-            self.keep
-        } else {
-            self.keep + (GAIN * self.keep * error).clamp(-FALL_MAX, RISE_MAX)
+
+        // A raised target is the mean of the regions. No region is far below the mean, so a region
+        // must not wait for that before it takes clients back.
+        let is_return_deferred = error > 0.0 && !may_return && !is_target_raised;
+        if error.abs() < DEAD_BAND || is_return_deferred {
+            return self.keep;
         }
+
+        self.keep + (GAIN * self.keep * error).clamp(-FALL_MAX, RISE_MAX)
     }
 }
 
 impl PartialEq for Keep {
     /// Compares what is stored.
     fn eq(&self, other: &Self) -> bool {
-        (self.keep, self.returns, &self.frozen) == (other.keep, other.returns, &other.frozen)
+        self.keep == other.keep && self.returns == other.returns && self.frozen == other.frozen
     }
 }
 
@@ -97,12 +109,22 @@ impl PartialEq for Keep {
 pub struct Member<'a> {
     /// Name of the region.
     pub name: &'a str,
-    /// The load that it can take.
+    /// The load that the region can take.
     pub capacity: f64,
-    /// A fraction of the capacity.
+    /// The target load, as a fraction of the capacity.
     pub target: f64,
-    /// `None` if it is stale.
+    /// The region's load; `None` if the measurement is stale.
     pub load: Option<f64>,
+}
+
+/// The load of a region, and the load that the controller aims at.
+#[derive(Clone, Copy)]
+struct Reading {
+    load: f64,
+    target_load: f64,
+    /// The regions are above this region's target on average, so the controller aims at their mean
+    /// utilisation instead.
+    is_target_raised: bool,
 }
 
 impl Spill {
@@ -129,28 +151,24 @@ impl Spill {
             return Vec::new();
         }
 
-        let portions = |keeps: &BTreeMap<String, f64>| {
-            regions
-                .iter()
-                .map(|region| {
-                    keeps
-                        .get(*region)
-                        .map_or(Portion::ALL, |it| Portion::of(*it))
-                })
-                .collect()
-        };
-
-        let frozen = |region: &str| self.0.get(region)?.frozen.as_ref().map(portions);
         regions
             .iter()
             .map(|region| Allowance {
                 keep: self.keep(region),
-                frozen: frozen(region),
+                frozen: self.frozen_keeps(region, regions),
             })
             .collect()
     }
 
-    /// The keeps of some regions.
+    /// The keeps that `all_regions` had when the load of `region` became stale; `None` if its load
+    /// is not stale.
+    fn frozen_keeps(&self, region: &str, all_regions: &[&str]) -> Option<Vec<Portion>> {
+        let keeps = self.0.get(region)?.frozen.as_ref()?;
+        let portion_of = |name: &&str| keeps.get(*name).copied().map_or(Portion::ALL, Portion::of);
+        Some(all_regions.iter().map(portion_of).collect())
+    }
+
+    /// A copy with only the keeps of these regions.
     pub fn part(&self, regions: &BTreeSet<String>) -> Self {
         Self(
             regions
@@ -171,26 +189,28 @@ impl Spill {
         self.0.retain(|region, _| !is_forgotten(region));
     }
 
-    /// Forgets the keeps that have had no effect for some time. Until then they stay as they are.
+    /// Forgets the keeps that have had no effect for some time, because their regions cannot spill.
+    /// Until then such a keep stays as it is.
     pub fn expire(&mut self, can_spill: impl Fn(&str) -> bool, now: Mono) {
         self.0.retain(|region, state| {
-            state.idle_since = (!can_spill(region)).then(|| state.idle_since.unwrap_or(now));
-            state
-                .idle_since
-                .is_none_or(|since| now.since(since) < IDLE_FOR)
+            if can_spill(region) {
+                state.idle_since = None;
+                return true;
+            }
+
+            let idle_since = *state.idle_since.get_or_insert(now);
+            now.since(idle_since) < IDLE_FOR
         });
     }
 
-    /// One round of control.
-    pub fn correct(&mut self, pool: &[Member<'_>], now: Mono) {
-        self.update(pool, now, |state, load, target, is_crowded| {
-            state.corrected(load, target, is_crowded, now)
-        });
-        for member in pool {
-            if let Some(state) = self
-                .0
-                .get_mut(member.name)
-                .filter(|state| state.frozen.is_some())
+    /// Runs one round of the controller for regions that can pass clients to each other.
+    pub fn correct(&mut self, members: &[Member<'_>], now: Mono) {
+        self.update(members, now, |state, reading| state.correct(reading, now));
+
+        // A region whose load has been stale for long slowly gets its clients back.
+        for member in members {
+            if let Some(state) = self.0.get_mut(member.name)
+                && state.frozen.is_some()
                 && state.has_waited(FROZEN_FOR, now)
             {
                 state.keep = (state.keep + RISE_MAX).min(1.0);
@@ -200,81 +220,100 @@ impl Spill {
 
     /// Corrects the whole error at once, for loads that are expected and not measured yet. The
     /// estimate may be too high, so the region then takes clients back until it reaches its target.
-    pub fn anticipate(&mut self, pool: &[Member<'_>], now: Mono) {
-        self.update(pool, now, |state, load, target, _| {
-            state.returns |= load > target;
-            if load > target {
-                state.keep * target / load
+    pub fn anticipate(&mut self, members: &[Member<'_>], now: Mono) {
+        self.update(members, now, |state, reading| {
+            if reading.load > reading.target_load {
+                state.returns = true;
+                state.keep * reading.target_load / reading.load
             } else {
                 state.keep
             }
         });
     }
 
-    /// `rule`: the new keep of a region with known load, from its state, its load, its target load,
-    /// and whether that target is the mean of the regions.
+    /// Gives each region with a known load the keep that `next_keep` returns, within the limits,
+    /// and freezes the other regions.
     fn update(
         &mut self,
-        pool: &[Member<'_>],
+        members: &[Member<'_>],
         now: Mono,
-        rule: impl Fn(&mut Keep, f64, f64, bool) -> f64,
+        next_keep: impl Fn(&mut Keep, Reading) -> f64,
     ) {
-        let known = || pool.iter().filter(|member| member.load.is_some());
-        let can_shed = known().count() > 1;
+        let measured_count = members
+            .iter()
+            .filter(|member| member.load.is_some())
+            .count();
+        let can_shed = measured_count > 1;
 
         // If all regions are above their targets, moving clients only helps until the regions are
         // equally full.
-        let mean = known().filter_map(|it| it.load).sum::<f64>()
-            / known().map(|it| it.capacity).sum::<f64>();
-        let mean = if can_shed { mean } else { 0.0 };
-        let mut keeps: Vec<Keep> = pool
-            .iter()
-            .map(|it| self.0.get(it.name).cloned().unwrap_or(Keep::ALL))
-            .collect();
-        for (member, state) in pool.iter().zip(&mut keeps) {
-            let Some(load) = member.load else {
-                if state.frozen.is_none() {
-                    let spilling = self.0.iter().filter(|(_, other)| other.keep < 1.0);
-                    state.frozen = Some(
-                        spilling
-                            .map(|(name, other)| (name.clone(), other.keep))
-                            .collect(),
-                    );
+        let mean = if can_shed {
+            mean_utilisation(members)
+        } else {
+            0.0
+        };
+
+        let mut states = Vec::with_capacity(members.len());
+        for member in members {
+            let mut state = self.0.get(member.name).cloned().unwrap_or(Keep::ALL);
+
+            if let Some(load) = member.load {
+                let reading = Reading {
+                    load,
+                    target_load: member.capacity * member.target.max(mean),
+                    is_target_raised: mean > member.target,
+                };
+                let wanted = next_keep(&mut state, reading);
+                if wanted < state.keep {
                     state.since = Some(now);
                 }
-                continue;
-            };
 
-            let wanted = rule(
-                state,
-                load,
-                member.capacity * member.target.max(mean),
-                mean > member.target,
-            );
-            let keep = wanted
-                .min(1.0)
-                .max(if can_shed { KEEP_MIN } else { state.keep });
-            if wanted < state.keep {
+                let lowest = if can_shed { KEEP_MIN } else { state.keep };
+                state.keep = wanted.min(1.0).max(lowest);
+                state.frozen = None;
+            } else if state.frozen.is_none() {
+                state.frozen = Some(self.lowered_keeps());
                 state.since = Some(now);
             }
 
-            state.keep = keep;
-            state.frozen = None;
+            states.push(state);
         }
 
-        // Only the differences between keeps move clients, so the highest one is 1.
-        let is_all_known = known().count() == pool.len();
-        let highest = keeps
+        // Only the differences between keeps move clients, so the keeps are scaled to make the
+        // highest one 1. They stay as they are while any load is stale.
+        let divisor_min = if measured_count == members.len() {
+            KEEP_MIN
+        } else {
+            1.0
+        };
+        let highest = states
             .iter()
-            .map(|it| it.keep)
-            .fold(if is_all_known { KEEP_MIN } else { 1.0 }, f64::max);
-        for (member, mut state) in pool.iter().zip(keeps) {
+            .map(|state| state.keep)
+            .fold(divisor_min, f64::max);
+        for (member, mut state) in members.iter().zip(states) {
             state.keep /= highest;
             if state.keep < 1.0 || state.frozen.is_some() {
-                self.0.insert(member.name.to_owned(), state)
+                self.0.insert(member.name.to_owned(), state);
             } else {
-                self.0.remove(member.name)
-            };
+                self.0.remove(member.name);
+            }
         }
     }
+
+    /// The keeps of the regions that spill now.
+    fn lowered_keeps(&self) -> BTreeMap<String, f64> {
+        self.0
+            .iter()
+            .filter(|(_, state)| state.keep < 1.0)
+            .map(|(name, state)| (name.clone(), state.keep))
+            .collect()
+    }
+}
+
+/// The load of the regions whose load is known, as a fraction of their capacity.
+fn mean_utilisation(members: &[Member<'_>]) -> f64 {
+    let measured = members.iter().filter(|member| member.load.is_some());
+    let capacity: f64 = measured.map(|member| member.capacity).sum();
+    let load: f64 = members.iter().filter_map(|member| member.load).sum();
+    load / capacity
 }

@@ -77,7 +77,8 @@ impl TriggerState {
         matches!(self, Self::Holding { .. } | Self::Blocked { .. })
     }
 
-    /// Whether it waits for a region that was bad when it was first measured.
+    /// Whether the trigger waits for a region that was already bad when it was first measured. Such
+    /// a trigger never becomes due.
     pub fn is_of_turn_0(&self) -> bool {
         matches!(
             self,
@@ -87,27 +88,31 @@ impl TriggerState {
 
     /// Processes the region's current health; returns the turn if the workflow is due.
     pub fn step(&mut self, trigger: &Trigger, region: Agreed<'_>, now: Mono) -> Option<u64> {
-        let Some(occasion) = region.known().and_then(|known| occasion(trigger, known)) else {
+        let Some(occasion) = region
+            .known()
+            .and_then(|known| current_turn(trigger, known))
+        else {
             *self = Self::Idle;
             return None;
         };
 
         let since = match self {
-            // The region has not turned back since: `degraded` may have become `no_quorum`.
-            Self::Ran { occasion: ran } => {
-                *ran = occasion;
+            // The region has not turned back since the workflow ran, so this is the same outage,
+            // even if `degraded` has become `no_quorum`.
+            Self::Ran { occasion: turn } => {
+                *turn = occasion;
                 return None;
             }
-            Self::Left { occasion: left, .. } if *left == occasion => return None,
+            Self::Left { occasion: turn, .. } if *turn == occasion => return None,
             Self::Holding {
-                occasion: held,
+                occasion: turn,
                 since,
             }
             | Self::Blocked {
-                occasion: held,
+                occasion: turn,
                 since,
                 ..
-            } if *held == occasion => *since,
+            } if *turn == occasion => *since,
             _ => {
                 *self = Self::Holding {
                     occasion,
@@ -117,10 +122,13 @@ impl TriggerState {
             }
         };
 
-        // An unmeasured region may have any health by now, and one that answers again may be back
-        // before the role has moved. Both keep their turn, and start nothing.
-        let sure = region.is_current() && !region.wavers();
-        (sure && occasion > 0 && now.since(since) >= trigger.hold).then_some(occasion)
+        // A region that cannot be measured may have any health by now. A region that has begun to
+        // respond again may be back before the role has moved. In both cases the hold-down
+        // continues, but the workflow does not start.
+        let is_health_certain = region.is_current() && !region.wavers();
+        let has_held_long_enough = now.since(since) >= trigger.hold;
+        let is_due = is_health_certain && occasion > 0 && has_held_long_enough;
+        is_due.then_some(occasion)
     }
 
     /// Blocks the start, for this reason.
@@ -155,11 +163,12 @@ impl TriggerState {
         }
     }
 
-    /// Lets the hold-down begin no earlier than at this time.
-    pub fn hold_from(&mut self, at: Mono) {
-        self.hold(at);
+    /// Unblocks the trigger like [`Self::hold`], and lets the hold-down begin no earlier than
+    /// `earliest`.
+    pub fn hold_from(&mut self, earliest: Mono) {
+        self.hold(earliest);
         if let Self::Holding { since, .. } = self {
-            *since = at.max(*since);
+            *since = earliest.max(*since);
         }
     }
 
@@ -186,8 +195,8 @@ impl TriggerState {
     /// Records that the workflow has started for this turn. A later turn of the region is not
     /// affected.
     pub fn ran(&mut self, occasion: u64) {
-        if let Self::Holding { occasion: held, .. } | Self::Blocked { occasion: held, .. } = self
-            && *held == occasion
+        if let Self::Holding { occasion: turn, .. } | Self::Blocked { occasion: turn, .. } = self
+            && *turn == occasion
         {
             *self = Self::Ran { occasion };
         }
@@ -207,17 +216,24 @@ impl TriggerState {
 ///
 /// A region that never flipped has no turn. One that was bad when first measured starts nothing
 /// either, but is shown: its turn is 0, which is never due.
-fn occasion(trigger: &Trigger, known: &Known) -> Option<u64> {
+fn current_turn(trigger: &Trigger, known: &Known) -> Option<u64> {
     if !trigger.turns.contains(&known.health) {
         return None;
     }
+
+    // A region that has never been seen healthy starts no workflow. Its turn is 0, which is shown
+    // but never becomes due.
     if known.health.is_bad() && !known.armed {
         return Some(0);
     }
+
+    // A region that has never flipped has no turn.
     if known.generation == 0 {
         return None;
     }
 
+    // For a trigger on bad healths only, an outage is one turn, however the health changes within
+    // it.
     if trigger.turns.iter().all(|health| health.is_bad()) {
         known.episode
     } else {
@@ -419,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn stays_blocked_while_there_is_an_blocker() {
+    fn stays_blocked_while_there_is_a_blocker() {
         let mut bench = Bench::new();
         let against = |_: &Bench| Some("the store fails".to_owned());
         assert_eq!(bench.run_if("hnnnn", against), ".hhbb");

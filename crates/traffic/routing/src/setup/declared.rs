@@ -1,7 +1,7 @@
 //! Adds the services of `GlobalService` objects to a setup.
 //!
-//! They follow the services of the files, whose IDs therefore stay valid. They are in no source
-//! text, so the digest and the saved copies of a configuration do not have them.
+//! These services come after the services of the files, so the IDs of the latter stay valid. They
+//! are in no source text, so the digest and the saved copies of a configuration do not have them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use pointsman_kube_services::{AcceptedObjects, ObjectKey, services};
 use pointsman_policy::Audience;
 use pointsman_table::{CounterLayout, ZoneDifference};
 
-use crate::Setup;
+use super::{Setup, too_many_classes};
 
 impl Setup {
     /// The configuration as its files have it, without the services of objects.
@@ -24,17 +24,24 @@ impl Setup {
     /// are reused from `earlier`. This reads every record of the zones that have names of objects.
     #[must_use]
     pub fn with_declared(&self, ledger: Arc<AcceptedObjects>, earlier: Option<&Self>) -> Arc<Self> {
-        let mut all = services(self.file_config(), &self.image, &ledger);
+        let mut declared = services(self.file_config(), &self.image, &ledger);
         let mut unbuilt = BTreeMap::new();
-        let built = self.with_services(&all, earlier).or_else(|_| {
-            self.find_unbuilt(&all, earlier, &mut unbuilt);
-            all.retain(|(key, _)| !unbuilt.contains_key(key));
-            self.with_services(&all, earlier)
-        });
-        let mut setup = built.unwrap_or_else(|why| {
-            unbuilt.extend(all.into_iter().map(|(key, _)| (key, why.brief())));
-            self.clone()
-        });
+
+        // A service that does not compile must not block the others, so try again without it.
+        let mut result = self.with_services(&declared, earlier);
+        if result.is_err() {
+            self.find_unbuilt(&declared, earlier, &mut unbuilt);
+            declared.retain(|(key, _)| !unbuilt.contains_key(key));
+            result = self.with_services(&declared, earlier);
+        }
+
+        let mut setup = match result {
+            Ok(setup) => setup,
+            Err(errors) => {
+                unbuilt.extend(declared.into_iter().map(|(key, _)| (key, errors.brief())));
+                self.clone()
+            }
+        };
         setup.declared.ledger = ledger;
         setup.declared.unbuilt = unbuilt;
         Arc::new(setup)
@@ -48,25 +55,32 @@ impl Setup {
         setup
     }
 
-    /// Finds the services that do not compile by halving, so that they do not block the others.
+    /// Finds the services that do not compile, by bisection, and adds them to `unbuilt` with the
+    /// reason.
     fn find_unbuilt(
         &self,
-        some: &[(ObjectKey, Service)],
+        services: &[(ObjectKey, Service)],
         earlier: Option<&Self>,
-        found: &mut BTreeMap<ObjectKey, String>,
+        unbuilt: &mut BTreeMap<ObjectKey, String>,
     ) {
-        let Err(why) = self.with_services(some, earlier) else {
+        let Err(errors) = self.with_services(services, earlier) else {
             return;
         };
-        match some {
+
+        match services {
             [] => {}
-            [(key, _)] => drop(found.insert(key.clone(), why.brief())),
-            _ => some
-                .chunks(some.len().div_ceil(2))
-                .for_each(|half| self.find_unbuilt(half, earlier, found)),
+            [(key, _)] => {
+                unbuilt.insert(key.clone(), errors.brief());
+            }
+            _ => {
+                for half in services.chunks(services.len().div_ceil(2)) {
+                    self.find_unbuilt(half, earlier, unbuilt);
+                }
+            }
         }
     }
 
+    /// A copy of the setup with the services of its files and these services of objects.
     fn with_services(
         &self,
         services: &[(ObjectKey, Service)],
@@ -79,32 +93,15 @@ impl Setup {
         let files = Arc::clone(self.file_config());
         let mut config = Config::clone(&files);
         for (key, service) in services {
-            // Objects with the name of a file's service were left out.
+            // `push` fails for a name that is taken, but objects with the name of a file's service
+            // were left out before.
             let _ = config.services.push(key.service(), service.clone());
         }
 
-        let of_objects =
-            [&*self.config, &config].map(|it| it.services.values().skip(files.services.len()));
-        let names = of_objects
-            .into_iter()
-            .flatten()
-            .flat_map(|service| &service.names);
-        let zones: BTreeSet<u16> = names
-            .filter_map(|(name, _)| self.image.zone_number_of(name))
-            .collect();
-        let image = self.image.with_other_services(&zones, &config)?.0;
-        let known = earlier
-            .into_iter()
-            .filter(|earlier| Arc::ptr_eq(&earlier.world, &self.world))
-            .chain([self]);
-        let known = known.flat_map(|setup| setup.config.services.values().zip(&setup.audiences));
-        let audiences = Audience::of_all_reusing(&config.services, &self.world, known).map_err(
-            |(id, why)| {
-                let mut diagnostics = Diagnostics::default();
-                diagnostics.error(&config.services[id].place, why.to_string());
-                diagnostics
-            },
-        )?;
+        let zones = self.zones_of_objects(&config);
+        let (image, _) = self.image.with_other_services(&zones, &config)?;
+        let audiences = self.audiences_for(&config, earlier)?;
+
         let (config, files) = if services.is_empty() {
             (files, None)
         } else {
@@ -119,5 +116,35 @@ impl Setup {
         }
 
         Ok(setup)
+    }
+
+    /// The numbers of the zones that have names of objects, in this setup or in `new_config`.
+    fn zones_of_objects(&self, new_config: &Config) -> BTreeSet<u16> {
+        let file_service_count = self.file_config().services.len();
+        let old_services = self.config.services.values().skip(file_service_count);
+        let new_services = new_config.services.values().skip(file_service_count);
+
+        old_services
+            .chain(new_services)
+            .flat_map(|service| &service.names)
+            .filter_map(|(name, _)| self.image.zone_number_of(name))
+            .collect()
+    }
+
+    /// The audiences of all services of `config`. Those of this setup are reused, and those of
+    /// `earlier` if it has the same geolocation data.
+    fn audiences_for(
+        &self,
+        config: &Config,
+        earlier: Option<&Self>,
+    ) -> Result<Vec<Arc<Audience>>, Diagnostics> {
+        let earlier = earlier.filter(|earlier| Arc::ptr_eq(&earlier.world, &self.world));
+        let reusable = earlier
+            .into_iter()
+            .chain([self])
+            .flat_map(|setup| setup.config.services.values().zip(&setup.audiences));
+
+        Audience::of_all_reusing(&config.services, &self.world, reusable)
+            .map_err(|(id, error)| too_many_classes(&config.services[id], &error))
     }
 }

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman_base::{Health, Index as _, Mono, RegionId, ServiceId, Timestamp, listed};
-use pointsman_config::{Config, SwitchedBy};
+use pointsman_base::{Health, Index as _, Mono, ServiceId, Timestamp, listed};
+use pointsman_config::{Config, Service, SwitchedBy};
 use pointsman_policy::{
-    Allowance, Assignment, Dial, Eligibility, EndpointReadiness, Membership, Portion,
+    Allowance, Assignment, Dial, DrainTarget, Eligibility, EndpointReadiness, Membership,
+    PoolHealth, Portion,
 };
-use pointsman_policy::{DrainTarget, PoolHealth};
 use pointsman_region::Fault;
 use serde::{Deserialize, Serialize};
 
@@ -17,14 +17,13 @@ use super::service::ServiceState;
 use super::{ServiceMemory, Traffic};
 use crate::Setup;
 use crate::dial_book::displaced;
-use pointsman_health_tracker::HealthTracker;
 
-fn is_usual<T: Default + PartialEq>(value: &T) -> bool {
+pub(super) fn is_usual<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
 /// Health, orders, waits, ramps, floors and spill. Only what is unusual is listed, so the default
-/// is a good day.
+/// means that everything is healthy and there are no orders.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TrafficConditions {
@@ -47,7 +46,7 @@ pub struct TrafficConditions {
     /// See [`Allowance::frozen`].
     #[serde(skip_serializing_if = "is_usual")]
     pub frozen: BTreeMap<String, BTreeMap<String, Portion>>,
-    /// When they were observed, if any service has a history.
+    /// When the conditions were observed. It is set only if a service has a `history`.
     #[serde(skip_serializing_if = "is_usual")]
     pub at: Option<Timestamp>,
 }
@@ -56,7 +55,7 @@ pub struct TrafficConditions {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RegionCondition {
-    /// `None`: healthy, or not known yet.
+    /// The region's health; `None` if it is healthy or not known yet.
     pub health: Option<Health>,
     /// An operator keeps traffic off the region.
     pub drained: bool,
@@ -67,10 +66,10 @@ pub struct RegionCondition {
     /// An operator holds the region out.
     #[serde(skip_serializing_if = "is_usual")]
     pub held: bool,
-    /// `health` is the last known one.
+    /// The region cannot be measured, so `health` is its last known health.
     #[serde(skip_serializing_if = "is_usual")]
     pub unmeasured: bool,
-    /// How it fails.
+    /// How the region fails.
     #[serde(skip_serializing_if = "is_usual")]
     pub fault: Fault,
 }
@@ -83,11 +82,12 @@ pub struct ServiceCondition {
     pub health: BTreeMap<String, Health>,
     /// The regions that are fit again and wait for failback.
     pub waiting: Vec<String>,
-    /// The regions that are answered, if anything but its dial is unusual.
+    /// The regions that are answered. They are listed only if something other than the dial is
+    /// unusual.
     pub answered: Vec<String>,
-    /// The shares of its dial; empty if the policy decides.
+    /// The shares of the service's dial; empty if the policy decides.
     pub dial: BTreeMap<String, u32>,
-    /// A workflow switches it, and the site has no shared state.
+    /// A workflow switches the service, and the site has no shared state.
     #[serde(skip_serializing_if = "is_usual")]
     pub lacks_orders: bool,
     /// The regions that differ for this service in more than their health.
@@ -96,7 +96,7 @@ pub struct ServiceCondition {
     /// The regions that are not members.
     #[serde(skip_serializing_if = "is_usual")]
     pub absent: BTreeMap<String, StoredAbsence>,
-    /// Its stored state, without orders.
+    /// The service's stored state, without the dial and the departures.
     #[serde(skip_serializing_if = "is_usual")]
     pub history: ServiceMemory,
 }
@@ -130,25 +130,89 @@ pub struct PlaceCondition {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct StoredAbsence {
-    was_member: bool,
+    pub(super) was_member: bool,
     fit_for: Option<Duration>,
     released: bool,
 }
 
-impl PlaceCondition {
-    fn of(
-        &Eligibility {
-            unmeasured,
-            fault,
-            readiness,
-            ..
-        }: &Eligibility,
-    ) -> Self {
+impl RegionCondition {
+    pub(super) fn of(eligibility: &Eligibility) -> Self {
         Self {
-            unmeasured,
-            fault,
-            readiness,
+            health: eligibility
+                .known
+                .filter(|health| *health != Health::Healthy),
+            drained: eligibility.drained,
+            forced: eligibility.forced,
+            quarantined: eligibility.quarantined,
+            held: eligibility.held,
+            unmeasured: eligibility.unmeasured && eligibility.known.is_some(),
+            fault: eligibility.fault,
         }
+    }
+
+    /// The eligibility of a region in this condition. A region of unknown health counts as healthy.
+    pub(super) fn to_eligibility(self) -> Eligibility {
+        Eligibility {
+            known: Some(self.health.unwrap_or(Health::Healthy)),
+            drained: self.drained,
+            forced: self.forced,
+            quarantined: self.quarantined,
+            held: self.held,
+            unmeasured: self.unmeasured,
+            fault: self.fault,
+            ..Eligibility::HEALTHY
+        }
+    }
+}
+
+impl PlaceCondition {
+    pub(super) fn of(eligibility: &Eligibility) -> Self {
+        Self {
+            unmeasured: eligibility.unmeasured,
+            fault: eligibility.fault,
+            readiness: eligibility.readiness,
+        }
+    }
+}
+
+impl StoredAbsence {
+    /// Returns `None` for a member.
+    pub(super) fn of(membership: &Membership, now: Mono) -> Option<Self> {
+        let Membership::Out {
+            was_member,
+            fit_since,
+            released,
+        } = *membership
+        else {
+            return None;
+        };
+
+        Some(Self {
+            was_member,
+            fit_for: fit_since.map(|since| now.since(since)),
+            released,
+        })
+    }
+
+    fn to_membership(self, now: Mono) -> Membership {
+        Membership::Out {
+            was_member: self.was_member,
+            fit_since: self.fit_for.map(|span| now - span),
+            released: self.released,
+        }
+    }
+}
+
+impl AssignmentCondition {
+    /// Why the service cannot move to `target`; `None` if nothing is known to prevent that.
+    fn move_blocker(&self, target: &Assignment) -> Option<&str> {
+        for region in target.gains(&self.assignment) {
+            if let Some(reason) = self.standbys.get(region) {
+                return Some(reason);
+            }
+        }
+
+        (self.refused.as_ref() == Some(target)).then_some("its move was refused")
     }
 }
 
@@ -156,281 +220,123 @@ impl TrafficConditions {
     /// Why a daemon would refuse a configuration because it would move a service that a workflow
     /// switches.
     pub fn displaced(&self, old: &Config, new: &Setup) -> Option<String> {
-        let dialled = self
-            .services
-            .iter()
-            .filter(|(_, service)| !service.dial.is_empty());
-        let dials: BTreeMap<&str, Dial> = dialled
-            .map(|(name, it)| {
-                (
-                    name.as_str(),
-                    Dial {
-                        shares: it.dial.clone(),
-                        ..Dial::default()
-                    },
-                )
-            })
-            .collect();
-        displaced(old, &new.config, |id| dials.get(&**old.services.name(id)))
-            .or_else(|| self.homeless(new))
+        let mut dials: BTreeMap<&str, Dial> = BTreeMap::new();
+        for (name, service) in &self.services {
+            if !service.dial.is_empty() {
+                let dial = Dial {
+                    shares: service.dial.clone(),
+                    ..Dial::default()
+                };
+                dials.insert(name, dial);
+            }
+        }
+
+        let dial_of = |id| dials.get(&**old.services.name(id));
+        displaced(old, &new.config, dial_of).or_else(|| self.homeless(new))
     }
 
-    /// Describes a service that could neither stay nor move.
+    /// The reason to refuse a configuration under which a service could neither stay nor move: its
+    /// new policy has none of its present regions, and its move to the new first choice is blocked.
     pub fn homeless(&self, new: &Setup) -> Option<String> {
         let config = &*new.config;
-        let mut switched = config
-            .services
+        for (id, service) in config.services.iter() {
+            let Some(condition) = self.assignment_of(service) else {
+                continue;
+            };
+            if condition.assignment.is_usable(service, &config.regions) {
+                continue;
+            }
+
+            let target = Assignment::of(new.audiences[id.position()].trees(), &config.regions);
+            if let Some(why) = condition.move_blocker(&target) {
+                return Some(format!(
+                    "{} is in {}, which its new policy does not name, and {why}: move the service \
+                     first, or keep the region",
+                    config.services.name(id),
+                    listed(&condition.assignment.regions())
+                ));
+            }
+        }
+
+        None
+    }
+
+    /// The entry in `assignments` for any of a service's DNS names; `None` also if no workflow
+    /// switches the service.
+    pub(super) fn assignment_of(&self, service: &Service) -> Option<&AssignmentCondition> {
+        if service.switched_by != SwitchedBy::Workflow {
+            return None;
+        }
+
+        service
+            .names
             .iter()
-            .filter(|(_, it)| it.switched_by == SwitchedBy::Workflow);
-        switched.find_map(|(id, service)| {
-            let condition = service
-                .names
-                .iter()
-                .find_map(|(name, _)| self.assignments.get(&name.to_string()));
-            let AssignmentCondition {
-                assignment,
-                standbys,
-                refused,
-                ..
-            } = condition.filter(|it| !it.assignment.is_usable(service, &config.regions))?;
-            let to = Assignment::of(new.audiences[id.position()].trees(), &config.regions);
-            let standby = to
-                .gains(assignment)
-                .find_map(|region| standbys.get(region))
-                .map(String::as_str);
-            let why =
-                standby.or((refused.as_ref() == Some(&to)).then_some("its move was refused"))?;
-            Some(format!(
-                "{} is in {}, which its new policy does not name, and {why}: move the service \
-                 first, or keep the region",
-                config.services.name(id),
-                listed(&assignment.regions())
-            ))
-        })
+            .find_map(|(name, _)| self.assignments.get(&name.to_string()))
     }
 
     /// The state of a service under these conditions, without its dial.
     pub(super) fn state_of(&self, config: &Config, id: ServiceId, now: Mono) -> ServiceState {
-        let Some(service) = self.services.get(&**config.services.name(id)) else {
+        let Some(condition) = self.services.get(&**config.services.name(id)) else {
             return ServiceState::default();
         };
 
-        let answered = service
+        // Later entries replace earlier ones. `absent` is more exact than `waiting`, but an earlier
+        // release does not report it.
+        let answered = condition
             .answered
             .iter()
             .map(|name| (name.as_str(), Membership::In));
-
-        // An earlier release lists only these.
-        let waiting = service
+        let waiting = condition
             .waiting
             .iter()
             .map(|name| (name.as_str(), Membership::restored_out()));
-        let absent = service.absent.iter().map(
-            |(
-                name,
-                &StoredAbsence {
-                    was_member,
-                    fit_for,
-                    released,
-                },
-            )| {
-                (
-                    name.as_str(),
-                    Membership::Out {
-                        was_member,
-                        fit_since: fit_for.map(|span| now - span),
-                        released,
-                    },
-                )
-            },
-        );
+        let absent = condition
+            .absent
+            .iter()
+            .map(|(name, absence)| (name.as_str(), absence.to_membership(now)));
         let members = answered.chain(waiting).chain(absent);
-        let mut state = ServiceState::resumed(config, id, service.history.clone(), members);
-        state.lacks_orders = service.lacks_orders;
-        state.reclassify(
-            service
-                .answered
-                .iter()
-                .filter_map(|name| config.regions.id(name))
-                .collect(),
-        );
+
+        let mut state = ServiceState::resumed(config, id, condition.history.clone(), members);
+        state.outside.lacks_orders = condition.lacks_orders;
+
+        let answered_ids = condition
+            .answered
+            .iter()
+            .filter_map(|name| config.regions.id(name))
+            .collect();
+        state.drop_choice(answered_ids);
         state
     }
 
     /// The allowance of each region; empty if all of them keep all of their clients.
     pub(super) fn allowances(&self, config: &Config) -> Vec<Allowance> {
-        let keep = |keeps: &BTreeMap<String, Portion>, name: &str| {
-            keeps.get(name).copied().unwrap_or(Portion::ALL)
+        if self.keeps.is_empty() {
+            return Vec::new();
+        }
+
+        let keep_of = |keeps: &BTreeMap<String, Portion>, region: &str| {
+            keeps.get(region).copied().unwrap_or(Portion::ALL)
         };
-        let all = |keeps| {
+        let in_region_order = |keeps| {
             config
                 .regions
                 .names()
-                .map(|name| keep(keeps, name))
+                .map(|region| keep_of(keeps, region))
                 .collect()
         };
-
-        if self.keeps.is_empty() {
-            return Default::default();
-        }
 
         config
             .regions
             .names()
-            .map(|name| Allowance {
-                keep: keep(&self.keeps, name),
-                frozen: self.frozen.get(name).map(all),
+            .map(|region| Allowance {
+                keep: keep_of(&self.keeps, region),
+                frozen: self.frozen.get(region).map(in_region_order),
             })
             .collect()
     }
 }
 
 impl Traffic {
-    /// The conditions as of the last step.
-    pub fn conditions(&self, config: &Config, health_tracker: &HealthTracker) -> TrafficConditions {
-        let mut conditions = TrafficConditions::default();
-        let Some(now) = self.stepped else {
-            return conditions;
-        };
-
-        let pools = health_tracker
-            .pools
-            .iter()
-            .filter(|(_, it)| !it.failed.is_empty() || !it.unknown.is_empty());
-        conditions.pools = pools
-            .map(|(id, it)| (config.pools.name(id).to_string(), it.clone()))
-            .collect();
-        conditions.drains = self.drains.keys().cloned().collect();
-        for (id, region) in self.eligibility.iter() {
-            let name = || config.regions.name(id).to_string();
-            let Eligibility {
-                known,
-                drained,
-                forced,
-                quarantined,
-                held,
-                unmeasured,
-                fault,
-                ..
-            } = *region;
-            let health = known.filter(|health| *health != Health::Healthy);
-            let unmeasured = unmeasured && known.is_some();
-            let condition = RegionCondition {
-                health,
-                drained,
-                forced,
-                quarantined,
-                held,
-                unmeasured,
-                fault,
-            };
-            conditions
-                .regions
-                .extend((!is_usual(&condition)).then(|| (name(), condition)));
-            let Some(Allowance { keep, frozen }) = self.allowances.get(id.position()) else {
-                continue;
-            };
-
-            conditions
-                .keeps
-                .extend((*keep < Portion::ALL).then(|| (name(), *keep)));
-            let named = |keeps: Vec<Portion>| {
-                config
-                    .regions
-                    .names()
-                    .map(str::to_owned)
-                    .zip(keeps)
-                    .collect()
-            };
-
-            conditions
-                .frozen
-                .extend(frozen.clone().map(|keeps| (name(), named(keeps))));
-        }
-
-        for id in config.services.ids() {
-            let condition = self.service_condition(config, id, now.mono);
-            if !is_usual(&condition.history) {
-                conditions.at = Some(now.wall);
-            }
-
-            if !is_usual(&condition) {
-                conditions
-                    .services
-                    .insert(config.services.name(id).to_string(), condition);
-            }
-        }
-
-        conditions
-    }
-
-    fn service_condition(&self, config: &Config, id: ServiceId, now: Mono) -> ServiceCondition {
-        let name = |region: RegionId| config.regions.name(region).to_string();
-        let state = &self.services[id];
-        let follows_health = config.services[id].switched_by == SwitchedBy::Health;
-        let mut condition = ServiceCondition::default();
-        for (&region, member) in state.roster.members() {
-            let general = &self.eligibility[region];
-            let own = &self.eligibility_in(id)[region];
-            let worse = own
-                .known
-                .filter(|health| *health != Health::Healthy && own.known > general.known);
-
-            // What only a pool causes follows from `pools`.
-            let worse = if own.pool_grade.is_none() {
-                worse
-            } else {
-                None
-            };
-            condition
-                .health
-                .extend(worse.map(|health| (name(region), health)));
-            if own.known.is_some() && PlaceCondition::of(own) != PlaceCondition::of(general)
-                || own.readiness != EndpointReadiness::Ready
-            {
-                condition
-                    .places
-                    .insert(name(region), PlaceCondition::of(own));
-            }
-
-            if let Membership::Out {
-                was_member,
-                fit_since,
-                released,
-            } = *member
-            {
-                let absence = StoredAbsence {
-                    was_member,
-                    fit_for: fit_since.map(|since| now.since(since)),
-                    released,
-                };
-                condition
-                    .absent
-                    .extend(follows_health.then(|| (name(region), absence)));
-                condition
-                    .waiting
-                    .extend((was_member && own.fit()).then(|| name(region)));
-            }
-        }
-
-        if follows_health {
-            condition.history = state.history(config);
-        }
-
-        let is_degraded =
-            |region: &RegionId| self.eligibility[*region].known == Some(Health::Degraded);
-        if !is_usual(&condition) || state.roster.members().keys().any(is_degraded) {
-            condition.answered = state.answered().into_iter().map(name).collect();
-        }
-
-        condition.lacks_orders = state.lacks_orders && !follows_health;
-        condition.dial = state
-            .dial()
-            .map(|dial| dial.shares.clone())
-            .unwrap_or_default();
-        condition
-    }
-
     /// Replaces the waits, ramps and floors by those of another daemon.
     pub fn assume(&mut self, config: &Config, conditions: &TrafficConditions, now: Mono) {
         for (id, state) in self.services.iter_mut() {
@@ -441,6 +347,7 @@ impl Traffic {
                 };
             }
         }
-        self.touched = true;
+
+        self.needs_full_step = true;
     }
 }

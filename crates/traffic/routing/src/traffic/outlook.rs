@@ -5,19 +5,21 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use pointsman_base::{Health, Mono, Named, Now, RegionId, ServiceId};
-use pointsman_config::{Config, SwitchedBy};
-use pointsman_policy::PoolHealth;
-use pointsman_policy::{Allowance, Assignment, Choice, Dial, Eligibility, Tree, has_records};
+use pointsman_config::Config;
+use pointsman_policy::{
+    Allowance, Assignment, Choice, Dial, Eligibility, PoolHealth, Tree, has_records,
+};
 use pointsman_region::Fault;
 
+use super::TrafficConditions;
 use super::service::Inputs;
 use super::verdicts::Verdicts;
-use super::{AssignmentCondition, RegionCondition, TrafficConditions};
 
-/// The present on a clock that is older than any wait.
+/// The present time on the monotonic clock. It is so large that the length of any wait can be
+/// subtracted from it.
 const NOW: Mono = Mono(Duration::from_secs(u32::MAX as u64));
 
-/// One configuration under some conditions.
+/// Predicts the answers of one configuration under given conditions.
 #[derive(Debug)]
 pub struct Outlook<'a> {
     config: &'a Config,
@@ -28,52 +30,29 @@ pub struct Outlook<'a> {
 }
 
 impl<'a> Outlook<'a> {
-    /// `lost`: the name of one more region that has just failed.
+    /// `lost` names a region that is assumed to have just failed, in addition to the conditions.
     pub fn new(config: &'a Config, conditions: &'a TrafficConditions, lost: Option<&str>) -> Self {
         let eligibility = config.regions.map(|id, _| {
             let name = &**config.regions.name(id);
-            let mut region = conditions.regions.get(name).copied().unwrap_or_default();
+            let mut condition = conditions.regions.get(name).copied().unwrap_or_default();
             if lost == Some(name) {
-                region = RegionCondition {
-                    health: Some(Health::Unreachable),
-                    fault: Fault::Other,
-                    ..region
-                };
+                condition.health = Some(Health::Unreachable);
+                condition.fault = Fault::Other;
             }
-
-            let RegionCondition {
-                health,
-                drained,
-                forced,
-                quarantined,
-                held,
-                unmeasured,
-                fault,
-            } = region;
-            let known = health.or(Some(Health::Healthy));
-            Eligibility {
-                known,
-                drained,
-                forced,
-                quarantined,
-                held,
-                unmeasured,
-                fault,
-                ..Eligibility::HEALTHY
-            }
+            condition.to_eligibility()
         });
+
         let pools = config.pools.map(|id, pool| {
             if lost == Some(config.regions.name(pool.region)) {
-                PoolHealth::with_failed(pool.members.iter().map(|member| member.address).collect())
-            } else {
-                conditions
-                    .pools
-                    .get(&**config.pools.name(id))
-                    .cloned()
-                    .unwrap_or_default()
+                let addresses = pool.members.iter().map(|member| member.address).collect();
+                return PoolHealth::with_failed(addresses);
             }
+
+            let name = &**config.pools.name(id);
+            conditions.pools.get(name).cloned().unwrap_or_default()
         });
         let verdicts = Verdicts::new(config, |id| &pools[id], conditions.drains.iter());
+
         Self {
             config,
             conditions,
@@ -83,93 +62,83 @@ impl<'a> Outlook<'a> {
         }
     }
 
-    /// What decides for each region whether it may serve a service.
+    /// The eligibility of all regions for one service.
     pub fn eligibility(&self, id: ServiceId) -> Cow<'_, Named<RegionId, Eligibility>> {
         let service = &self.config.services[id];
-        let condition = self
-            .conditions
-            .services
-            .get(&**self.config.services.name(id));
-        let mut all = Cow::Borrowed(&self.eligibility);
+        let service_name = &**self.config.services.name(id);
+        let condition = self.conditions.services.get(service_name);
+
+        let mut regions = Cow::Borrowed(&self.eligibility);
         for &region in &service.regions {
             let name = &**self.config.regions.name(region);
-            let place = condition.and_then(|it| it.places.get(name));
-            let mut own = all[region];
-            own.readiness = place.map(|place| place.readiness).unwrap_or_default();
+            let place = condition.and_then(|condition| condition.places.get(name));
+            let mut eligibility = regions[region];
+            eligibility.readiness = place.map(|place| place.readiness).unwrap_or_default();
 
-            // A check that the change removes no longer counts.
+            // The results of the service's own checks count only if this configuration still has
+            // such checks.
             if service.layers.contains_key(&region) || service.aliases.contains_key(&region) {
-                own.known = own
-                    .known
-                    .max(condition.and_then(|it| it.health.get(name)).copied());
-                own.fault = place.map_or(own.fault, |place| own.fault.max(place.fault));
-                own.unmeasured = place.map_or(own.unmeasured, |place| place.unmeasured);
+                let health = condition.and_then(|condition| condition.health.get(name));
+                eligibility.known = eligibility.known.max(health.copied());
+                if let Some(place) = place {
+                    eligibility.fault = eligibility.fault.max(place.fault);
+                    eligibility.unmeasured = place.unmeasured;
+                }
             }
 
             if !has_records(service, region) {
-                own = own.without_address();
+                eligibility = eligibility.without_address();
             }
+            self.verdicts
+                .apply(self.config, id, region, &mut eligibility);
 
-            self.verdicts.apply(self.config, id, region, &mut own);
-            if own != all[region] {
-                all.to_mut()[region] = own;
+            if eligibility != regions[region] {
+                regions.to_mut()[region] = eligibility;
             }
         }
 
-        all
+        regions
     }
 
     /// Where a service would stay, because a dial to its policy's first choice would be refused.
     pub fn stays_in(&self, id: ServiceId, trees: &[Tree]) -> Option<&'a Assignment> {
         let regions = &self.config.regions;
-        let service =
-            Some(&self.config.services[id]).filter(|it| it.switched_by == SwitchedBy::Workflow)?;
-        let AssignmentCondition {
-            assignment,
-            allowed,
-            refused,
-            shared,
-            ..
-        } = service
-            .names
-            .iter()
-            .find_map(|(name, _)| self.conditions.assignments.get(&name.to_string()))?;
-        let to = Assignment::of(trees, regions);
-        let is_refused = refused.as_ref() == Some(&to)
-            || to
-                .gains(assignment)
-                .any(|region| allowed.iter().all(|it| it != region));
-        (is_refused && shared.as_ref() != Some(&to) && assignment.is_usable(service, regions))
-            .then_some(assignment)
+        let service = &self.config.services[id];
+        let condition = self.conditions.assignment_of(service)?;
+        let current = &condition.assignment;
+        let target = Assignment::of(trees, regions);
+
+        let is_allowed = |region: &str| condition.allowed.iter().any(|allowed| allowed == region);
+        let is_refused =
+            condition.refused.as_ref() == Some(&target) || !target.gains(current).all(is_allowed);
+        let has_leader_moved = condition.shared.as_ref() == Some(&target);
+
+        let stays = is_refused && !has_leader_moved && current.is_usable(service, regions);
+        stays.then_some(current)
     }
 
-    /// What a service answers. `trees`: its policy for each class of clients.
+    /// What a service answers. `trees` has its policy for each class of clients.
     pub fn choice(&self, id: ServiceId, trees: &[Tree], dial: Option<Dial>) -> Choice {
-        let Self {
-            config,
-            conditions,
-            allowances,
-            ..
-        } = self;
+        let service = &self.config.services[id];
         let now = Now {
             mono: NOW,
-            wall: conditions.at.unwrap_or_default(),
+            wall: self.conditions.at.unwrap_or_default(),
         };
-        let service = &config.services[id];
-        let mut state = conditions.state_of(config, id, NOW);
+
+        let mut state = self.conditions.state_of(self.config, id, NOW);
         state.dial = dial;
-        state.stays_in = self.stays_in(id, trees).cloned();
+        state.outside.stays_in = self.stays_in(id, trees).cloned();
         state.roster.advance(service, now.wall);
-        state
-            .decide(&Inputs {
-                config,
-                service,
-                trees,
-                eligibility: &self.eligibility(id),
-                verdicts: &self.verdicts,
-                allowances,
-                now,
-            })
-            .0
+
+        let decision = state.decide(&Inputs {
+            config: self.config,
+            service,
+            trees,
+            eligibility: &self.eligibility(id),
+            verdicts: &self.verdicts,
+            allowances: &self.allowances,
+            now,
+        });
+        decision.choice
     }
 }

@@ -1,5 +1,7 @@
 //! Carries the state of services and the orders for regions over to another configuration, by name.
 
+use std::collections::BTreeMap;
+
 use pointsman_base::{Named, ServiceId};
 use pointsman_config::{Config, Service};
 use pointsman_policy::Override;
@@ -8,8 +10,8 @@ use super::service::ServiceState;
 use super::{ServiceMemory, Traffic};
 
 impl Traffic {
-    /// Applies a new configuration. `stored_override` and `memory`: the stored overrides of
-    /// regions, and the stored state of services, that the old configuration did not have.
+    /// Applies a new configuration. `stored_override` and `memory` return what the store has for a
+    /// region or a service that the old configuration did not have.
     pub fn reconfigure(
         &mut self,
         old: &Config,
@@ -18,25 +20,30 @@ impl Traffic {
         memory: impl FnMut(&str) -> Option<ServiceMemory>,
     ) {
         // New geolocation data may sort the clients into other classes.
-        let keeps_choice = |before: &Service, now: &Service| {
-            now.is_unchanged_from(before) && !now.policy.asks_where()
+        let keeps_choice = |before: &Service, after: &Service| {
+            after.is_unchanged_from(before) && !after.policy.asks_where()
         };
         let services = self.take_services(old, new, memory, keeps_choice);
-        let overrides = new.regions.ids().filter_map(|id| {
+
+        let mut overrides = BTreeMap::new();
+        for id in new.regions.ids() {
             let name = new.regions.name(id);
             let order = match old.regions.id(name) {
-                Some(before) => self.overrides.get(&before).cloned(),
+                Some(old_id) => self.overrides.get(&old_id).cloned(),
                 None => stored_override(name),
             };
-            Some((id, order?))
-        });
-        let overrides = overrides.collect();
-        let mut next = Self::of(new, services, overrides);
+            if let Some(order) = order {
+                overrides.insert(id, order);
+            }
+        }
+
+        let mut next = Self::from_parts(new, services, overrides);
         next.drains = std::mem::take(&mut self.drains);
 
-        // A choice can be explained before the next step. One is kept only if the regions are the
-        // same.
-        if next.services.values().any(|state| state.chosen.is_some()) {
+        // A choice may be explained before the next step, and that needs the eligibility. The
+        // region ids in it are still valid, because a service keeps its choice only if the regions
+        // are unchanged.
+        if next.services.values().any(|state| state.choice.is_some()) {
             next.eligibility = std::mem::take(&mut self.eligibility);
         }
 
@@ -50,17 +57,18 @@ impl Traffic {
         new: &Config,
         memory: impl FnMut(&str) -> Option<ServiceMemory>,
     ) {
-        self.services =
-            self.take_services(old, new, memory, |before, now| before.policy == now.policy);
-        self.dials_end = self.services.values().any(ServiceState::dial_ends);
-        self.own_eligibility
+        let keeps_choice = |before: &Service, after: &Service| before.policy == after.policy;
+        self.services = self.take_services(old, new, memory, keeps_choice);
+
+        self.has_expiring_dial = self.services.values().any(ServiceState::has_expiring_dial);
+        self.service_eligibility
             .retain(|id, _| new.services.id(old.services.name(*id)) == Some(*id));
-        self.touched = true;
-        self.ordered = true;
+        self.needs_full_step = true;
+        self.have_orders_changed = true;
     }
 
-    /// The states of the new services. One that keeps its choice is reported only if the next step
-    /// changes it.
+    /// The states of the services of the new configuration. A service that keeps its choice is
+    /// reported as moved only if the next step changes that choice.
     fn take_services(
         &mut self,
         old: &Config,
@@ -70,26 +78,41 @@ impl Traffic {
     ) -> Named<ServiceId, ServiceState> {
         new.services.map(|id, service| {
             let name = new.services.name(id);
-            let Some(before) = old.services.id(name) else {
+            let Some(old_id) = old.services.id(name) else {
                 return ServiceState::restored(new, id, memory(name).unwrap_or_default());
             };
-            if keeps_choice(&old.services[before], service) {
-                return std::mem::take(&mut self.services[before]);
-            }
 
-            let state = &self.services[before];
-            let members = state
-                .roster
-                .members()
-                .iter()
-                .map(|(id, it)| (&**old.regions.name(*id), it.clone()));
-            let mut next = ServiceState::resumed(new, id, self.memory(old, before), members);
-            let answered = state
-                .answered()
-                .into_iter()
-                .filter_map(|id| new.regions.id(old.regions.name(id)));
-            next.reclassify(answered.collect());
-            next
+            if keeps_choice(&old.services[old_id], service) {
+                std::mem::take(&mut self.services[old_id])
+            } else {
+                self.translate_service(old, old_id, new, id)
+            }
         })
+    }
+
+    /// The state of a service under a new configuration, without its choice. Regions are matched by
+    /// name, because their ids may have changed.
+    fn translate_service(
+        &self,
+        old: &Config,
+        old_id: ServiceId,
+        new: &Config,
+        new_id: ServiceId,
+    ) -> ServiceState {
+        let state = &self.services[old_id];
+        let members = state
+            .roster
+            .members()
+            .iter()
+            .map(|(region, membership)| (&**old.regions.name(*region), membership.clone()));
+        let answered = state
+            .answered()
+            .into_iter()
+            .filter_map(|region| new.regions.id(old.regions.name(region)))
+            .collect();
+
+        let mut next = ServiceState::resumed(new, new_id, self.memory(old, old_id), members);
+        next.drop_choice(answered);
+        next
     }
 }

@@ -1,46 +1,41 @@
 //! The state of one service, and its stored form.
 
-use super::verdicts::Verdicts;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use pointsman_base::{Health, Mono, Named, Now, RegionId, ServiceId};
 use pointsman_config::{Config, Service, SwitchedBy};
 use pointsman_policy::{
-    Allowance, Assignment, Choice, Dial, Eligibility, Failures, Grade, Isolation, Membership, Note,
-    Outage, Placement, RegionReturn, Roster, RosterFacts, Scene, Serving, Steer, Tree, choose,
+    Allowance, Choice, Dial, Eligibility, Failures, Grade, Membership, Note, Outage, Placement,
+    RegionReturn, Roster, RosterFacts, Scene, Serving, Steer, Tree, choose, last_resort,
 };
 use pointsman_workflow::Departures;
 use serde::{Deserialize, Serialize};
+
+use super::outside::ServiceOutside;
+use super::verdicts::Verdicts;
 
 /// The state of one service.
 #[derive(Debug, Default, Clone)]
 pub(super) struct ServiceState {
     pub roster: Roster,
+    /// The dial, even if it was released. See [`Self::dial`] for the dial that is in effect.
     pub dial: Option<Dial>,
-    /// See [`Scene::stays_in`].
-    pub stays_in: Option<Assignment>,
-    pub chosen: Option<Choice>,
-    /// Where its clients are. Once there is a choice, this is empty unless the next choice depends
-    /// on it.
+    /// What the service answers; `None` before its first step.
+    pub choice: Option<Choice>,
+    /// Where the service's clients are. Once there is a choice, this is empty unless the next
+    /// choice depends on it.
     pub placement: Placement,
-    /// Names of regions that lost their place in the service and are not in its policy now.
-    pub elsewhere: BTreeSet<String>,
+    /// The names of withdrawn regions that the service's policy does not have at present. They stay
+    /// in [`ServiceMemory::out`].
+    pub withdrawn_outside_policy: BTreeSet<String>,
     /// See [`ServiceMemory::left`].
-    pub left: Departures,
-    /// See [`Scene::change_ahead`].
-    pub change_ahead: Option<Duration>,
-    /// See [`Scene::lacks_orders`].
-    pub lacks_orders: bool,
-    /// See [`Scene::promoted`].
-    pub promoted: Option<RegionId>,
-    /// Set while the site is cut off in a region that has lost its database.
-    pub isolation: Option<Isolation>,
-    /// Since when its regions have been failing.
+    pub departures: Departures,
+    pub outside: ServiceOutside,
+    /// Since when the service's regions have been failing.
     pub failures: Failures,
     /// See [`Scene::out_of_sight`].
     pub out_of_sight: Vec<RegionId>,
-    /// What is unusual about its answers.
+    /// What is unusual about the service's answers.
     pub note: Note,
     /// See [`Traffic::last_resort`](super::Traffic::last_resort).
     pub last_resort: Vec<RegionId>,
@@ -88,15 +83,30 @@ pub(super) struct Inputs<'a> {
     pub now: Now,
 }
 
+/// The result of [`ServiceState::decide`].
+pub(super) struct Decision {
+    pub choice: Choice,
+    /// State that is kept in the store has changed.
+    pub must_store: bool,
+}
+
 impl ServiceState {
-    pub fn dial_ends(&self) -> bool {
+    pub fn has_expiring_dial(&self) -> bool {
         self.dial
             .as_ref()
             .is_some_and(|dial| dial.expires.is_some())
     }
 
+    /// The dial, unless it was released.
     pub fn dial(&self) -> Option<&Dial> {
         self.dial.as_ref().filter(|dial| !dial.shares.is_empty())
+    }
+
+    /// Ends the wait for failback of the regions that a dial sends clients to, because it does so
+    /// on purpose.
+    pub fn release_dialled_regions(&mut self, config: &Config, dial: &Dial) {
+        self.roster
+            .release(|region| dial.share(config.regions.name(region)) > 0);
     }
 
     /// Starts from the stored state.
@@ -111,124 +121,133 @@ impl ServiceState {
         memory: ServiceMemory,
         members: impl IntoIterator<Item = (&'a str, Membership)>,
     ) -> Self {
-        let region = |name: &str| {
-            config
+        // Names that the service's policy no longer has are skipped.
+        let region_id = |name: &str| {
+            let region = config.regions.id(name)?;
+            config.services[id]
                 .regions
-                .id(name)
-                .filter(|it| config.services[id].regions.contains(it))
+                .contains(&region)
+                .then_some(region)
         };
-        let regions = |names: &[String]| {
-            names
-                .iter()
-                .filter_map(|name| region(name))
-                .collect::<Vec<_>>()
+        let region_ids = |names: &[String]| -> Vec<RegionId> {
+            names.iter().filter_map(|name| region_id(name)).collect()
         };
-        let out = regions(&memory.out)
+
+        let mut memberships = BTreeMap::new();
+        for region in region_ids(&memory.out) {
+            memberships.insert(region, Membership::restored_out());
+        }
+        for (name, membership) in members {
+            if let Some(region) = region_id(name) {
+                memberships.insert(region, membership);
+            }
+        }
+
+        let returns = memory
+            .returns
+            .iter()
+            .filter_map(|(name, latest)| Some((region_id(name)?, *latest)))
+            .collect();
+        let outages = memory
+            .outages
+            .iter()
+            .filter_map(|(name, outage)| Some((region_id(name)?, *outage)))
+            .collect();
+        let readmitted = region_ids(&memory.readmitted);
+        let placement = memory
+            .placement
+            .iter()
+            .map(|(first_region, answered)| (region_id(first_region), region_ids(answered)))
+            .collect();
+        let withdrawn_outside_policy = memory
+            .out
             .into_iter()
-            .map(|region| (region, Membership::restored_out()));
-        let exact = members
-            .into_iter()
-            .filter_map(|(name, member)| Some((region(name)?, member)));
-        let roster = Roster::restored(
-            out.chain(exact).collect(),
-            memory
-                .returns
-                .iter()
-                .filter_map(|(name, last)| Some((region(name)?, *last)))
-                .collect(),
-            memory
-                .outages
-                .iter()
-                .filter_map(|(name, last)| Some((region(name)?, *last)))
-                .collect(),
-            regions(&memory.readmitted),
-        );
+            .filter(|name| region_id(name).is_none())
+            .collect();
+
         Self {
-            roster,
+            roster: Roster::restored(memberships, returns, outages, readmitted),
             dial: memory.dial,
-            placement: memory
-                .placement
-                .iter()
-                .map(|(owner, names)| (region(owner), regions(names)))
-                .collect(),
-            elsewhere: memory
-                .out
-                .into_iter()
-                .filter(|name| region(name).is_none())
-                .collect(),
-            left: memory.left,
+            placement,
+            withdrawn_outside_policy,
+            departures: memory.left,
             ..Self::default()
         }
     }
 
-    /// The stored state, without what was ordered.
+    /// The stored state, without the dial and the departures.
     pub fn history(&self, config: &Config) -> ServiceMemory {
         let name = |region: RegionId| config.regions.name(region).to_string();
         let names = |regions: &[RegionId]| regions.iter().copied().map(name).collect();
-        let steer = self.roster.steer(&[]);
 
-        // What `reclassify` fills in lasts only until the next step, which would not remove it from
-        // the store.
-        let placement = self
-            .placement
-            .iter()
-            .filter_map(|(owner, at)| Some((name(owner?), names(at))));
+        let mut out: Vec<String> = self.withdrawn_regions().map(name).collect();
+        out.extend(self.withdrawn_outside_policy.iter().cloned());
+
+        // The entry for all clients, which `drop_choice` adds, is not stored. It lasts only until
+        // the next step, and that step would not remove it from the store.
+        let mut placement = BTreeMap::new();
+        for (first_region, answered) in self.placement.iter() {
+            if let Some(first_region) = first_region {
+                placement.insert(name(first_region), names(answered));
+            }
+        }
+
+        let Steer {
+            returns,
+            outages,
+            readmitted,
+            ..
+        } = self.roster.steer(&[]);
         ServiceMemory {
-            out: self
-                .out()
-                .map(name)
-                .chain(self.elsewhere.iter().cloned())
-                .collect(),
-            returns: steer
-                .returns
+            out,
+            returns: returns
                 .iter()
-                .map(|(region, last)| (name(region), last))
+                .map(|(region, latest)| (name(region), latest))
                 .collect(),
-            readmitted: names(steer.readmitted),
-            outages: steer
-                .outages
+            readmitted: names(readmitted),
+            outages: outages
                 .iter()
-                .map(|(region, last)| (name(region), last))
+                .map(|(region, outage)| (name(region), outage))
                 .collect(),
-            placement: placement.collect(),
+            placement,
             ..ServiceMemory::default()
         }
     }
 
-    /// The regions that have lost their place.
-    pub fn out(&self) -> impl Iterator<Item = RegionId> {
-        let out = self
-            .roster
+    /// The regions that were members and have not returned.
+    pub fn withdrawn_regions(&self) -> impl Iterator<Item = RegionId> {
+        self.roster
             .members()
             .iter()
-            .filter(|(_, member)| member.was_member_and_lost_it());
-        out.map(|(region, _)| *region)
+            .filter(|(_, membership)| membership.is_former_member())
+            .map(|(region, _)| *region)
     }
 
     /// The regions that some client gets.
     pub fn answered(&self) -> Vec<RegionId> {
-        let placed = || {
-            self.placement
+        match &self.choice {
+            Some(choice) => choice.regions(),
+            None => self
+                .placement
                 .iter()
                 .flat_map(|(_, regions)| regions)
                 .copied()
-                .collect()
-        };
-        self.chosen.as_ref().map_or_else(placed, Choice::regions)
+                .collect(),
+        }
     }
 
-    /// Drops the choice, because its classes of clients no longer apply. `answered`: the regions
-    /// that have clients.
-    pub fn reclassify(&mut self, answered: Vec<RegionId>) {
-        self.chosen = None;
+    /// Drops the choice, because its classes of clients no longer apply. `answered` lists the
+    /// regions that have clients.
+    pub fn drop_choice(&mut self, answered: Vec<RegionId>) {
+        self.choice = None;
         if self.placement == Placement::default() {
             self.placement = Placement::anywhere(answered);
         }
     }
 
-    /// Applies the evidence, and chooses. The daemon, previews and `diff` all decide here. Also
-    /// returns whether the stored state has changed.
-    pub fn decide(&mut self, inputs: &Inputs<'_>) -> (Choice, bool) {
+    /// Updates the roster, and chooses what the service answers. The daemon, previews and `diff`
+    /// all decide here. The caller stores the choice.
+    pub fn decide(&mut self, inputs: &Inputs<'_>) -> Decision {
         let Inputs {
             config,
             service,
@@ -239,77 +258,93 @@ impl ServiceState {
             now,
         } = *inputs;
 
-        // Only a site that shares a store can be isolated, and a flip of thousands of services must
-        // stay quick.
-        if config.store.etcd.is_some() && service.switched_by == SwitchedBy::Health {
-            self.failures
-                .observe(&service.regions, eligibility, now.mono);
-        }
+        self.update_out_of_sight(inputs);
 
-        self.out_of_sight = self
-            .isolation
-            .as_ref()
-            .map(|it| self.failures.out_of_sight(it, eligibility))
-            .unwrap_or_default();
-
-        let serving = self
-            .chosen
-            .as_ref()
-            .map_or(Serving::Before(&self.placement), Serving::Choice);
-        let has_changed = self.roster.step(
-            service,
-            &RosterFacts {
-                regions: &config.regions,
-                eligibility,
-                serving,
-                now,
-            },
-        );
-        let scene = self.scene(
-            config,
+        let facts = RosterFacts {
+            regions: &config.regions,
             eligibility,
-            self.steer(service, allowances),
-            now.mono,
-        );
-        let mut choice = choose(service, trees, &scene);
-        let only_keeps = |region: &RegionId| match scene.grade(*region) {
-            Grade::InService => eligibility[*region].known == Some(Health::Degraded),
-            Grade::Remembered => true,
-            grade => grade.passes() && choice.has(*region),
+            serving: serving(self.choice.as_ref(), &self.placement),
+            now,
         };
-        let placement = if service.switched_by == SwitchedBy::Health
-            && service.regions.iter().any(only_keeps)
-        {
-            // A region that has just got clients may take more. Otherwise that would happen at some
-            // later step, without a cause, and previews would miss it.
-            choice = choose(
-                service,
-                trees,
-                &Scene {
-                    serving: Serving::Choice(&choice),
-                    ..scene
-                },
-            );
-            Placement::of(&choice, trees)
-        } else {
-            Placement::default()
-        };
+        let has_roster_changed = self.roster.step(service, &facts);
 
-        // What `reclassify` has filled in was never stored.
-        let has_owner = |(owner, _): &(Option<RegionId>, &[RegionId])| owner.is_some();
-        let has_moved = !placement.iter().eq(self.placement.iter().filter(has_owner));
-        self.placement = placement;
+        let steer = self.steer(service, allowances);
+        let scene = self.scene(config, eligibility, steer, now.mono);
+        let mut choice = choose(service, trees, &scene);
+
+        let mut placement = Placement::default();
+        if depends_on_placement(service, &scene, &choice) {
+            // A region that has just got clients may now take more, so choose again from the new
+            // choice. Otherwise those clients would move at some later step, without a cause, and
+            // previews would miss it.
+            let next_scene = Scene {
+                serving: Serving::Choice(&choice),
+                ..scene
+            };
+            choice = choose(service, trees, &next_scene);
+            placement = Placement::of(&choice, trees);
+        }
         choice.addresses = verdicts.addresses(service, eligibility);
-        (choice, has_changed || has_moved)
+
+        // The entry for all clients, which `drop_choice` adds, was never stored.
+        let stored_placement = self
+            .placement
+            .iter()
+            .filter(|(first_region, _)| first_region.is_some());
+        let has_placement_changed = !placement.iter().eq(stored_placement);
+        self.placement = placement;
+
+        Decision {
+            choice,
+            must_store: has_roster_changed || has_placement_changed,
+        }
     }
 
-    /// `allowances`: those of all regions, whether or not the service spills.
+    /// Finds the regions that were fit until a partition isolated this site.
+    fn update_out_of_sight(&mut self, inputs: &Inputs<'_>) {
+        // Only a site that shares a store can be isolated. Other sites skip this work, because a
+        // flip of thousands of services must stay quick.
+        let shares_store = inputs.config.store.etcd.is_some();
+        if shares_store && inputs.service.switched_by == SwitchedBy::Health {
+            self.failures
+                .observe(&inputs.service.regions, inputs.eligibility, inputs.now.mono);
+        }
+
+        self.out_of_sight = match &self.outside.isolation {
+            Some(isolation) => self.failures.out_of_sight(isolation, inputs.eligibility),
+            None => Vec::new(),
+        };
+    }
+
+    /// Updates the note and the last resort for a new choice. Returns whether either has changed.
+    pub fn update_note(
+        &mut self,
+        service: &Service,
+        choice: &Choice,
+        eligibility: &Named<RegionId, Eligibility>,
+    ) -> bool {
+        let note = Note::on(choice, eligibility);
+        let last_resort = if note == Note::Unfit && choice.regions().is_empty() {
+            last_resort(service.regions.clone(), eligibility)
+        } else {
+            Vec::new()
+        };
+
+        let has_changed = note != self.note || last_resort != self.last_resort;
+        self.note = note;
+        self.last_resort = last_resort;
+        has_changed
+    }
+
+    /// The state of the service's ramps, floor and spill. `allowances` is ignored unless the
+    /// service spills.
     pub fn steer<'a>(&'a self, service: &Service, allowances: &'a [Allowance]) -> Steer<'a> {
-        self.roster.steer(if service.steering.spill {
+        let allowances = if service.steering.spill {
             allowances
         } else {
             &[]
-        })
+        };
+        self.roster.steer(allowances)
     }
 
     pub fn scene<'a>(
@@ -324,18 +359,35 @@ impl ServiceState {
             eligibility,
             members: self.roster.members(),
             dial: self.dial(),
-            stays_in: self.stays_in.as_ref(),
-            serving: self
-                .chosen
-                .as_ref()
-                .map_or(Serving::Before(&self.placement), Serving::Choice),
-            change_ahead: self.change_ahead,
-            lacks_orders: self.lacks_orders,
-            promoted: self.promoted,
-            isolation: self.isolation.as_ref(),
+            stays_in: self.outside.stays_in.as_ref(),
+            serving: serving(self.choice.as_ref(), &self.placement),
+            change_ahead: self.outside.change_ahead,
+            lacks_orders: self.outside.lacks_orders,
+            promoted: self.outside.promoted,
+            isolation: self.outside.isolation.as_ref(),
             out_of_sight: &self.out_of_sight,
             steer,
             now,
         }
     }
+}
+
+/// What a service answered last: its choice, or else the placement that has outlived it.
+fn serving<'a>(choice: Option<&'a Choice>, placement: &'a Placement) -> Serving<'a> {
+    match choice {
+        Some(choice) => Serving::Choice(choice),
+        None => Serving::Before(placement),
+    }
+}
+
+/// Whether the next choice depends on where the clients are now. It does if a region may keep the
+/// clients that it has, but would not get others.
+fn depends_on_placement(service: &Service, scene: &Scene<'_>, choice: &Choice) -> bool {
+    let only_keeps_clients = |region: &RegionId| match scene.grade(*region) {
+        Grade::InService => scene.eligibility[*region].known == Some(Health::Degraded),
+        Grade::Remembered => true,
+        grade => grade.passes() && choice.has(*region),
+    };
+
+    service.switched_by == SwitchedBy::Health && service.regions.iter().any(only_keeps_clients)
 }

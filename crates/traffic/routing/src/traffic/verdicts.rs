@@ -2,11 +2,13 @@
 //! both use this.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use pointsman_base::{Index as _, Named, PoolId, RegionId, ServiceId};
 use pointsman_config::{Config, Service, SwitchedBy};
 use pointsman_policy::{DrainTarget, Eligibility, PoolAddresses, PoolHealth, PoolVerdict};
 
+/// The verdicts on all pools, and the regions that are drained for one service.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Verdicts {
     pools: Vec<PoolVerdict>,
@@ -19,22 +21,26 @@ impl Verdicts {
         health: impl Fn(PoolId) -> &'a PoolHealth,
         drains: impl Iterator<Item = &'a DrainTarget> + Clone,
     ) -> Self {
-        let addresses: BTreeSet<_> = drains.clone().filter_map(DrainTarget::address).collect();
-        let places = drains
-            .filter_map(DrainTarget::place)
-            .filter_map(|(service, region)| {
-                config.services.id(service).zip(config.regions.id(region))
-            });
-        Self {
-            pools: config
-                .pools
-                .iter()
-                .map(|(id, pool)| PoolVerdict::of(pool, health(id), |it| addresses.contains(it)))
-                .collect(),
-            drained: places
-                .filter(|(id, _)| config.services[*id].switched_by == SwitchedBy::Health)
-                .collect(),
+        let drained_addresses: BTreeSet<_> =
+            drains.clone().filter_map(DrainTarget::address).collect();
+        let is_drained = |address: &IpAddr| drained_addresses.contains(address);
+        let pools = config
+            .pools
+            .iter()
+            .map(|(id, pool)| PoolVerdict::of(pool, health(id), is_drained))
+            .collect();
+
+        let mut drained = BTreeSet::new();
+        for (service, region) in drains.filter_map(DrainTarget::place) {
+            if let Some(service) = config.services.id(service)
+                && let Some(region) = config.regions.id(region)
+                && config.services[service].switched_by == SwitchedBy::Health
+            {
+                drained.insert((service, region));
+            }
         }
+
+        Self { pools, drained }
     }
 
     pub fn pool(&self, id: PoolId) -> Option<&PoolVerdict> {
@@ -42,16 +48,24 @@ impl Verdicts {
     }
 
     /// The services and regions for which [`Self::apply`] may change anything.
-    pub fn places(&self, config: &Config) -> impl Iterator<Item = (ServiceId, RegionId)> {
-        let services = config
+    pub fn affected_places(&self, config: &Config) -> impl Iterator<Item = (ServiceId, RegionId)> {
+        // Without any pool, there is no need to visit the services.
+        let service_count = if self.pools.is_empty() {
+            0
+        } else {
+            config.services.len()
+        };
+        let with_pools = config
             .services
             .iter()
-            .take_while(|_| !self.pools.is_empty());
-        services
-            .flat_map(|(id, it)| it.pools.keys().map(move |region| (id, *region)))
-            .chain(self.drained.iter().copied())
+            .take(service_count)
+            .flat_map(|(id, service)| service.pools.keys().map(move |region| (id, *region)));
+
+        with_pools.chain(self.drained.iter().copied())
     }
 
+    /// Adds a service's pool in a region, and the service's drain of that region, to the region's
+    /// eligibility.
     pub fn apply(
         &self,
         config: &Config,
@@ -72,10 +86,11 @@ impl Verdicts {
 
         eligibility.drained |= self.drained.contains(&(id, region));
 
-        // The narrower order wins.
+        // The narrower order wins: a drain for one service overrules a force on the whole region.
         eligibility.forced &= !eligibility.drained;
     }
 
+    /// The addresses that a service answers from its pools.
     pub fn addresses(
         &self,
         service: &Service,

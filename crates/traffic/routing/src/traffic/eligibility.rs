@@ -1,0 +1,271 @@
+//! Derives the eligibility of regions from health and orders: in general, and for each service that
+//! has evidence of its own.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pointsman_base::{Health, Index as _, Named, RegionId, ServiceId};
+use pointsman_config::Config;
+use pointsman_health_tracker::HealthTracker;
+use pointsman_policy::{Eligibility, EndpointReadiness, OverrideKind};
+use pointsman_region::{Fault, RegionState};
+
+use super::{Outside, Traffic, Verdicts};
+
+/// What Kubernetes reports against a region, for one service.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Shortcoming {
+    /// The service is only remembered as ready there, for this reason.
+    Remembered(&'static str),
+    /// The service has no ready endpoint there, for this reason.
+    Unready(&'static str),
+    /// The object has no address in the region.
+    NoAddress,
+}
+
+/// The shortcomings of all services and regions that have one.
+pub type Shortcomings = BTreeMap<(ServiceId, RegionId), Shortcoming>;
+
+impl Shortcoming {
+    /// The shortcoming as text for operators.
+    pub fn describe(self) -> String {
+        match self {
+            Self::Remembered(why) => format!("last seen ready, but {why}"),
+            Self::Unready(why) => why.to_owned(),
+            Self::NoAddress => "no object or no address".to_owned(),
+        }
+    }
+}
+
+/// The inputs from which the services' own eligibility was last computed.
+#[derive(Clone, Debug, Default)]
+pub(super) struct EligibilityInputs {
+    health_revision: u64,
+    quarantined_for: BTreeSet<(ServiceId, RegionId)>,
+    nameless: BTreeSet<(ServiceId, RegionId)>,
+}
+
+impl EligibilityInputs {
+    fn of(health_tracker: &HealthTracker, outside: &Outside) -> Self {
+        Self {
+            health_revision: health_tracker.revision(),
+            quarantined_for: outside.quarantined_for.clone(),
+            nameless: outside.nameless.clone(),
+        }
+    }
+
+    fn is_current(&self, health_tracker: &HealthTracker, outside: &Outside) -> bool {
+        self.health_revision == health_tracker.revision()
+            && self.quarantined_for == outside.quarantined_for
+            && self.nameless == outside.nameless
+    }
+}
+
+/// The eligibility of all regions, for each service that has evidence of its own.
+type ByService = BTreeMap<ServiceId, Named<RegionId, Eligibility>>;
+
+impl Traffic {
+    /// Sets what Kubernetes reports against regions.
+    pub fn set_shortcomings(&mut self, shortcomings: Shortcomings) {
+        self.needs_full_step |= self.shortcomings != shortcomings;
+        self.shortcomings = shortcomings;
+    }
+
+    /// What Kubernetes reports against a region, for the service of an object.
+    pub fn shortcoming(&self, service: ServiceId, region: RegionId) -> Option<Shortcoming> {
+        self.shortcomings.get(&(service, region)).copied()
+    }
+
+    /// The eligibility of a region in general; `None` before the first step.
+    pub fn eligibility_of(&self, region: RegionId) -> Option<&Eligibility> {
+        self.eligibility.values().as_slice().get(region.position())
+    }
+
+    /// The eligibility of a region for one service, which includes the service's own evidence;
+    /// `None` before the first step.
+    pub fn place_of(&self, service: ServiceId, region: RegionId) -> Option<&Eligibility> {
+        self.eligibility_in(service)
+            .values()
+            .as_slice()
+            .get(region.position())
+    }
+
+    /// The eligibility of all regions for one service.
+    pub(super) fn eligibility_in(&self, service: ServiceId) -> &Named<RegionId, Eligibility> {
+        self.service_eligibility
+            .get(&service)
+            .unwrap_or(&self.eligibility)
+    }
+
+    /// Recomputes the eligibility of all regions. Returns whether it has changed for any service.
+    pub(super) fn update_eligibility(
+        &mut self,
+        config: &Config,
+        health_tracker: &HealthTracker,
+        outside: &Outside,
+    ) -> bool {
+        let general = config
+            .regions
+            .map(|region, _| self.general_eligibility(config, health_tracker, outside, region));
+        let is_general_unchanged = self.eligibility.values().eq(general.values());
+
+        let verdicts = Verdicts::new(config, |id| &health_tracker.pools[id], self.drains.keys());
+        self.needs_full_step |= self.verdicts != verdicts;
+
+        // Debug builds continue anyway, so that tests find an input that `EligibilityInputs` lacks.
+        let are_inputs_unchanged = !self.needs_full_step
+            && is_general_unchanged
+            && self.eligibility_inputs.is_current(health_tracker, outside);
+        if are_inputs_unchanged && !cfg!(debug_assertions) {
+            return false;
+        }
+
+        let by_service =
+            self.eligibility_by_service(config, health_tracker, outside, &general, &verdicts);
+        let is_unchanged =
+            is_general_unchanged && are_equal(&self.service_eligibility, &by_service);
+        debug_assert!(
+            is_unchanged || !are_inputs_unchanged,
+            "an eligibility has changed, but none of its inputs"
+        );
+
+        self.eligibility = general;
+        self.service_eligibility = by_service;
+        self.verdicts = verdicts;
+        self.eligibility_inputs = EligibilityInputs::of(health_tracker, outside);
+        !is_unchanged
+    }
+
+    /// The eligibility of a region by its own checks, its override and its quarantine.
+    fn general_eligibility(
+        &self,
+        config: &Config,
+        health_tracker: &HealthTracker,
+        outside: &Outside,
+        region: RegionId,
+    ) -> Eligibility {
+        let state = &health_tracker.regions[region];
+        let override_kind = self.overrides.get(&region).map(|order| order.kind);
+        let fault = if state.known_health().is_some_and(Health::is_bad) {
+            health_tracker.fault(&config.regions[region].layers)
+        } else {
+            Fault::None
+        };
+
+        Eligibility {
+            known: state.known_health(),
+            unmeasured: is_unmeasured(state),
+            drained: override_kind == Some(OverrideKind::Drain),
+            forced: override_kind == Some(OverrideKind::Force),
+            held: override_kind == Some(OverrideKind::Hold),
+            quarantined: outside.quarantined.contains(&region),
+            fault,
+            pool_grade: None,
+            readiness: EndpointReadiness::Ready,
+            could_change_in: health_tracker.could_change_in(region),
+        }
+    }
+
+    /// Adds each service's own evidence to a copy of the `general` eligibility: its layers,
+    /// quarantines, alias targets, Kubernetes reports, pools and drains.
+    fn eligibility_by_service(
+        &self,
+        config: &Config,
+        health_tracker: &HealthTracker,
+        outside: &Outside,
+        general: &Named<RegionId, Eligibility>,
+        verdicts: &Verdicts,
+    ) -> ByService {
+        let mut by_service = ByService::new();
+
+        for (&(service, region), state) in &health_tracker.places {
+            let eligibility = entry(&mut by_service, general, service, region);
+            add_service_checks(eligibility, state, config, health_tracker, service, region);
+        }
+
+        for &(service, region) in &outside.quarantined_for {
+            entry(&mut by_service, general, service, region).quarantined = true;
+        }
+
+        for &(service, region) in &outside.nameless {
+            // The alias target's last addresses are still known, so the region can be forced.
+            let eligibility = entry(&mut by_service, general, service, region);
+            *eligibility = Eligibility {
+                forced: eligibility.forced,
+                ..eligibility.without_address()
+            };
+        }
+
+        for (&(service, region), shortcoming) in &self.shortcomings {
+            let eligibility = entry(&mut by_service, general, service, region);
+            match shortcoming {
+                Shortcoming::Remembered(_) => eligibility.readiness = EndpointReadiness::Remembered,
+                Shortcoming::Unready(_) => eligibility.readiness = EndpointReadiness::Unready,
+                Shortcoming::NoAddress => *eligibility = eligibility.without_address(),
+            }
+        }
+
+        for (service, region) in verdicts.affected_places(config) {
+            let eligibility = entry(&mut by_service, general, service, region);
+            verdicts.apply(config, service, region, eligibility);
+        }
+
+        by_service
+    }
+}
+
+/// The eligibility of a region for a service. A service without an entry starts from `general`.
+fn entry<'a>(
+    by_service: &'a mut ByService,
+    general: &Named<RegionId, Eligibility>,
+    service: ServiceId,
+    region: RegionId,
+) -> &'a mut Eligibility {
+    let regions = by_service.entry(service).or_insert_with(|| general.clone());
+    &mut regions[region]
+}
+
+/// Combines a region's eligibility with `state`, the result of one service's own layers in that
+/// region. The worse health counts.
+fn add_service_checks(
+    eligibility: &mut Eligibility,
+    state: &RegionState,
+    config: &Config,
+    health_tracker: &HealthTracker,
+    service: ServiceId,
+    region: RegionId,
+) {
+    let region_layers = &config.regions[region].layers;
+    let has_region_checks = !region_layers.is_empty();
+
+    eligibility.known = match (eligibility.known, state.known_health()) {
+        // A region without checks of its own has the health that the service's checks report.
+        (None, of_service) if !has_region_checks => of_service,
+        (Some(of_region), Some(of_service)) => Some(of_region.max(of_service)),
+        // If only one of the two is known, it counts only if it is bad.
+        (of_region, of_service) => of_region.or(of_service).filter(|health| health.is_bad()),
+    };
+    eligibility.unmeasured = (eligibility.unmeasured && has_region_checks) || is_unmeasured(state);
+
+    if let Some(span) = health_tracker.place_could_change_in(config, service, region) {
+        eligibility.could_change_in = eligibility.could_change_in.min(span);
+    }
+
+    if eligibility.known.is_some_and(Health::is_bad) {
+        eligibility.fault = health_tracker.fault(region_layers);
+        if let Some(service_layers) = config.services[service].layers.get(&region) {
+            eligibility.fault = eligibility.fault.max(health_tracker.fault(service_layers));
+        }
+    }
+}
+
+fn is_unmeasured(state: &RegionState) -> bool {
+    state.unknown_since().is_some() || !state.measured()
+}
+
+fn are_equal(old: &ByService, new: &ByService) -> bool {
+    old.keys().eq(new.keys())
+        && old
+            .values()
+            .zip(new.values())
+            .all(|(old, new)| old.values().eq(new.values()))
+}
