@@ -221,8 +221,8 @@ fn current_turn(trigger: &Trigger, known: &Known) -> Option<u64> {
         return None;
     }
 
-    // A region that has never been seen healthy starts no workflow. Its turn is 0, which is shown
-    // but never becomes due.
+    // A bad region that has never been seen healthy starts no workflow. Its turn is 0, which is
+    // shown but never becomes due.
     if known.health.is_bad() && !known.armed {
         return Some(0);
     }
