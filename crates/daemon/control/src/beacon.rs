@@ -10,15 +10,16 @@ use pointsman_log::{info, warn};
 use pointsman_serve::query_own_socket;
 use tokio::sync::watch;
 
-/// Pause between two tests of the DNS sockets. With the time that a test takes to fail, it is under
+/// Pause between two tests of the DNS sockets. The pause and a failing test together take less than
 /// a second.
 const TEST_EVERY: Duration = Duration::from_millis(250);
 /// A site that receives this many messages during a failed test is busy, and not broken. A flood
 /// can drop the test's queries, and a withdrawal would pass that flood on to the next site, until
 /// no site is left.
-const BUSY_FROM: u64 = 100;
+const BUSY_MESSAGES_MIN: u64 = 100;
 
-/// The control loop's last advice, and the facts that overrule it. All clones share them.
+/// The control loop's last advice, and the state of the process, which can overrule that advice.
+/// All clones share both.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Beacon {
     decided: watch::Sender<Announcement>,
@@ -30,6 +31,8 @@ pub(super) struct Beacon {
 pub(super) struct SocketTests(#[expect(dead_code, reason = "it is held, not used")] Sender<()>);
 
 impl Beacon {
+    /// The current advice. A process that is stopping, or whose DNS sockets fail, is withdrawn
+    /// whatever the control loop has decided.
     pub(super) fn announcement(&self) -> Announcement {
         let withdrawal = self.process.borrow().withdrawal();
         withdrawal.unwrap_or_else(|| self.decided.borrow().clone())
@@ -48,17 +51,21 @@ impl Beacon {
             .send_modify(|process| process.is_stopping = true);
     }
 
+    /// Publishes the control loop's advice, and logs it if its cause has changed.
     pub(super) fn publish(&self, new: &Announcement) {
-        if *self.decided.borrow() == *new
-            || self.decided.send_replace(new.clone()).cause == new.cause
-        {
+        if *self.decided.borrow() == *new {
+            return;
+        }
+
+        let previous = self.decided.send_replace(new.clone());
+        if previous.cause == new.cause {
             return;
         }
 
         let state = new.state.as_str();
-        if new.state == Advice::Announce
-            || matches!(new.cause, AdviceCause::Settling | AdviceCause::Stopping)
-        {
+        let is_routine = new.state == Advice::Announce
+            || matches!(new.cause, AdviceCause::Settling | AdviceCause::Stopping);
+        if is_routine {
             info!(event = "site.anycast", state, "anycast: {new}");
         } else {
             warn!(event = "site.anycast", state, "anycast: {new}");
@@ -66,42 +73,54 @@ impl Beacon {
     }
 
     /// Tests the sockets on a thread of its own, so that a busy runtime cannot make a test fail.
-    /// `received`: the number of UDP messages so far.
+    /// `received` returns the number of UDP messages received so far.
     pub(super) fn test_sockets(
         &self,
         addresses: Vec<SocketAddr>,
         received: impl Fn() -> u64 + Send + 'static,
     ) -> SocketTests {
-        let (held, holder) = channel();
+        // Nothing is sent on this channel. The thread ends when the sender is dropped.
+        let (stop_on_drop, stopped) = channel();
         let process = self.process.clone();
         let runtime = tokio::runtime::Handle::current();
-        let test = move || {
-            while holder.recv_timeout(TEST_EVERY) == Err(RecvTimeoutError::Timeout) {
+
+        let test_until_stopped = move || {
+            while stopped.recv_timeout(TEST_EVERY) == Err(RecvTimeoutError::Timeout) {
                 // While the worker that polled the runtime's sockets is busy with the control loop,
-                // no other worker polls them until something wakes it. An empty task does.
+                // no other worker polls them until something wakes it. An empty task wakes one.
                 runtime.spawn(async {});
-                let failure = addresses.iter().find_map(|address| {
-                    let before = received();
-                    let why = query_own_socket(*address).err()?;
-                    if received() - before >= BUSY_FROM {
-                        return None;
-                    }
-                    Some(format!("UDP {address}: {why}"))
-                });
+
+                let failure = first_socket_failure(&addresses, &received);
                 process.send_if_modified(|process| {
-                    std::mem::replace(&mut process.socket_failure, failure)
-                        != process.socket_failure
+                    let has_changed = process.socket_failure != failure;
+                    process.socket_failure = failure;
+                    has_changed
                 });
             }
         };
 
-        if let Err(why) = thread::Builder::new()
-            .name("self-query".to_owned())
-            .spawn(test)
-        {
+        let builder = thread::Builder::new().name("self-query".to_owned());
+        if let Err(why) = builder.spawn(test_until_stopped) {
             warn!(%why, "the DNS sockets are not tested, because no thread can be started");
         }
 
-        SocketTests(held)
+        SocketTests(stop_on_drop)
     }
+}
+
+/// Queries each socket, and describes the first that does not answer although the site is not busy.
+fn first_socket_failure(addresses: &[SocketAddr], received: &impl Fn() -> u64) -> Option<String> {
+    for address in addresses {
+        let received_before = received();
+        let Err(why) = query_own_socket(*address) else {
+            continue;
+        };
+
+        let is_busy = received() - received_before >= BUSY_MESSAGES_MIN;
+        if !is_busy {
+            return Some(format!("UDP {address}: {why}"));
+        }
+    }
+
+    None
 }

@@ -21,15 +21,17 @@ use super::telemetry;
 pub(super) struct Calls {
     agents: Agents,
     tasks: JoinSet<Outcome>,
-    under_way: HashMap<Id, UnderWay>,
+    in_flight: HashMap<Id, InFlight>,
 }
 
-struct UnderWay {
+/// A call whose task has not been joined yet.
+struct InFlight {
     call: Call,
     began: Mono,
     task: AbortHandle,
     /// Dropping this sender cancels the call.
     cancel_on_drop: Option<oneshot::Sender<()>>,
+    /// Shared with the agent: see [`Calls::withdraw`].
     is_withdrawn: Arc<AtomicBool>,
 }
 
@@ -38,7 +40,7 @@ impl Calls {
         Self {
             agents,
             tasks: JoinSet::new(),
-            under_way: HashMap::new(),
+            in_flight: HashMap::new(),
         }
     }
 
@@ -52,47 +54,38 @@ impl Calls {
 
     /// The stages whose calls another process could not simply repeat.
     pub(super) fn running_stages(&self) -> Vec<RunningStage> {
-        self.under_way
+        self.in_flight
             .values()
-            .filter_map(|under_way| RunningStage::of_call(&under_way.call))
+            .filter_map(|in_flight| RunningStage::of_call(&in_flight.call))
             .collect()
     }
 
+    /// Starts a call in a new task.
     pub(super) fn perform(&mut self, call: Call, config: &Config) {
-        let what = match call.act {
-            Act::Apply => "is performed",
-            Act::Observe => "is observed",
-        };
-        info!(
-            event = "workflow.call",
-            execution = %call.execution,
-            stage = %call.stage,
-            attempt = call.attempt,
-            token = %call.token,
-            "{}/{} {what} (attempt {})",
-            call.execution,
-            call.stage,
-            call.attempt
-        );
+        log_start(&call);
+
         let is_withdrawn = Arc::default();
         let agents = self
             .agents
             .with_proxy_of(config)
             .withdrawn_by(Arc::clone(&is_withdrawn));
+
         let task_call = call.clone();
-        let (cancel_on_drop, called_off) = oneshot::channel::<()>();
+        let (cancel_on_drop, cancelled) = oneshot::channel::<()>();
         let task = self.tasks.spawn(async move {
+            let limit = task_call.aborted_after();
             tokio::select! {
-                outcome = within(task_call.aborted_after(), agents.perform(&task_call)) => outcome,
-                _ = called_off => {
+                outcome = with_time_limit(limit, agents.perform(&task_call)) => outcome,
+                _ = cancelled => {
                     let reason = "the wait was broken off".to_owned();
                     Outcome::not_applied(reason, RetryAdvice::Never)
                 }
             }
         });
-        self.under_way.insert(
+
+        self.in_flight.insert(
             task.id(),
-            UnderWay {
+            InFlight {
                 call,
                 began: Clock.mono(),
                 task,
@@ -102,80 +95,72 @@ impl Calls {
         );
     }
 
-    /// Cancels the calls that nobody needs any more.
+    /// Cancels the calls whose results are no longer needed. They end as "not applied".
     pub(super) fn call_off(&mut self, is_obsolete: impl Fn(&Call) -> bool) {
-        for under_way in self
-            .under_way
-            .values_mut()
-            .filter(|under_way| is_obsolete(&under_way.call))
-        {
-            under_way.cancel_on_drop = None;
+        for in_flight in self.in_flight.values_mut() {
+            if is_obsolete(&in_flight.call) {
+                in_flight.cancel_on_drop = None;
+            }
         }
     }
 
-    /// Tells the calls that change roles whether to yield instead of making their first change.
+    /// Sets or clears the `is_withdrawn` flag of each call that changes the roles of a database. An
+    /// agent that finds the flag set gives up instead of making its first change.
     pub(super) fn withdraw(&self, is_withdrawn: impl Fn(&Call) -> bool) {
-        for under_way in self
-            .under_way
-            .values()
-            .filter(|it| it.call.op.database().is_some())
-        {
-            under_way
-                .is_withdrawn
-                .store(is_withdrawn(&under_way.call), Ordering::Relaxed);
+        for in_flight in self.in_flight.values() {
+            let call = &in_flight.call;
+            if call.op.database().is_some() {
+                in_flight
+                    .is_withdrawn
+                    .store(is_withdrawn(call), Ordering::Relaxed);
+            }
         }
     }
 
-    /// Waits until a call has ended, and returns all that have: each decision examines every
-    /// execution, so thousands of outcomes must share one. `None` if none is in flight.
-    /// Cancel-safe.
+    /// Waits until a call has ended, and returns all calls that have ended. `None` if no call is in
+    /// flight. Cancel-safe.
+    ///
+    /// Outcomes are returned in batches because each decision examines every execution. Thousands
+    /// of outcomes must not cause one decision each.
     pub(super) async fn ended(&mut self) -> Option<Vec<(Call, Outcome)>> {
         let first = self.tasks.join_next_with_id().await?;
-        let mut ended = Vec::from_iter(self.end(first));
+        let mut ended = Vec::from_iter(self.finish(first));
         while let Some(next) = self.tasks.try_join_next_with_id() {
-            ended.extend(self.end(next));
+            ended.extend(self.finish(next));
         }
+
         Some(ended)
     }
 
-    /// `None` for a call that was broken off.
-    fn end(&mut self, joined: Result<(Id, Outcome), JoinError>) -> Option<(Call, Outcome)> {
+    /// Removes the call of a joined task, and logs its outcome. `None` if the call was forgotten
+    /// because this site lost leadership.
+    fn finish(&mut self, joined: Result<(Id, Outcome), JoinError>) -> Option<(Call, Outcome)> {
         let (id, outcome) = match joined {
             Ok(ended) => ended,
-            Err(broken) if !self.under_way.contains_key(&broken.id()) => return None,
-            Err(broken) => {
+            Err(error) if !self.in_flight.contains_key(&error.id()) => return None,
+            Err(error) => {
                 // The agent panicked, perhaps after it had changed its target: the outcome is
                 // unknown.
-                let reason = format!("the agent panicked: {broken}");
+                let reason = format!("the agent panicked: {error}");
                 error!(%reason, "an agent panicked");
-                (broken.id(), Outcome::Unknown { reason, shut: None })
+                (error.id(), Outcome::Unknown { reason, shut: None })
             }
         };
 
-        let UnderWay { call, began, .. } = self.under_way.remove(&id)?;
-        let (kind, description) = outcome.kind_and_text();
-        let took = Clock.mono().since(began);
-        telemetry::call(workflow_of(&call), &call.stage, kind, took);
-        info!(
-            event = "workflow.outcome",
-            execution = %call.execution,
-            stage = %call.stage,
-            attempt = call.attempt,
-            outcome = kind,
-            "{}/{}: {kind} after {}: {description}",
-            call.execution,
-            call.stage,
-            rounded_span(took)
-        );
+        let InFlight { call, began, .. } = self.in_flight.remove(&id)?;
+        record_outcome(&call, &outcome, Clock.mono().since(began));
         Some((call, outcome))
     }
 
-    /// Aborts and forgets the calls that the next leader repeats.
+    /// Aborts and forgets the calls that the next leader will repeat. The other calls continue: see
+    /// [`Call::outlasts_leadership`].
     pub(super) fn break_off(&mut self) {
-        let repeated = self
-            .under_way
-            .extract_if(|_, under_way| !under_way.call.outlasts_leadership());
-        repeated.for_each(|(_, under_way)| under_way.task.abort());
+        let repeatable = self
+            .in_flight
+            .extract_if(|_, in_flight| !in_flight.call.outlasts_leadership());
+        for (_, in_flight) in repeatable {
+            in_flight.task.abort();
+        }
     }
 
     /// Aborts all calls at once, whatever they are doing.
@@ -184,15 +169,50 @@ impl Calls {
     }
 }
 
-/// Limits how long an agent may run; past `span` the outcome is unknown.
-async fn within(span: Duration, performed: impl Future<Output = Outcome>) -> Outcome {
-    let reason = || "the agent did not end in time, and was broken off".to_owned();
-    tokio::time::timeout(span, performed)
-        .await
-        .unwrap_or_else(|_| Outcome::Unknown {
-            reason: reason(),
+fn log_start(call: &Call) {
+    let action = match call.act {
+        Act::Apply => "is performed",
+        Act::Observe => "is observed",
+    };
+    info!(
+        event = "workflow.call",
+        execution = %call.execution,
+        stage = %call.stage,
+        attempt = call.attempt,
+        token = %call.token,
+        "{}/{} {action} (attempt {})",
+        call.execution,
+        call.stage,
+        call.attempt
+    );
+}
+
+/// Adds the outcome of a call to the metrics and to the log.
+fn record_outcome(call: &Call, outcome: &Outcome, duration: Duration) {
+    let (kind, description) = outcome.kind_and_text();
+    telemetry::call(workflow_of(call), &call.stage, kind, duration);
+    info!(
+        event = "workflow.outcome",
+        execution = %call.execution,
+        stage = %call.stage,
+        attempt = call.attempt,
+        outcome = kind,
+        "{}/{}: {kind} after {}: {description}",
+        call.execution,
+        call.stage,
+        rounded_span(duration)
+    );
+}
+
+/// Limits how long an agent may run. If it takes longer, the outcome is unknown.
+async fn with_time_limit(limit: Duration, agent: impl Future<Output = Outcome>) -> Outcome {
+    match tokio::time::timeout(limit, agent).await {
+        Ok(outcome) => outcome,
+        Err(_) => Outcome::Unknown {
+            reason: "the agent did not end in time, and was broken off".to_owned(),
             shut: None,
-        })
+        },
+    }
 }
 
 fn workflow_of(call: &Call) -> &str {
@@ -206,7 +226,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_agent_that_does_not_end_is_broken_off() {
-        let outcome = within(Duration::from_millis(10), std::future::pending()).await;
+        let outcome = with_time_limit(Duration::from_millis(10), std::future::pending()).await;
         assert!(
             matches!(outcome, Outcome::Unknown { reason, .. } if reason.contains("broken off"))
         );

@@ -1,4 +1,4 @@
-//! Refuses a configuration that a running daemon cannot apply.
+//! Checks and describes a new setup before the control loop applies it.
 
 use pointsman_decide::{Daemon, Setup};
 use pointsman_diff::needs_restart;
@@ -10,16 +10,14 @@ pub(super) fn refusal(daemon: &Daemon, new: &Setup) -> Option<String> {
 
 /// Names, kinds and build dates of the geo databases, for log and journal.
 pub(super) fn databases(setup: &Setup) -> String {
-    let each = setup.world.databases().iter().map(|database| {
-        let built = database
-            .built
-            .map(|built| format!(" built {}", built.strftime("%Y-%m-%d")));
-        format!(
-            "{} ({}{})",
-            database.file,
-            database.kind,
-            built.unwrap_or_default()
-        )
-    });
-    each.collect::<Vec<_>>().join(", ")
+    let mut descriptions = Vec::new();
+    for database in setup.world.databases() {
+        let built = match database.built {
+            Some(built) => format!(" built {}", built.strftime("%Y-%m-%d")),
+            None => String::new(),
+        };
+        descriptions.push(format!("{} ({}{built})", database.file, database.kind));
+    }
+
+    descriptions.join(", ")
 }

@@ -1,15 +1,18 @@
 //! Writes events to the log, with their fields.
 
-use pointsman_decide::Event;
+use std::net::IpAddr;
+
+use pointsman_base::Generation;
 use pointsman_decide::databases::DatabaseEvent;
+use pointsman_decide::{AliasState, Event, ServiceAnswer};
 use pointsman_log::{error, info, warn};
 
 /// Operators filter by this target, so it does not follow the name of the module.
 const LOG_TARGET: &str = "pointsman::control::tell";
-/// Most services named in the log for one table; the journal has all of them.
+/// Most services or record sets that the log names for one event; the journal has all services.
 const NAMED_MAX: usize = 10;
 
-/// Writes one event to the log.
+/// Writes one event to the log. The field names are an interface: operators filter by them.
 pub(super) fn log(event: &Event) {
     let kind = event.kind();
     match event {
@@ -117,7 +120,8 @@ pub(super) fn log(event: &Event) {
             description,
         } => {
             error!(
-                target: LOG_TARGET, event = kind,
+                target: LOG_TARGET,
+                event = kind,
                 "this site is blind (it assumes that its own network has failed): {description}; \
                  it holds its answers and starts no workflow"
             );
@@ -169,37 +173,7 @@ pub(super) fn log(event: &Event) {
                 to.as_str()
             );
         }
-        Event::Answers { table, services } => {
-            for answer in services.iter().take(NAMED_MAX) {
-                let regions: Vec<_> = answer
-                    .regions
-                    .iter()
-                    .map(|(region, _)| region.as_str())
-                    .collect();
-                let service = &answer.service;
-                let regions = regions.join("+");
-                info!(
-                    target: LOG_TARGET,
-                    event = kind,
-                    table = table.0,
-                    %service,
-                    %regions,
-                    ttl = answer.ttl,
-                    "{service} answers {regions} with TTL {} s: {}",
-                    answer.ttl,
-                    answer.rule
-                );
-            }
-            if services.len() > NAMED_MAX {
-                info!(
-                    target: LOG_TARGET, event = kind,
-                    table = table.0,
-                    services = services.len(),
-                    "and {} more services",
-                    services.len() - NAMED_MAX
-                );
-            }
-        }
+        Event::Answers { table, services } => log_answers(kind, *table, services),
         Event::Spill { region, keep, why } => {
             info!(
                 target: LOG_TARGET,
@@ -215,34 +189,7 @@ pub(super) fn log(event: &Event) {
             addresses,
             reason,
             ..
-        } => {
-            let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
-            let state = state.as_str();
-            let addresses = addresses.join(" ");
-            match state {
-                "current" => {
-                    info!(
-                        target: LOG_TARGET,
-                        event = kind,
-                        alias_target = %target,
-                        state,
-                        %addresses,
-                        "{target} has {addresses}"
-                    );
-                }
-                _ => {
-                    warn!(
-                        target: LOG_TARGET,
-                        event = kind,
-                        alias_target = %target,
-                        state,
-                        %addresses,
-                        "{}",
-                        describe_alias(target, state, &addresses, reason)
-                    );
-                }
-            }
-        }
+        } => log_alias(kind, target, *state, addresses, reason),
         Event::Zone {
             zone,
             serial,
@@ -268,8 +215,8 @@ pub(super) fn log(event: &Event) {
             let change = match (from, records) {
                 (None, _) => String::new(),
                 (Some(from), None) => format!(", it was {from}"),
-                (Some(from), Some((gone, come))) => {
-                    format!(", it was {from}: {gone} records removed, {come} added")
+                (Some(from), Some((removed, added))) => {
+                    format!(", it was {from}: {removed} records removed, {added} added")
                 }
             };
             info!(
@@ -281,16 +228,18 @@ pub(super) fn log(event: &Event) {
             );
         }
         Event::UpdateConflicts { conflicts } => {
-            conflicts
-                .iter()
-                .for_each(|line| error!(target: LOG_TARGET, event = kind, "{line}"));
+            for line in conflicts {
+                error!(target: LOG_TARGET, event = kind, "{line}");
+            }
         }
         Event::WildcardHidden {
             name,
             parent,
             wildcard,
         } => warn!(
-            target: LOG_TARGET, event = kind, %name,
+            target: LOG_TARGET,
+            event = kind,
+            %name,
             "{parent} has no address while {name} exists, because {wildcard} matches only names \
              that do not exist; add {parent} to the `names` of that service"
         ),
@@ -458,58 +407,14 @@ pub(super) fn log(event: &Event) {
         }
         Event::Database {
             cluster,
-            what,
+            what: database_event,
             description,
-        } => {
-            let description = description.replace('\n', " ");
-            match what {
-                DatabaseEvent::Alert(alert) => {
-                    error!(
-                        target: LOG_TARGET,
-                        event = kind,
-                        %cluster,
-                        alert = alert.as_str(),
-                        "{description}"
-                    );
-                }
-                DatabaseEvent::Resolved(alert) => {
-                    info!(
-                        target: LOG_TARGET,
-                        event = kind,
-                        %cluster,
-                        alert = alert.as_str(),
-                        "{description}"
-                    );
-                }
-                DatabaseEvent::FenceUndone | DatabaseEvent::Superseded | DatabaseEvent::Loss => {
-                    warn!(target: LOG_TARGET, event = kind, %cluster, "{description}");
-                }
-            }
-        }
+        } => log_database(kind, cluster, database_event, description),
         Event::Trigger {
             workflow,
             state,
             description,
-        } => match state.as_str() {
-            "blocked" => {
-                warn!(
-                    target: LOG_TARGET,
-                    event = kind,
-                    %workflow,
-                    %state,
-                    "{workflow} must not start: {description}"
-                );
-            }
-            _ => {
-                info!(
-                    target: LOG_TARGET,
-                    event = kind,
-                    %workflow,
-                    %state,
-                    "{workflow}: {state}: {description}"
-                );
-            }
-        },
+        } => log_trigger(kind, workflow, state, description),
         Event::Leader {
             leads: true,
             site,
@@ -543,7 +448,7 @@ pub(super) fn log(event: &Event) {
             warn!(target: LOG_TARGET, event = kind, %reason, "an order is dropped: {reason}");
         }
         Event::Sites { description, .. } => {
-            warn!(target: LOG_TARGET, event = kind, "{}", description.replace('\n', " "));
+            warn!(target: LOG_TARGET, event = kind, "{}", single_line(description));
         }
         Event::Store { healthy: true, .. } => {
             info!(target: LOG_TARGET, event = kind, "the store accepts writes again");
@@ -562,20 +467,135 @@ pub(super) fn log(event: &Event) {
     }
 }
 
-/// What it means that an alias target is unresolved, stale or gone.
-fn describe_alias(target: &str, state: &str, addresses: &str, reason: &str) -> String {
-    match (state, addresses) {
-        ("stale", _) => {
-            format!(
-                "{target} cannot be resolved, so its last known addresses are answered: \
-                 {addresses}: {reason}"
-            )
-        }
-        ("gone", "") => format!("{target} has no address: {reason}"),
-        ("gone", _) => format!(
+/// Logs the new answers of the first [`NAMED_MAX`] services, and the number of the others.
+fn log_answers(kind: &str, table: Generation, services: &[ServiceAnswer]) {
+    for answer in services.iter().take(NAMED_MAX) {
+        let service = &answer.service;
+        let region_names: Vec<_> = answer
+            .regions
+            .iter()
+            .map(|(region, _)| region.as_str())
+            .collect();
+        let regions = region_names.join("+");
+        info!(
+            target: LOG_TARGET,
+            event = kind,
+            table = table.0,
+            %service,
+            %regions,
+            ttl = answer.ttl,
+            "{service} answers {regions} with TTL {} s: {}",
+            answer.ttl,
+            answer.rule
+        );
+    }
+
+    if services.len() > NAMED_MAX {
+        info!(
+            target: LOG_TARGET,
+            event = kind,
+            table = table.0,
+            services = services.len(),
+            "and {} more services",
+            services.len() - NAMED_MAX
+        );
+    }
+}
+
+/// Logs a change of an alias target, as a warning unless the target has current addresses.
+fn log_alias(kind: &str, target: &str, state: AliasState, addresses: &[IpAddr], reason: &str) {
+    let address_texts: Vec<_> = addresses.iter().map(ToString::to_string).collect();
+    let addresses = address_texts.join(" ");
+    let description = describe_alias(target, state, &addresses, reason);
+
+    if state == AliasState::Current {
+        info!(
+            target: LOG_TARGET,
+            event = kind,
+            alias_target = %target,
+            state = state.as_str(),
+            %addresses,
+            "{description}"
+        );
+    } else {
+        warn!(
+            target: LOG_TARGET,
+            event = kind,
+            alias_target = %target,
+            state = state.as_str(),
+            %addresses,
+            "{description}"
+        );
+    }
+}
+
+/// What the state of an alias target means for the answers.
+fn describe_alias(target: &str, state: AliasState, addresses: &str, reason: &str) -> String {
+    match state {
+        AliasState::Current => format!("{target} has {addresses}"),
+        AliasState::Stale => format!(
+            "{target} cannot be resolved, so its last known addresses are answered: \
+             {addresses}: {reason}"
+        ),
+        AliasState::Gone if addresses.is_empty() => format!("{target} has no address: {reason}"),
+        AliasState::Gone => format!(
             "{target} has no address any more; {addresses} is answered only where nothing else is \
              left: {reason}"
         ),
-        _ => format!("{target} is {state}: {reason}"),
+        AliasState::Unresolved => format!("{target} is {}: {reason}", state.as_str()),
     }
+}
+
+/// Logs an event of a database: a new alert as an error, its end as information, and all other
+/// events as warnings.
+fn log_database(kind: &str, cluster: &str, event: &DatabaseEvent, description: &str) {
+    let description = single_line(description);
+    match event {
+        DatabaseEvent::Alert(alert) => {
+            error!(
+                target: LOG_TARGET,
+                event = kind,
+                %cluster,
+                alert = alert.as_str(),
+                "{description}"
+            );
+        }
+        DatabaseEvent::Resolved(alert) => {
+            info!(
+                target: LOG_TARGET,
+                event = kind,
+                %cluster,
+                alert = alert.as_str(),
+                "{description}"
+            );
+        }
+        DatabaseEvent::FenceUndone | DatabaseEvent::Superseded | DatabaseEvent::Loss => {
+            warn!(target: LOG_TARGET, event = kind, %cluster, "{description}");
+        }
+    }
+}
+
+/// Logs the new state of a workflow's trigger, as a warning if the workflow is blocked.
+fn log_trigger(kind: &str, workflow: &str, state: &str, description: &str) {
+    if state == "blocked" {
+        warn!(
+            target: LOG_TARGET,
+            event = kind,
+            %workflow,
+            %state,
+            "{workflow} must not start: {description}"
+        );
+    } else {
+        info!(
+            target: LOG_TARGET,
+            event = kind,
+            %workflow,
+            %state,
+            "{workflow}: {state}: {description}"
+        );
+    }
+}
+
+fn single_line(text: &str) -> String {
+    text.replace('\n', " ")
 }

@@ -28,18 +28,23 @@ impl Feed {
         self.state.subscribe()
     }
 
+    /// Publishes a new snapshot if the last one is outdated and a listener needs snapshots.
     pub(super) fn publish(&self, daemon: &Daemon) {
         let listen = &daemon.setup().config.listen;
-        let is_current = self
-            .state
-            .borrow()
-            .snapshot
-            .as_ref()
-            .is_some_and(|last| last.is_current(daemon));
-        if !is_current && listen.serving.or(listen.agent_check).is_some() {
-            let snapshot = Arc::new(ServingState::of(daemon));
-            self.state
-                .send_modify(|state| state.snapshot = Some(snapshot));
+        let has_listener = listen.serving.is_some() || listen.agent_check.is_some();
+        if self.has_current_snapshot(daemon) || !has_listener {
+            return;
+        }
+
+        let snapshot = Arc::new(ServingState::of(daemon));
+        self.state
+            .send_modify(|state| state.snapshot = Some(snapshot));
+    }
+
+    fn has_current_snapshot(&self, daemon: &Daemon) -> bool {
+        match &self.state.borrow().snapshot {
+            Some(snapshot) => snapshot.is_current(daemon),
+            None => false,
         }
     }
 
@@ -52,6 +57,7 @@ impl Feed {
             .send_replace(Arc::clone(daemon.storage().revocations()));
     }
 
+    /// Notifies the listeners that another process has taken over.
     pub(super) fn report_replaced(&self) {
         self.state.send_modify(|state| state.is_replaced = true);
     }

@@ -19,27 +19,29 @@ use super::handle::ReplySender;
 /// Time that one node has to answer, unless the cluster's `timeout` is longer.
 /// After a start, role changes wait for these answers.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
-/// Time between two rounds of questions while answers are missing.
-const AGAIN_AFTER: Duration = Duration::from_secs(5);
+/// Time between two rounds while answers are missing.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// An operator's order to adopt the state that the databases keep, and where its answer goes.
+/// An operator's order to adopt the state that the databases keep, and where its reply goes.
 pub(super) type Asked = (Order, ReplySender);
 
-/// Rounds of questions in flight.
+/// The rounds in flight. A round reads the fencing state from every node of every database.
 pub(super) struct Fences {
     agents: Agents,
     tasks: JoinSet<Round>,
-    last: Option<Mono>,
+    last_started_at: Option<Mono>,
     /// Counts how often this site has lost leadership.
     term: u64,
 }
 
 /// A round that has ended.
 struct Round {
+    /// The value of [`Fences::term`] when the round started.
     term: u64,
     /// What the nodes answered, or why the bars could not be rebuilt.
-    found: Result<Vec<NodeMemory>, String>,
-    asked: Option<Asked>,
+    result: Result<Vec<NodeMemory>, String>,
+    /// The order that started the round, if any.
+    request: Option<Asked>,
 }
 
 impl Fences {
@@ -47,76 +49,63 @@ impl Fences {
         Self {
             agents,
             tasks: JoinSet::new(),
-            last: None,
+            last_started_at: None,
             term: 0,
         }
     }
 
     /// Asks every node of every database that a workflow may move, and rebuilds the bars if role
     /// changes are not armed.
-    pub(super) fn start_round(&mut self, daemon: &Daemon, asked: Option<Asked>) {
+    pub(super) fn start_round(&mut self, daemon: &Daemon, request: Option<Asked>) {
         let now = Clock.now();
         let setup = daemon.setup();
-        self.last = Some(now.mono);
+        let config = &setup.config;
+        self.last_started_at = Some(now.mono);
 
-        // While role changes are armed, a promotion may be changing the bars.
-        let rebuilds = setup.config.store.etcd.is_some()
+        // While role changes are armed, a promotion may be changing the bars, so they must not be
+        // rebuilt.
+        let rebuilds_bars = config.store.etcd.is_some()
             && (daemon.wants_fences() || daemon.arming().disarmed().is_some());
-        let mut tasks = JoinSet::new();
-        for mut op in databases(&setup.config, &setup.workflows) {
-            op.context.timeout = setup
-                .config
-                .clusters
-                .get(&op.cluster)
-                .map(|it| it.schedule.timeout)
-                .unwrap_or_default();
 
-            // No guard runs for a cluster that chooses its writer itself.
-            let history = (rebuilds && op.spanning_patroni().is_none()).then(|| {
-                daemon
-                    .oversight()
-                    .writer_history(daemon.situation(), &op.cluster, now)
-            });
-            tasks.spawn(read_database(
-                self.agents.clone(),
-                op,
-                history,
-                setup.config.site.name.clone(),
-            ));
+        let mut reads = JoinSet::new();
+        for mut op in databases(config, &setup.workflows) {
+            op.context.timeout = match config.clusters.get(&op.cluster) {
+                Some(cluster) => cluster.schedule.timeout,
+                None => Duration::ZERO,
+            };
+
+            // A cluster that chooses its own writer has no guards, and so it has no bars.
+            let history = if rebuilds_bars && op.spanning_patroni().is_none() {
+                Some(
+                    daemon
+                        .oversight()
+                        .writer_history(daemon.situation(), &op.cluster, now),
+                )
+            } else {
+                None
+            };
+
+            let site = config.site.name.clone();
+            reads.spawn(read_database(self.agents.clone(), op, history, site));
         }
 
         let term = self.term;
         self.tasks.spawn(async move {
-            let mut found = Vec::new();
-            let mut failure = None;
-            while let Some(memories) = tasks.join_next().await {
-                match memories {
-                    Ok(Ok(memories)) => found.extend(memories),
-                    Ok(Err(why)) => failure = Some(why),
-                    Err(broken) if rebuilds => {
-                        failure = Some(format!("rebuilding the bars panicked: {broken}"));
-                    }
-                    Err(broken) => error!(%broken, "reading a database's fencing state panicked"),
-                }
-            }
-
-            found.sort_by(|one: &NodeMemory, other| {
-                (&one.cluster, &one.region).cmp(&(&other.cluster, &other.region))
-            });
+            let result = join_reads(reads, rebuilds_bars).await;
             Round {
                 term,
-                found: failure.map_or(Ok(found), Err),
-                asked,
+                result,
+                request,
             }
         });
     }
 
-    /// Asks again if no round is in flight and the last one began [`AGAIN_AFTER`] ago.
+    /// Starts a round if none is in flight and the last one began at least [`RETRY_AFTER`] ago.
     pub(super) fn start_round_if_due(&mut self, daemon: &Daemon) {
-        let rested = self
-            .last
-            .is_none_or(|last| Clock.mono().since(last) >= AGAIN_AFTER);
-        if self.tasks.is_empty() && rested {
+        let is_due = self
+            .last_started_at
+            .is_none_or(|started_at| Clock.mono().since(started_at) >= RETRY_AFTER);
+        if self.tasks.is_empty() && is_due {
             self.start_round(daemon, None);
         }
     }
@@ -125,38 +114,73 @@ impl Fences {
     /// leads again.
     pub(super) fn leadership_lost(&mut self) {
         self.term += 1;
-        self.last = None;
+        self.last_started_at = None;
     }
 
-    /// Waits for a round to succeed: what the nodes answered, and the order that wanted it, if any.
-    /// `None` if no round is in flight. Cancel-safe.
+    /// Waits for a round to succeed. Returns what the nodes answered, and the order that started
+    /// the round, if any. The order of a round that fails is refused here. `None` if no round is in
+    /// flight. Cancel-safe.
     pub(super) async fn found(&mut self) -> Option<(Vec<NodeMemory>, Option<Asked>)> {
         loop {
-            let Round { term, found, asked } = self.tasks.join_next().await?.ok()?;
-            let why = match found {
-                _ if term != self.term => {
-                    "this site lost leadership while it queried the databases".to_owned()
-                }
-                Ok(found) => return Some((found, asked)),
+            let round = self.tasks.join_next().await?.ok()?;
+            if round.term != self.term {
+                let why = "this site lost leadership while it queried the databases";
+                refuse_adoption(round.request, why);
+                continue;
+            }
+
+            match round.result {
+                Ok(memories) => return Some((memories, round.request)),
                 Err(why) => {
                     warn!(
                         event = "guard.bars_failed",
                         "role changes stay disarmed, and this is tried again: {why}"
                     );
-                    why
+                    refuse_adoption(round.request, &why);
                 }
-            };
-
-            if let Some((_, reply)) = asked {
-                let _ = reply.send(Err(RefusedKind::Unavailable
-                    .because(format!("nothing was adopted: {why}. Run the command again"))));
             }
         }
     }
 }
 
-/// Asks the nodes of one database. With a `history`, it also rebuilds the bars in the name of the
-/// leading `site`.
+/// Refuses the order that started a failed round, if an order started it.
+fn refuse_adoption(request: Option<Asked>, why: &str) {
+    let Some((_, reply)) = request else { return };
+    let message = format!("nothing was adopted: {why}. Run the command again");
+
+    // The operator may have stopped waiting.
+    let _ = reply.send(Err(RefusedKind::Unavailable.because(message)));
+}
+
+/// Waits for the reads of all databases, and sorts the answers by cluster and region. Fails if the
+/// bars of any database may not have been rebuilt.
+async fn join_reads(
+    mut reads: JoinSet<Result<Vec<NodeMemory>, String>>,
+    rebuilds_bars: bool,
+) -> Result<Vec<NodeMemory>, String> {
+    let mut memories = Vec::new();
+    let mut failure = None;
+    while let Some(joined) = reads.join_next().await {
+        match joined {
+            Ok(Ok(answers)) => memories.extend(answers),
+            Ok(Err(why)) => failure = Some(why),
+            Err(broken) if rebuilds_bars => {
+                failure = Some(format!("rebuilding the bars panicked: {broken}"));
+            }
+            Err(broken) => error!(%broken, "reading a database's fencing state panicked"),
+        }
+    }
+
+    if let Some(why) = failure {
+        return Err(why);
+    }
+
+    memories.sort_by(|a, b| (&a.cluster, &a.region).cmp(&(&b.cluster, &b.region)));
+    Ok(memories)
+}
+
+/// Reads the fencing state from the nodes of one database. With a `history`, it also rebuilds the
+/// bars on behalf of `site`, which is the leader.
 async fn read_database(
     agents: Agents,
     op: DatabaseOp,
@@ -167,26 +191,29 @@ async fn read_database(
         return Ok(agents.remembered(&op, ANSWER_WAIT).await);
     };
 
-    let failed = |why| {
+    let describe_failure = |why| {
         format!(
             "the bars of `{}` cannot be rebuilt in etcd: {why}",
             op.cluster
         )
     };
 
-    // Before the servers are asked, so that a bar that is set meanwhile is not judged by an older
-    // observation.
+    // Read the bars before observing the servers. In the opposite order, a bar that is set between
+    // the two steps would be judged by an observation that is older than the bar.
     let bars = agents
         .guards()
         .bars(&op.cluster, &site)
         .await
-        .map_err(failed)?;
+        .map_err(describe_failure)?;
     let (memories, servers) = tokio::join!(
         agents.remembered(&op, ANSWER_WAIT),
         agents.observed(&op, ANSWER_WAIT)
     );
+
     let plan = history.plan_bars(&servers, &memories, op.mysql.is_some());
-    bars.rebuild(plan.as_ref()).await.map_err(failed)?;
+    bars.rebuild(plan.as_ref())
+        .await
+        .map_err(describe_failure)?;
     Ok(memories)
 }
 
@@ -198,7 +225,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_successful_round_of_the_current_term_arms_roles() {
-        for (found, loses_lead, is_handed_over) in [
+        for (result, loses_lead, is_handed_over) in [
             (Ok(Vec::new()), false, true),
             (Ok(Vec::new()), true, false),
             (Err("no space".to_owned()), false, false),
@@ -206,8 +233,8 @@ mod tests {
             let mut fences = Fences::new(Agents::new(Net::new()));
             fences.tasks.spawn(std::future::ready(Round {
                 term: fences.term,
-                found,
-                asked: None,
+                result,
+                request: None,
             }));
             if loses_lead {
                 fences.leadership_lost();

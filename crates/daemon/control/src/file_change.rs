@@ -18,7 +18,7 @@ use pointsman_base::FileStamp;
 /// Time between two polls of a followed zone or configuration.
 pub(super) const POLL_EVERY: Duration = Duration::from_secs(1);
 
-/// How long a writer may keep a file open before the log says so.
+/// How long a writer may keep a file open before a warning is logged.
 pub(super) const OPEN_MAX: Duration = Duration::from_secs(30);
 
 /// Stamps of all files; `None` for a file that is missing.
@@ -48,21 +48,21 @@ pub(super) enum FileAction {
 }
 
 impl FileChange {
-    /// Compares the files on disk (`seen`) with those that were loaded.
-    pub fn poll(&mut self, seen: &Stamps, loaded: &Stamps) -> FileAction {
-        if seen == loaded {
-            let was = std::mem::take(self);
-            return if matches!(was, Self::Refused(_)) {
-                FileAction::Recovered
-            } else {
-                FileAction::Wait
+    /// Compares the files on disk with those that were loaded.
+    pub fn poll(&mut self, on_disk: &Stamps, loaded: &Stamps) -> FileAction {
+        if on_disk == loaded {
+            let previous = std::mem::replace(self, Self::Loaded);
+            return match previous {
+                Self::Refused(_) => FileAction::Recovered,
+                Self::Loaded | Self::Changing(_) => FileAction::Wait,
             };
         }
+
         match self {
-            Self::Refused(refused) if refused == seen => FileAction::Wait,
-            Self::Changing(before) if before == seen => FileAction::Read,
+            Self::Refused(refused) if refused == on_disk => FileAction::Wait,
+            Self::Changing(last_poll) if last_poll == on_disk => FileAction::Read,
             _ => {
-                *self = Self::Changing(seen.clone());
+                *self = Self::Changing(on_disk.clone());
                 FileAction::Wait
             }
         }

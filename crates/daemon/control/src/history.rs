@@ -6,8 +6,9 @@ use std::sync::Arc;
 use pointsman_base::Timestamp;
 use pointsman_decide::{Daemon, Setup};
 use pointsman_report::history::{Entries, Entry, Filter, History, Listing};
-use pointsman_report::past::{Causes, Caveat, GapKind, PastView, Question, locate, replay};
-use pointsman_report::past::{Strip, StripOf};
+use pointsman_report::past::{
+    Causes, Caveat, GapKind, PastView, Question, Strip, StripOf, locate, replay,
+};
 use pointsman_store::{JournalReach, Reader};
 
 use super::handle::Running;
@@ -18,8 +19,11 @@ pub struct HistorySource {
     setup: Arc<Setup>,
     journal: Reader,
     entries: Entries,
+    /// Whether the daemon records its answers.
     is_recording: bool,
+    /// The time from which the recorded answers are missing in the store, if any are.
     unrecorded_since: Option<Timestamp>,
+    /// Why the history may be incomplete.
     warnings: Vec<String>,
 }
 
@@ -29,29 +33,30 @@ impl HistorySource {
     /// # Errors
     /// The daemon has no store.
     pub fn of(daemon: &Daemon, running: &Running) -> Result<Self, String> {
-        let journal = running.journal.clone().ok_or_else(|| {
-            format!(
-                "the daemon has no store: {}",
-                daemon
-                    .storage()
-                    .store_trouble()
-                    .unwrap_or("it is being upgraded")
-            )
-        })?;
-        let trouble = daemon
-            .storage()
-            .store_trouble()
-            .map(|why| format!("the newest entries may be missing: {why}"));
-        let lost = Some(daemon.storage().facts_given_up()).filter(|count| *count > 0);
-        let lost = lost
-            .map(|count| format!("{count} records were dropped before the store could write them"));
+        let storage = daemon.storage();
+        let Some(journal) = running.journal.clone() else {
+            let why = storage.store_trouble().unwrap_or("it is being upgraded");
+            return Err(format!("the daemon has no store: {why}"));
+        };
+
+        let mut warnings = Vec::new();
+        if let Some(why) = storage.store_trouble() {
+            warnings.push(format!("the newest entries may be missing: {why}"));
+        }
+        let count = storage.facts_given_up();
+        if count > 0 {
+            warnings.push(format!(
+                "{count} records were dropped before the store could write them"
+            ));
+        }
+
         Ok(Self {
             setup: Arc::clone(daemon.setup()),
             journal,
             entries: Entries::of(daemon, running.now),
             is_recording: daemon.recorder().is_recording(),
-            unrecorded_since: daemon.storage().unrecorded_since(),
-            warnings: trouble.into_iter().chain(lost).collect(),
+            unrecorded_since: storage.unrecorded_since(),
+            warnings,
         })
     }
 
@@ -63,6 +68,7 @@ impl HistorySource {
         let config = Arc::clone(&self.setup.config);
         let mut listing = Listing::new(filter, &config);
         let reach = self.scan(|entry| listing.offer(entry))?;
+
         let mut history = listing.finish(reach.from, reach.pruned);
         history.warnings.append(&mut self.warnings);
         if self.entries.unreadable > 0 {
@@ -75,7 +81,8 @@ impl HistorySource {
         Ok(history)
     }
 
-    /// What a name was answered with at a time that is not in the future.
+    /// The answer that was served for a name at the time `at`, and its causes. `at` must not be in
+    /// the future.
     ///
     /// # Errors
     /// Why the store cannot be read.
@@ -83,40 +90,40 @@ impl HistorySource {
         let is_stored = self
             .unrecorded_since
             .is_none_or(|since| at.as_millisecond() < since.as_millisecond());
-        let found = self.journal.frames(|heads, epoch| {
-            let located = locate(heads, at, epoch, self.is_recording && is_stored);
-            (located.frames.clone(), located)
-        });
-        let (frames, located) = found.map_err(|why| why.to_string())?;
-        let has_stopped = located
-            .gap
-            .as_ref()
-            .is_some_and(|gap| gap.kind == GapKind::NotRunning);
-        let mut answer = if has_stopped {
+        let (frames, located) = self
+            .journal
+            .frames(|heads, epoch| {
+                let located = locate(heads, at, epoch, self.is_recording && is_stored);
+                (located.frames.clone(), located)
+            })
+            .map_err(|why| why.to_string())?;
+
+        let gap = located.gap.as_ref();
+        let was_stopped = gap.is_some_and(|gap| gap.kind == GapKind::NotRunning);
+        let mut replayed = if was_stopped {
             None
         } else {
             replay(&frames, question, &self.setup)?
         };
-        if let Some(answer) = &mut answer {
-            let mut causes = Causes::new(
-                answer,
-                located.gap.as_ref().and_then(|gap| gap.from).unwrap_or(at),
-            );
+
+        if let Some(answer) = &mut replayed {
+            let answered_at = gap.and_then(|gap| gap.from).unwrap_or(at);
+            let mut causes = Causes::new(answer, answered_at);
             self.scan(|entry| causes.offer(entry))?;
             answer.causes = causes.finish();
-            answer
-                .caveats
-                .extend(located.is_repeated.then_some(Caveat::TimeRepeated));
+            if located.is_repeated {
+                answer.caveats.push(Caveat::TimeRepeated);
+            }
         }
 
-        let (answer, last_known) = if located.gap.is_none() {
-            (answer, None)
-        } else {
-            (None, answer)
+        // If `at` falls into a gap of the recording, the frames describe only the time before the
+        // gap.
+        let (answer, last_known) = match gap {
+            None => (replayed, None),
+            Some(_) => (None, replayed),
         };
-        let site = self.setup.config.site.name.clone();
         Ok(PastView {
-            site,
+            site: self.setup.config.site.name.clone(),
             at,
             recorded_from: located.recorded_from,
             gap: located.gap,
@@ -129,25 +136,24 @@ impl HistorySource {
     ///
     /// # Errors
     /// Why the store cannot be read.
-    pub fn strip(self, of: &StripOf, now: Timestamp) -> Result<Strip, String> {
+    pub fn strip(self, subject: &StripOf, now: Timestamp) -> Result<Strip, String> {
         let (frames, ()) = self
             .journal
             .frames(|heads, _| (Strip::frames(heads, now), ()))
             .map_err(|why| why.to_string())?;
-        Strip::read(
-            &frames,
-            of,
-            self.is_recording,
-            self.unrecorded_since.unwrap_or(now),
-        )
+
+        let recorded_until = self.unrecorded_since.unwrap_or(now);
+        Strip::read(&frames, subject, self.is_recording, recorded_until)
     }
 
-    fn scan(&mut self, mut take: impl FnMut(Entry)) -> Result<JournalReach, String> {
+    /// Reads the journal, and passes each entry of the history to `visit`.
+    fn scan(&mut self, mut visit: impl FnMut(Entry)) -> Result<JournalReach, String> {
         let entries = &mut self.entries;
-        entries.take().for_each(&mut take);
+        entries.take().for_each(&mut visit);
+
         let scanned = self.journal.scan(Entries::wants, |record| {
             entries.read(record.index, record.at, &record.kind, &record.body);
-            entries.take().for_each(&mut take);
+            entries.take().for_each(&mut visit);
         });
         scanned.map_err(|why| why.to_string())
     }

@@ -8,6 +8,8 @@ use pointsman_log::{info, warn};
 use pointsman_workflow::{Call, Op, Outcome, quoted, with_options};
 use tokio::task::JoinSet;
 
+const DEFAULT_CONFIG_FILE: &str = "/etc/pointsman/pointsman.yaml";
+
 /// Notifications, each in a task of its own so that a channel that hangs delays no other.
 pub(super) struct Notices {
     agents: Agents,
@@ -22,9 +24,10 @@ impl Notices {
         }
     }
 
+    /// Sends a notification in a new task.
     pub(super) fn send(&mut self, mut call: Call, config: &Config) {
         if let Op::Notify(op) = &mut call.op {
-            op.message = with_options(&op.message, &options(config));
+            op.message = with_options(&op.message, &config_option(config));
         }
 
         let agents = self.agents.with_proxy_of(config);
@@ -42,48 +45,50 @@ impl Notices {
     /// flight.
     pub(super) async fn ended(&mut self) -> Option<Vec<(Call, Outcome)>> {
         let first = self.tasks.join_next().await?;
-        let ended = std::iter::once(first).chain(std::iter::from_fn(|| self.tasks.try_join_next()));
-        Some(
-            ended
-                .flatten()
-                .inspect(|(call, outcome)| Self::log(call, outcome))
-                .collect(),
-        )
-    }
-
-    fn log(call: &Call, outcome: &Outcome) {
-        let (kind, description) = outcome.kind_and_text();
-        let execution = &call.execution;
-        let about = &call.stage;
-        let attempt = call.attempt;
-        match kind {
-            "applied" => info!(event = "notice.told", %execution, %about, "{description}"),
-            _ => {
-                warn!(
-                    event = "notice.failed",
-                    %execution,
-                    %about,
-                    attempt,
-                    "a notification was not delivered: {description}"
-                );
-            }
+        let mut ended = Vec::from_iter(first.ok());
+        while let Some(joined) = self.tasks.try_join_next() {
+            ended.extend(joined.ok());
         }
+
+        for (call, outcome) in &ended {
+            log_outcome(call, outcome);
+        }
+
+        Some(ended)
     }
 }
 
-/// The `-c FILE` option that `pointsman` commands in a message need, if the configuration is not at
-/// its default path.
-fn options(config: &Config) -> String {
-    let file = config
-        .regions
-        .values()
-        .next()
-        .map(|region| region.place.source().name());
-    let file = file.map(|name| std::path::absolute(name).unwrap_or_else(|_| name.into()));
-    match file {
-        Some(file) if file != Path::new("/etc/pointsman/pointsman.yaml") => {
-            format!("-c {} ", quoted(&file.to_string_lossy()))
-        }
-        _ => String::new(),
+fn log_outcome(call: &Call, outcome: &Outcome) {
+    let (_, description) = outcome.kind_and_text();
+    let execution = &call.execution;
+    let about = &call.stage;
+    let attempt = call.attempt;
+
+    if matches!(outcome, Outcome::Applied { .. }) {
+        info!(event = "notice.told", %execution, %about, "{description}");
+    } else {
+        warn!(
+            event = "notice.failed",
+            %execution,
+            %about,
+            attempt,
+            "a notification was not delivered: {description}"
+        );
     }
+}
+
+/// The `-c FILE` option that `pointsman` commands in a message need. Empty if the configuration is
+/// at its default path.
+fn config_option(config: &Config) -> String {
+    // The path is taken from the source location of the first region.
+    let Some(region) = config.regions.values().next() else {
+        return String::new();
+    };
+    let name = region.place.source().name();
+    let file = std::path::absolute(name).unwrap_or_else(|_| name.into());
+
+    if file == Path::new(DEFAULT_CONFIG_FILE) {
+        return String::new();
+    }
+    format!("-c {} ", quoted(&file.to_string_lossy()))
 }

@@ -4,55 +4,75 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use pointsman_config::Dnssec;
-use pointsman_io::{Clock, dns};
+use pointsman_io::{Clock, Deadline, dns};
+use pointsman_log::warn;
 use pointsman_sign::ParentDsSets;
 use pointsman_wire::{Message, Name, Rcode, RecordType};
+use tokio::task::JoinSet;
 
 /// Time that all servers of a parent together have to answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
 /// The AA flag of a DNS message: the server is authoritative (RFC 1035 §4.1.1).
 const AUTHORITATIVE: u16 = 1 << 10;
 
-/// Asks every server of the parent that the configuration lists (the list may be empty). Without a
-/// list it asks `resolvers`, or else those of the system, until one answers; that answer may be as
-/// old as the DS set's TTL.
+/// The RDATA of each DS record in one answer.
+type DsSet = Vec<Vec<u8>>;
+
+/// Fetches a zone's DS records from the parent's servers if the configuration lists them (the list
+/// may be empty), and otherwise from a resolver.
 pub(super) async fn ask_parent(
     zone: &Name,
     dnssec: &Dnssec,
     resolvers: Vec<SocketAddr>,
 ) -> ParentDsSets {
     let deadline = Clock.deadline(ANSWER_WAIT);
-    let Some(servers) = &dnssec.parent else {
-        for resolver in if resolvers.is_empty() {
-            dns::system_resolvers()
-        } else {
-            resolvers
-        } {
-            let answer = dns::ask_server(resolver, zone, RecordType::DS, true, deadline).await;
-            if let Some(set) = answer.ok().and_then(|message| ds_set(zone, &message)) {
-                return ParentDsSets {
-                    sets: vec![set],
-                    all: false,
-                };
-            }
-        }
-        return ParentDsSets {
-            sets: Vec::new(),
-            all: false,
-        };
-    };
+    if let Some(servers) = &dnssec.parent {
+        return ask_authorities(zone, servers, deadline).await;
+    }
 
-    let mut asked = tokio::task::JoinSet::new();
+    let set = ask_resolvers(zone, resolvers, deadline).await;
+    ParentDsSets {
+        sets: Vec::from_iter(set),
+        all: false,
+    }
+}
+
+/// Asks `resolvers`, or those of the system if the list is empty, until one answers. The answer may
+/// be as old as the TTL of the DS set.
+async fn ask_resolvers(
+    zone: &Name,
+    mut resolvers: Vec<SocketAddr>,
+    deadline: Deadline,
+) -> Option<DsSet> {
+    if resolvers.is_empty() {
+        resolvers = dns::system_resolvers();
+    }
+
+    for resolver in resolvers {
+        let answer = dns::ask_server(resolver, zone, RecordType::DS, true, deadline).await;
+        if let Ok(message) = answer
+            && let Some(set) = ds_set(zone, &message)
+        {
+            return Some(set);
+        }
+    }
+
+    None
+}
+
+/// Asks all servers of the parent in parallel, and logs those that give no usable answer.
+async fn ask_authorities(zone: &Name, servers: &[SocketAddr], deadline: Deadline) -> ParentDsSets {
+    let mut queries = JoinSet::new();
     for server in servers {
-        asked.spawn(ask_authority(*server, zone.clone(), deadline));
+        queries.spawn(ask_authority(*server, zone.clone(), deadline));
     }
 
     let mut sets = Vec::new();
-    while let Some(answer) = asked.join_next().await {
+    while let Some(answer) = queries.join_next().await {
         match answer {
             Ok(Ok(set)) => sets.push(set),
-            Ok(Err(why)) => pointsman_log::warn!(event = "dnssec.parent_silent", %zone, "{why}"),
-            Err(why) => pointsman_log::warn!(event = "dnssec.parent_silent", %zone, "{why}"),
+            Ok(Err(why)) => warn!(event = "dnssec.parent_silent", %zone, "{why}"),
+            Err(why) => warn!(event = "dnssec.parent_silent", %zone, "{why}"),
         }
     }
 
@@ -60,28 +80,32 @@ pub(super) async fn ask_parent(
     ParentDsSets { sets, all }
 }
 
+/// Asks one server of the parent, without recursion. Only an authoritative answer counts.
 async fn ask_authority(
     server: SocketAddr,
     zone: Name,
-    deadline: pointsman_io::Deadline,
-) -> Result<Vec<Vec<u8>>, String> {
+    deadline: Deadline,
+) -> Result<DsSet, String> {
     let message = dns::ask_server(server, &zone, RecordType::DS, false, deadline).await?;
     if message.flags & AUTHORITATIVE == 0 {
         return Err(format!(
             "{server} is not authoritative for the DS of {zone}: is it a server of the parent?"
         ));
     }
+
     ds_set(&zone, &message)
         .ok_or_else(|| format!("{server} answers {} for the DS of {zone}", message.rcode()))
 }
 
-fn ds_set(zone: &Name, message: &Message) -> Option<Vec<Vec<u8>>> {
+/// The zone's DS records in a response; `None` if the response is an error.
+fn ds_set(zone: &Name, message: &Message) -> Option<DsSet> {
     if !matches!(message.rcode(), Rcode::NOERROR | Rcode::NXDOMAIN) {
         return None;
     }
-    let records = message.sections[0].iter();
-    let ours = records.filter(|record| {
+
+    let [answer, ..] = &message.sections;
+    let ds_records = answer.iter().filter(|record| {
         record.rtype == RecordType::DS && record.owner.eq_ignore_ascii_case(zone.as_wire())
     });
-    Some(ours.map(|record| record.rdata.clone()).collect())
+    Some(ds_records.map(|record| record.rdata.clone()).collect())
 }

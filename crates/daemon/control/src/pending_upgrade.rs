@@ -38,27 +38,38 @@ impl RunningStage {
     pub(crate) fn of_call(call: &Call) -> Option<Self> {
         let is_resumable =
             call.act == Act::Observe || matches!(call.op.inner(), Op::Wait(_) | Op::Approval(_));
-        (!is_resumable).then(|| Self {
+        if is_resumable {
+            return None;
+        }
+
+        Some(Self {
             execution: call.execution.clone(),
             stage: call.stage.clone(),
         })
     }
 
-    /// The same for a daemon that does not report its calls: the stages that `site` is running.
+    /// The stages that a handover at `site` would interrupt, derived from the status of the
+    /// executions. This is for a daemon that does not report its calls.
     pub fn of_executions(executions: &[ExecutionView], site: &str) -> Vec<Self> {
-        let own = executions
-            .iter()
-            .filter(|it| !it.state.is_over() && it.owner.as_ref().is_none_or(|it| it == site));
-        let stages =
-            own.flat_map(|execution| execution.stages.iter().map(move |stage| (execution, stage)));
-        stages
-            .filter(|(_, stage)| stage.state == StageState::Running)
-            .filter(|(_, stage)| !matches!(stage.agent.as_str(), "wait" | "approval"))
-            .map(|(execution, stage)| Self {
-                execution: execution.id.clone(),
-                stage: stage.name.clone(),
-            })
-            .collect()
+        let mut running = Vec::new();
+        for execution in executions {
+            let runs_elsewhere = execution.owner.as_ref().is_some_and(|owner| owner != site);
+            if execution.state.is_over() || runs_elsewhere {
+                continue;
+            }
+
+            for stage in &execution.stages {
+                let is_resumable = matches!(stage.agent.as_str(), "wait" | "approval");
+                if stage.state == StageState::Running && !is_resumable {
+                    running.push(Self {
+                        execution: execution.id.clone(),
+                        stage: stage.name.clone(),
+                    });
+                }
+            }
+        }
+
+        running
     }
 }
 
@@ -74,13 +85,17 @@ pub enum UpgradeBlocker {
 }
 
 impl UpgradeBlocker {
-    /// `None` if no stage is running.
+    /// The blocker for these running stages; `None` if there are none.
     pub fn of_stages(mut stages: Vec<RunningStage>) -> Option<Self> {
+        if stages.is_empty() {
+            return None;
+        }
+
         stages.sort();
-        (!stages.is_empty()).then_some(Self::Stages(stages))
+        Some(Self::Stages(stages))
     }
 
-    /// The error of an upgrade that has waited this long in vain.
+    /// The message for an upgrade that is refused because this blocker has lasted for `waited`.
     pub fn refusal(&self, waited: Duration) -> String {
         let hint = match self {
             Self::Stages(_) => "No stage was interrupted. Run `pointsman upgrade` again later",
@@ -102,10 +117,11 @@ impl fmt::Display for UpgradeBlocker {
         let named: Vec<_> = stages
             .iter()
             .take(NAMED_MAX)
-            .map(|it| format!("{}/{}", it.execution, it.stage))
+            .map(|running| format!("{}/{}", running.execution, running.stage))
             .collect();
         let plural = if stages.len() == 1 { "" } else { "s" };
         write!(f, "the running stage{plural} {}", named.join(", "))?;
+
         match stages.len() - named.len() {
             0 => Ok(()),
             more => write!(f, " and {more} more"),
@@ -128,25 +144,37 @@ pub(super) struct Waiting {
 /// What to do with a prepared successor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Action {
+    /// Let the successor take over now.
     HandOver,
+    /// Keep the successor waiting until the blocker is gone.
     Wait,
     /// End the successor and start another one.
     Replace,
+    /// Refuse the upgrade, because its time limit has passed.
     Refuse,
 }
 
 impl Waiting {
+    /// Decides what to do with the successor now.
     pub(super) fn action(&self, blocker: Option<&UpgradeBlocker>, now: Mono) -> Action {
-        let age = now.since(self.prepared_at);
-        let is_over = now >= self.deadline;
-        match blocker {
-            Some(UpgradeBlocker::Stages(_)) if is_over => Action::Refuse,
-            Some(UpgradeBlocker::UnfinishedWrite) if is_over && age >= WRITE_WAIT_MIN => {
-                Action::Refuse
+        let successor_age = now.since(self.prepared_at);
+        let is_past_deadline = now >= self.deadline;
+        let has_timed_out = match blocker {
+            Some(UpgradeBlocker::Stages(_)) => is_past_deadline,
+            Some(UpgradeBlocker::UnfinishedWrite) => {
+                is_past_deadline && successor_age >= WRITE_WAIT_MIN
             }
-            _ if self.outdated || age >= SUCCESSOR_AGE_MAX => Action::Replace,
-            Some(_) => Action::Wait,
-            None => Action::HandOver,
+            None => false,
+        };
+
+        if has_timed_out {
+            Action::Refuse
+        } else if self.outdated || successor_age >= SUCCESSOR_AGE_MAX {
+            Action::Replace
+        } else if blocker.is_some() {
+            Action::Wait
+        } else {
+            Action::HandOver
         }
     }
 }

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 /// Time that one server has to answer, unless the cluster's `timeout` is longer.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
-/// The questions in flight.
+/// The reads of fence records in flight, one for each database.
 pub(super) struct Promotions {
     agents: Agents,
     tasks: JoinSet<Vec<NodeMemory>>,
@@ -25,11 +25,13 @@ impl Promotions {
         }
     }
 
-    /// Asks the databases that the daemon doubts, unless earlier questions are open.
+    /// Starts to read the fence records of the databases that may contradict this site's answers.
+    /// Does nothing while earlier reads are in flight.
     pub(super) fn ask(&mut self, daemon: &Daemon) {
         if !self.tasks.is_empty() {
             return;
         }
+
         for op in daemon.situation().doubted_databases() {
             let agents = self.agents.clone();
             self.tasks
@@ -37,7 +39,7 @@ impl Promotions {
         }
     }
 
-    /// Waits for the records of one database; `None` if none is being asked. Cancel-safe.
+    /// Waits for the records of one database; `None` if no read is in flight. Cancel-safe.
     pub(super) async fn found(&mut self) -> Option<Vec<NodeMemory>> {
         self.tasks.join_next().await?.ok()
     }

@@ -9,7 +9,7 @@ use pointsman_store::{self as store, Reader};
 use pointsman_workflow::ExecutionView;
 
 /// How many records are read at a time.
-const CHUNK: usize = 2000;
+const CHUNK_RECORDS: usize = 2000;
 /// Most records that are searched.
 const RECORDS_MAX: usize = 100_000;
 
@@ -23,64 +23,81 @@ pub fn report_on(
     other: Option<ExecutionView>,
     journal: Option<&Reader>,
 ) -> Result<Report, String> {
-    Ok(report_on_one(execution, journal)?
-        .with_drill(other.map(|it| report_on_one(it, journal)).transpose()?))
+    let report = report_on_one(execution, journal)?;
+    let other_report = match other {
+        Some(other) => Some(report_on_one(other, journal)?),
+        None => None,
+    };
+    Ok(report.with_drill(other_report))
 }
 
 fn report_on_one(execution: ExecutionView, journal: Option<&Reader>) -> Result<Report, String> {
     let records = match journal {
         Some(journal) => {
-            since(journal, report_begins(&execution)).map_err(|why| why.to_string())?
+            records_since(journal, report_begins(&execution)).map_err(|why| why.to_string())?
         }
         None => Vec::new(),
     };
-    let written = records
+
+    let entries = records
         .iter()
         .map(|record| (record.at, record.kind.as_str(), record.body.as_str()));
-    Ok(report(execution, written))
+    Ok(report(execution, entries))
 }
 
-/// The report on an execution from the journal of a daemon that does not run. `which`: its id or
-/// its workflow; by default the newest execution.
+/// The report on an execution, from the journal of a daemon that is not running. `selector` is the
+/// id of the execution or the name of its workflow. The newest execution that matches is chosen.
 ///
 /// # Errors
 /// Why the journal cannot be read, or that it has no such execution.
-pub fn report_on_disk(directory: &Path, which: Option<&str>, now: Now) -> Result<Report, String> {
+pub fn report_on_disk(
+    directory: &Path,
+    selector: Option<&str>,
+    now: Now,
+) -> Result<Report, String> {
     let views = super::restore::executions_on_disk(directory, now)?;
-    let is_meant = |view: &ExecutionView| {
-        which.is_none_or(|which| view.id.0 == which || view.workflow == which)
-    };
-    let view = views
-        .iter()
-        .rfind(|it| is_meant(it))
+    let newest_match = views.iter().rfind(|view| match selector {
+        Some(selector) => view.id.0 == selector || view.workflow == selector,
+        None => true,
+    });
+    let execution = newest_match
         .ok_or("the journal has no such execution")?
         .clone();
-    let other = views.into_iter().rfind(|it| it.shares_drill_with(&view));
+    let other_move = views
+        .into_iter()
+        .rfind(|view| view.shares_drill_with(&execution));
+
     let journal = Reader::open(directory).map_err(|why| why.to_string())?;
-    let state = journal.state().map_err(|why| why.to_string())?.into_iter();
-    let state = state.filter_map(|(key, text)| Some((key, serde_json::from_str(&text).ok()?)));
-    Ok(Report {
-        drain: stored_drain(&state.collect(), &view),
-        ..report_on(view, other, Some(&journal))?
-    })
+    let state = journal
+        .state()
+        .map_err(|why| why.to_string())?
+        .into_iter()
+        .filter_map(|(key, text)| Some((key, serde_json::from_str(&text).ok()?)))
+        .collect();
+    let drain = stored_drain(&state, &execution);
+
+    let report = report_on(execution, other_move, Some(&journal))?;
+    Ok(Report { drain, ..report })
 }
 
-/// The records from this moment on, in order, and perhaps some before it.
-fn since(
+/// The records from the time `since` on, oldest first. The result may begin with older records,
+/// and is limited to the newest [`RECORDS_MAX`].
+fn records_since(
     journal: &Reader,
-    begin: Timestamp,
+    since: Timestamp,
 ) -> Result<Vec<store::StoredRecord>, store::StoreError> {
-    let mut from = journal.head()?.next;
+    let mut index = journal.head()?.next;
     let mut chunks = Vec::new();
 
-    // Backwards, because most reports are about the newest execution.
-    while from > 0 && chunks.len() * CHUNK < RECORDS_MAX {
-        let most = CHUNK.min(usize::try_from(from).unwrap_or(CHUNK));
-        from -= most as u64;
-        let chunk = journal.records(from, most)?;
-        let is_old = chunk.first().is_none_or(|first| first.at < begin);
+    // Read backwards, because most reports are about the newest execution.
+    while index > 0 && chunks.len() * CHUNK_RECORDS < RECORDS_MAX {
+        let count = CHUNK_RECORDS.min(usize::try_from(index).unwrap_or(CHUNK_RECORDS));
+        index -= count as u64;
+
+        let chunk = journal.records(index, count)?;
+        let has_read_enough = chunk.first().is_none_or(|oldest| oldest.at < since);
         chunks.push(chunk);
-        if is_old {
+        if has_read_enough {
             break;
         }
     }

@@ -6,101 +6,118 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman_base::{Mono, rounded_span};
+use pointsman_base::{CheckId, Mono, rounded_span};
 use pointsman_decide::Daemon;
 use pointsman_log::{info, warn};
 
-/// Number of check intervals without a measurement that is too long.
+/// A warning is logged when a check has had no measurement for more than this many intervals.
 const INTERVALS_MAX: u32 = 10;
-/// Most checks named in one go: a site that goes blind has thousands.
+/// Most checks that one call logs by name. A site that goes blind has thousands of unmeasured
+/// checks.
 const NAMED_MAX: usize = 10;
 
-/// Checks that were warned about, and since when each is unknown.
+/// Remembers the warnings, so that each is logged once.
 #[derive(Default, Debug)]
-pub(super) struct Unmeasured(BTreeMap<String, Mono>);
+pub(super) struct Unmeasured {
+    /// The checks that were warned about, by name, and since when each has been unmeasured.
+    warned: BTreeMap<String, Mono>,
+}
 
 impl Unmeasured {
     /// Logs the checks that have become unmeasurable for too long, and those that are measured
     /// again.
     pub(super) fn log_changes(&mut self, daemon: &Daemon, now: Mono) {
         let config = &daemon.setup().config;
-        let mut warned_before = std::mem::take(&mut self.0);
-        let mut begun = 0_usize;
-        let mut over = 0_usize;
-        let checks = config
-            .checks
-            .iter()
-            .filter(|(_, check)| check.pool.is_none());
-        let checks = checks.map(|(id, _)| (id, Cow::from(&**config.checks.name(id))));
+        let mut warned_before = std::mem::take(&mut self.warned);
+        let mut new_warnings = 0;
+        let mut recoveries = 0;
 
-        // A pool counts as one check: that of the address that has been unknown for the longest
-        // time.
-        let pools = config.pools.iter().filter_map(|(id, pool)| {
-            let checks = pool.members.iter().map(|member| member.check);
-            let worst = checks.max_by_key(|check| {
-                daemon.health_tracker().checks[*check]
-                    .window()
-                    .unknown_for(now)
-            })?;
-            Some((worst, Cow::from(format!("pools/{}", config.pools.name(id)))))
-        });
-        for (id, name) in checks.chain(pools) {
-            let state = &daemon.health_tracker().checks[id];
+        for (id, name) in watched_checks(daemon, now) {
             let name = &*name;
-            let spec = &config.checks[id];
-            let unknown = daemon.health_tracker().unmeasured(config, id, now);
-            match (unknown, warned_before.remove(name)) {
-                (Some(_), Some(since)) => drop(self.0.insert(name.to_owned(), since)),
-                (Some((span, reason)), None) if span > spec.schedule.interval * INTERVALS_MAX => {
-                    self.0
-                        .insert(name.to_owned(), Mono(now.0.saturating_sub(span)));
-                    begun += 1;
-                    if begun <= NAMED_MAX {
-                        let span = coarse(span);
-                        warn!(
-                            event = "check.unmeasured",
-                            check = name,
-                            "{name} has not been measurable for {span}: {reason}. An unknown \
-                             result changes no verdict, so a failure of the target would go \
-                             unnoticed"
-                        );
+            let warned_since = warned_before.remove(name);
+
+            let Some((span, reason)) = daemon.health_tracker().unmeasured(config, id, now) else {
+                if let Some(since) = warned_since {
+                    recoveries += 1;
+                    if recoveries <= NAMED_MAX {
+                        log_measured_again(daemon, id, name, now.since(since));
                     }
                 }
-                (None, Some(since)) => {
-                    over += 1;
-                    if over <= NAMED_MAX {
-                        let span = coarse(now.since(since));
-                        let verdict = state.verdict().as_str();
-                        info!(
-                            event = "check.measured",
-                            check = name,
-                            "{name} is measured again after {span}: {verdict}: {}",
-                            state.window().newest()
-                        );
-                    }
+                continue;
+            };
+
+            if let Some(since) = warned_since {
+                self.warned.insert(name.to_owned(), since);
+            } else if span > config.checks[id].schedule.interval * INTERVALS_MAX {
+                let since = Mono(now.0.saturating_sub(span));
+                self.warned.insert(name.to_owned(), since);
+                new_warnings += 1;
+                if new_warnings <= NAMED_MAX {
+                    log_unmeasured(name, span, &reason);
                 }
-                _ => {}
             }
         }
 
-        if begun > NAMED_MAX {
+        if new_warnings > NAMED_MAX {
             warn!(
                 event = "check.unmeasured",
                 "and {} more checks have not been measurable",
-                begun - NAMED_MAX
+                new_warnings - NAMED_MAX
             );
         }
 
-        if over > NAMED_MAX {
+        if recoveries > NAMED_MAX {
             info!(
                 event = "check.measured",
                 "and {} more checks are measured again",
-                over - NAMED_MAX
+                recoveries - NAMED_MAX
             );
         }
     }
 }
 
-fn coarse(span: Duration) -> String {
+/// The checks that can cause a warning, each with its name in the log. A pool counts as one check:
+/// that of the member that has been unknown for the longest time.
+fn watched_checks(daemon: &Daemon, now: Mono) -> impl Iterator<Item = (CheckId, Cow<'_, str>)> {
+    let config = &daemon.setup().config;
+    let outside_pools = config
+        .checks
+        .iter()
+        .filter(|(_, check)| check.pool.is_none())
+        .map(|(id, _)| (id, Cow::from(&**config.checks.name(id))));
+
+    let states = &daemon.health_tracker().checks;
+    let pools = config.pools.iter().filter_map(move |(id, pool)| {
+        let checks = pool.members.iter().map(|member| member.check);
+        let worst = checks.max_by_key(|check| states[*check].window().unknown_for(now))?;
+        Some((worst, Cow::from(format!("pools/{}", config.pools.name(id)))))
+    });
+
+    outside_pools.chain(pools)
+}
+
+fn log_unmeasured(name: &str, span: Duration, reason: &str) {
+    let span = show_whole_seconds(span);
+    warn!(
+        event = "check.unmeasured",
+        check = name,
+        "{name} has not been measurable for {span}: {reason}. An unknown result changes no \
+         verdict, so a failure of the target would go unnoticed"
+    );
+}
+
+fn log_measured_again(daemon: &Daemon, id: CheckId, name: &str, span: Duration) {
+    let state = &daemon.health_tracker().checks[id];
+    let span = show_whole_seconds(span);
+    let verdict = state.verdict().as_str();
+    info!(
+        event = "check.measured",
+        check = name,
+        "{name} is measured again after {span}: {verdict}: {}",
+        state.window().newest()
+    );
+}
+
+fn show_whole_seconds(span: Duration) -> String {
     rounded_span(Duration::from_secs(span.as_secs()))
 }

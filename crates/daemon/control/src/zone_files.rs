@@ -2,7 +2,7 @@
 //! reload.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,135 +21,165 @@ use super::reload::Reloader;
 
 /// A file that is at most this old when the daemon begins to follow it is read again, because it
 /// may have changed after it was loaded.
-const RECENTLY: Duration = Duration::from_secs(60);
+const RECENT_CHANGE: Duration = Duration::from_secs(60);
 
-/// The files of one zone.
-struct Followed {
-    /// Those that the configuration names.
-    named: Vec<PathBuf>,
+/// The files of a zone with `follow: true`.
+struct FollowedZone {
+    /// The files that the configuration names.
+    configured_files: Vec<PathBuf>,
+    /// The configured files, and the files that they include.
     files: Vec<PathBuf>,
-    /// Their stamps when they were read last; empty if they may have changed since then.
+    /// The stamps of `files` when they were last loaded; empty if they may have changed since then.
     loaded: Stamps,
     change: FileChange,
-    /// When to warn next that a writer has one of them open; `None` while none has.
+    /// When to warn next that a writer has one of the files open; `None` while no writer has.
     warn_at: Option<Mono>,
 }
 
-impl Followed {
+impl FollowedZone {
     fn new(zone: &ZoneFile) -> Self {
         let files = sys::files_of(zone);
-        let loaded = sys::stamps(&files);
-        let recently = (Clock.now().wall - RECENTLY).as_nanosecond();
-        let is_old = |stamp: &FileStamp| stamp.modified < recently;
-        let is_loaded = loaded
+        let stamps = sys::stamps(&files);
+
+        let recent_from = (Clock.now().wall - RECENT_CHANGE).as_nanosecond();
+        let is_old = |stamp: &FileStamp| stamp.modified < recent_from;
+        let are_all_old = stamps
             .iter()
             .all(|stamp| stamp.as_ref().is_some_and(is_old));
+
         Self {
-            named: named(zone),
+            configured_files: configured_files(zone),
             files,
-            loaded: if is_loaded {
-                loaded.into_iter().collect()
-            } else {
-                Default::default()
-            },
+            loaded: if are_all_old { stamps } else { Stamps::new() },
             change: FileChange::default(),
             warn_at: None,
         }
     }
 }
 
-fn named(zone: &ZoneFile) -> Vec<PathBuf> {
+/// The file of a zone, and the files of its views.
+fn configured_files(zone: &ZoneFile) -> Vec<PathBuf> {
     let views = zone.views.iter().map(|view| &view.file);
     std::iter::once(&zone.file).chain(views).cloned().collect()
+}
+
+fn zones_to_follow(config: &Config) -> impl Iterator<Item = &ZoneFile> {
+    config.zones.iter().filter(|zone| zone.follow)
+}
+
+/// A zone whose files must be loaded again.
+struct ChangedZone {
+    name: Name,
+    /// The stamps of its files before they are read.
+    stamps: Stamps,
 }
 
 /// The zones that are followed.
 #[derive(Default)]
 struct ZoneFiles {
-    zones: BTreeMap<Name, Followed>,
-    /// `None` until a zone is followed, or if the kernel's limit on inotify instances is reached.
-    open: Option<OpenFiles>,
+    zones: BTreeMap<Name, FollowedZone>,
+    /// Detects files that a writer has open. `None` until a zone is followed, or if the kernel's
+    /// limit on inotify instances is reached.
+    writers: Option<OpenFiles>,
 }
 
 impl ZoneFiles {
-    /// Polls all files. Returns the zones to read, with the stamps of their files.
-    fn poll(&mut self, config: &Config) -> Vec<(Name, Stamps)> {
-        let zones = || config.zones.iter().filter(|zone| zone.follow);
-        self.zones.retain(|name, followed| {
-            zones().any(|zone| zone.name == *name && followed.named == named(zone))
-        });
-        for zone in zones() {
-            self.zones
-                .entry(zone.name.clone())
-                .or_insert_with(|| Followed::new(zone));
-        }
+    /// Polls all files, and returns the zones to reload.
+    fn poll(&mut self, config: &Config) -> Vec<ChangedZone> {
+        self.sync_with(config);
 
         let files: Vec<PathBuf> = self
             .zones
             .values()
             .flat_map(|followed| followed.files.clone())
             .collect();
-        self.open = self.open.take().or_else(|| OpenFiles::new().ok());
-        let open = self
-            .open
-            .as_mut()
-            .map(|open| open.among(files.iter()))
-            .unwrap_or_default();
-        let mut due = Vec::new();
+        if self.writers.is_none() {
+            self.writers = OpenFiles::new().ok();
+        }
+        let open_files = match &mut self.writers {
+            Some(writers) => writers.among(files.iter()),
+            None => Default::default(),
+        };
+
+        let mut changed = Vec::new();
         let now = Clock.mono();
-        for zone in zones() {
+        for zone in zones_to_follow(config) {
             let Some(followed) = self.zones.get_mut(&zone.name) else {
                 continue;
             };
 
-            // Half of a zone file can be a valid zone.
-            if let Some(file) = followed
+            // Half of a zone file can be a valid zone, so wait until the writer has closed it.
+            let open_file = followed
                 .files
                 .iter()
-                .find(|file| open.contains(file.as_path()))
-            {
-                if now >= *followed.warn_at.get_or_insert(now + OPEN_MAX) {
-                    let zone = &zone.name;
-                    let file = file.display();
-                    let span = show_span(OPEN_MAX);
-                    warn!(
-                        event = "zone.still_open", %zone,
-                        "{zone} is not reloaded, because a writer has had {file} open for more \
-                         than {span}; `pointsman reload --zone {zone}` loads it as it is"
-                    );
-                    followed.warn_at = Some(now + OPEN_MAX * 10);
+                .find(|file| open_files.contains(file.as_path()));
+            if let Some(file) = open_file {
+                let warn_at = followed.warn_at.get_or_insert(now + OPEN_MAX);
+                if now >= *warn_at {
+                    warn_still_open(&zone.name, file);
+                    *warn_at = now + OPEN_MAX * 10;
                 }
                 continue;
             }
-
             followed.warn_at = None;
-            if followed
-                .change
-                .poll(&sys::stamps(&followed.files), &followed.loaded)
-                != FileAction::Wait
-            {
-                // It may include other files now. Their stamps are taken before they are read, so
-                // that no later change is missed.
-                followed.files = sys::files_of(zone);
-                due.push((zone.name.clone(), sys::stamps(&followed.files)));
+
+            let on_disk = sys::stamps(&followed.files);
+            if followed.change.poll(&on_disk, &followed.loaded) == FileAction::Wait {
+                continue;
             }
+
+            // The zone may include other files now. Take their stamps before they are read, so that
+            // no later change is missed.
+            followed.files = sys::files_of(zone);
+            changed.push(ChangedZone {
+                name: zone.name.clone(),
+                stamps: sys::stamps(&followed.files),
+            });
         }
 
-        due
+        changed
     }
 
-    /// Notes that the files of a zone were read.
-    fn read(&mut self, name: &Name, seen: Stamps, is_valid: bool) {
-        let Some(followed) = self.zones.get_mut(name) else {
+    /// Follows exactly the zones that the configuration asks for. A zone whose configured files
+    /// have changed is treated as new.
+    fn sync_with(&mut self, config: &Config) {
+        self.zones.retain(|name, followed| {
+            zones_to_follow(config).any(|zone| {
+                zone.name == *name && followed.configured_files == configured_files(zone)
+            })
+        });
+
+        for zone in zones_to_follow(config) {
+            self.zones
+                .entry(zone.name.clone())
+                .or_insert_with(|| FollowedZone::new(zone));
+        }
+    }
+
+    /// Records the result of reloading a zone, so that the same files are not read again.
+    fn record_reload(&mut self, zone: ChangedZone, is_applied: bool) {
+        let Some(followed) = self.zones.get_mut(&zone.name) else {
             return;
         };
-        if is_valid {
-            followed.loaded = seen;
+
+        if is_applied {
+            followed.loaded = zone.stamps;
             followed.change = FileChange::Loaded;
         } else {
-            followed.change = FileChange::Refused(seen);
+            followed.change = FileChange::Refused(zone.stamps);
         }
     }
+}
+
+fn warn_still_open(zone: &Name, file: &Path) {
+    let file = file.display();
+    let span = show_span(OPEN_MAX);
+    warn!(
+        event = "zone.still_open",
+        %zone,
+        "{zone} is not reloaded, because a writer has had {file} open for more than {span}; \
+         `pointsman reload --zone {zone}` loads it as it is"
+    );
 }
 
 impl Reloader {
@@ -161,6 +191,7 @@ impl Reloader {
         }
     }
 
+    /// Polls the files once, and reloads each zone that has changed.
     async fn poll_zones(&self, files: &mut ZoneFiles) -> Result<(), DaemonStopped> {
         let config = self
             .handle
@@ -170,23 +201,22 @@ impl Reloader {
             return Ok(());
         }
 
-        let mut polling = std::mem::take(files);
-
-        // The files may be on a slow network mount.
-        let polled = spawn_blocking(move || {
-            let due = polling.poll(&config);
-            (polling, due)
+        // Poll on another thread, because the files may be on a slow network mount.
+        let mut state = std::mem::take(files);
+        let task = spawn_blocking(move || {
+            let changed = state.poll(&config);
+            (state, changed)
         });
-        let Ok((polled, due)) = polled.await else {
+        let Ok((state, changed)) = task.await else {
             return Ok(());
         };
+        *files = state;
 
-        *files = polled;
-        for (zone, seen) in due {
+        for zone in changed {
             let is_applied = self
-                .reload_unattended(Some(&zone), "the file has changed")
+                .reload_unattended(Some(&zone.name), "the file has changed")
                 .await;
-            files.read(&zone, seen, is_applied);
+            files.record_reload(zone, is_applied);
         }
 
         Ok(())
