@@ -1,7 +1,7 @@
 //! Asks resolvers, and Kubernetes (`exposed`), for the addresses of alias targets, ahead of time
 //! and outside the control loop.
 //!
-//! `decide::aliases` says when each is due, and decides what an answer means.
+//! `decide::zones::aliases` decides when a target is due, and what an answer means.
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
@@ -16,14 +16,23 @@ use tokio::task::JoinSet;
 
 use super::exposed;
 use super::handle::{Handle, WeakHandle};
-use super::resolver::ask;
+use super::resolver;
 
 /// The longest pause between two checks for due targets. A reload resolves new targets itself.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// The pause after each report, in which more lookups end: one table is compiled for all of them.
+/// The pause after each report to the control loop. The lookups that end during the pause are
+/// reported together, so that only one table is compiled for them.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 /// Most concurrent lookups.
 const LOOKUPS_MAX: usize = 64;
+
+/// The alias targets that are due, as the control loop reports them.
+struct DueTargets {
+    names: Vec<Name>,
+    /// The time until the next target is due, if there is one.
+    next_due_in: Option<Duration>,
+    config: Arc<Config>,
+}
 
 /// Looks up all alias targets when they are due, until the daemon ends.
 pub(super) async fn run(handle: Handle) {
@@ -32,34 +41,39 @@ pub(super) async fn run(handle: Handle) {
     loop {
         let Some(handle) = weak.upgrade() else { return };
         let query = handle.query(|daemon, running| {
-            (
-                daemon.aliases().due_aliases(running.now.mono),
-                Arc::clone(&daemon.setup().config),
-            )
+            let (names, next_due_in) = daemon.aliases().due_aliases(running.now.mono);
+            DueTargets {
+                names,
+                next_due_in,
+                config: Arc::clone(&daemon.setup().config),
+            }
         });
-        let Ok(((due, next), config)) = query.await else {
-            return;
+        let Ok(due) = query.await else { return };
+
+        // A handle keeps the control loop's channel open, so do not hold one while waiting for
+        // slow resolvers.
+        drop(handle);
+
+        in_flight.start(&mut due.names.into_iter(), &due.config);
+        let pause = due.next_due_in.unwrap_or(PAUSE_MAX).min(PAUSE_MAX);
+        let lookups = tokio::select! {
+            Some(lookups) = in_flight.next_results() => lookups,
+            () = tokio::time::sleep(pause) => continue,
         };
 
-        // Release the handle while resolvers are slow, or it would keep the channel open.
-        drop(handle);
-        in_flight.begin(&mut due.into_iter(), &config);
-        let found = tokio::select! {
-            Some(found) = in_flight.ended() => found,
-            () = tokio::time::sleep(next.unwrap_or(PAUSE_MAX).min(PAUSE_MAX)) => continue,
-        };
         let Some(handle) = weak.upgrade() else { return };
-        if handle.resolved(found).await.is_err() {
+        if handle.resolved(lookups).await.is_err() {
             return;
         }
 
-        // During a handover the control loop ignores results, so the same targets stay due.
+        // During a handover the control loop ignores results, so the same targets stay due. The
+        // pause keeps this loop from spinning.
         tokio::time::sleep(PAUSE_MIN).await;
     }
 }
 
-/// Looks up these names, and adds each lookup to `found` when it has ended. The configuration names
-/// the resolvers.
+/// Looks up these names with the resolvers of `config`, and adds each result to `found` as soon as
+/// it arrives.
 pub async fn resolve(
     names: impl IntoIterator<Item = Name>,
     config: &Arc<Config>,
@@ -67,76 +81,85 @@ pub async fn resolve(
 ) {
     let mut names = names.into_iter();
     let mut in_flight = Lookups::default();
-    in_flight.begin(&mut names, config);
-    while let Some(more) = in_flight.ended().await {
-        found.extend(more);
-        in_flight.begin(&mut names, config);
+    in_flight.start(&mut names, config);
+    while let Some(lookups) = in_flight.next_results().await {
+        found.extend(lookups);
+        in_flight.start(&mut names, config);
     }
 }
 
-/// The lookups under way.
+/// The lookups in flight.
 #[derive(Default)]
 struct Lookups {
-    lookups: JoinSet<Lookup>,
+    tasks: JoinSet<Lookup>,
+    /// The names that the tasks look up.
     names: HashSet<Name>,
     net: Net,
 }
 
 impl Lookups {
-    /// Looks up these names, unless that is under way. Consumes only as many names as
+    /// Starts a lookup for each name that has none in flight. Consumes only as many names as
     /// [`LOOKUPS_MAX`] allows.
-    fn begin(&mut self, names: &mut dyn Iterator<Item = Name>, config: &Arc<Config>) {
-        let free = LOOKUPS_MAX.saturating_sub(self.lookups.len());
-        let mut servers = config.resolvers.clone();
-        for name in names
-            .filter(|name| self.names.insert(name.clone()))
-            .take(free)
-        {
-            if servers.is_empty() {
-                servers = dns::system_resolvers();
+    fn start(&mut self, names: &mut dyn Iterator<Item = Name>, config: &Arc<Config>) {
+        let free_slots = LOOKUPS_MAX.saturating_sub(self.tasks.len());
+        let new_names = names.filter(|name| self.names.insert(name.clone()));
+
+        let mut resolvers = config.resolvers.clone();
+        for name in new_names.take(free_slots) {
+            if resolvers.is_empty() {
+                resolvers = dns::system_resolvers();
             }
 
-            let servers = servers.clone();
+            let resolvers = resolvers.clone();
             let config = Arc::clone(config);
             let net = self.net.clone();
-            self.lookups.spawn(async move {
+            self.tasks.spawn(async move {
                 match config.exposed.get(&name) {
-                    Some(object) => exposed::look_up(name, object, &config, &net, &servers).await,
-                    None => look_up(name, &servers).await,
+                    Some(object) => exposed::look_up(name, object, &config, &net, &resolvers).await,
+                    None => look_up_in_dns(name, &resolvers).await,
                 }
             });
         }
     }
 
-    /// Waits until a lookup has ended, and returns all that have. `None`: none is under way.
-    /// Cancel-safe.
-    async fn ended(&mut self) -> Option<Vec<Lookup>> {
-        let first = self.lookups.join_next().await?;
-        let more = std::iter::from_fn(|| self.lookups.try_join_next());
+    /// Waits until a lookup has ended, and returns the results of all that have ended. `None` if no
+    /// lookup is in flight. Cancel-safe.
+    async fn next_results(&mut self) -> Option<Vec<Lookup>> {
+        let first = self.tasks.join_next().await?;
+        let mut lookups = Vec::from_iter(first.ok());
+        while let Some(joined) = self.tasks.try_join_next() {
+            lookups.extend(joined.ok());
+        }
 
-        // A lookup that panicked returns nothing, and is restarted once no other is under way.
-        let found: Vec<Lookup> = std::iter::once(first).chain(more).flatten().collect();
-        for lookup in &found {
+        for lookup in &lookups {
             self.names.remove(&lookup.target);
         }
 
-        if self.lookups.is_empty() {
+        // A task that panicked has left its name in the set. Forget such names once no task is
+        // running, so that they are looked up again.
+        if self.tasks.is_empty() {
             self.names.clear();
         }
 
-        Some(found)
+        Some(lookups)
     }
 }
 
-async fn look_up(target: Name, resolvers: &[SocketAddr]) -> Lookup {
-    let ((v4, via), (v6, more)) = tokio::join!(
-        ask(&target, RecordType::A, resolvers),
-        ask(&target, RecordType::AAAA, resolvers)
+/// Asks the resolvers for the IPv4 and the IPv6 addresses of a name, in parallel.
+async fn look_up_in_dns(target: Name, resolvers: &[SocketAddr]) -> Lookup {
+    let (v4, v6) = tokio::join!(
+        resolver::resolve(&target, RecordType::A, resolvers),
+        resolver::resolve(&target, RecordType::AAAA, resolvers)
     );
-    let via = if via.len() > more.len() { via } else { more };
+
+    let longer_chain = if v4.via.len() > v6.via.len() {
+        v4.via
+    } else {
+        v6.via
+    };
     Lookup {
         target,
-        families: [v4, v6],
-        via,
+        families: [v4.result, v6.result],
+        via: longer_chain,
     }
 }

@@ -10,16 +10,15 @@ use pointsman_decide::ChannelTest;
 use pointsman_io::{Clock, Net};
 use pointsman_workflow::{Act, Call, ExecutionId, NotifyOp, Op, Outcome, Receiver};
 
-use super::handle::{ControlMessage, DaemonStopped, Handle};
-use crate::handle::ChannelResults;
+use super::handle::{ChannelResults, ControlMessage, DaemonStopped, Handle};
 
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
-fn message(name: &str, channel: &Channel, message: String) -> Op {
-    let to = Receiver::from(channel);
+/// The operation that sends `message` to a channel.
+fn notify_op(name: &str, channel: &Channel, message: String) -> Op {
     Op::Notify(NotifyOp {
         channel: name.to_owned(),
-        to,
+        to: Receiver::from(channel),
         message,
         settled: false,
         incident: None,
@@ -27,25 +26,44 @@ fn message(name: &str, channel: &Channel, message: String) -> Op {
     })
 }
 
-/// Connects to every channel, and sends nothing.
-pub(super) async fn connect(agents: &Agents, config: &Config) -> ChannelResults {
-    let mut each = Vec::new();
-    if config.mode != Mode::Observe {
-        for (name, channel) in config.channels.iter() {
-            each.push(async move {
-                let found = agents.ready(&message(name, channel, String::new())).await;
-                (
-                    name.clone(),
-                    found
-                        .into_iter()
-                        .next()
-                        .map_or(Ok(()), |finding| Err(finding.what)),
-                )
-            });
-        }
+/// An agent call that belongs to no workflow, for a test message.
+fn test_call(op: Op) -> Call {
+    let now = Clock.now().wall.as_millisecond();
+    Call {
+        execution: ExecutionId(format!("channel-test-{now}")),
+        stage: "test".to_owned(),
+        attempt: 1,
+        act: Act::Apply,
+        token: Token::default(),
+        op,
+        timeout: SEND_TIMEOUT,
+        began: None,
+        approved: false,
+        asked: String::new(),
+        hazards: None,
+    }
+}
+
+/// Connects to every channel in parallel, and sends nothing. In mode `observe`, no channel is
+/// tested.
+pub(super) async fn test_connections(agents: &Agents, config: &Config) -> ChannelResults {
+    if config.mode == Mode::Observe {
+        return ChannelResults::new();
     }
 
-    join_all(each).await.into_iter().collect()
+    let mut tests = Vec::new();
+    for (name, channel) in config.channels.iter() {
+        tests.push(async move {
+            let findings = agents.ready(&notify_op(name, channel, String::new())).await;
+            let result = match findings.into_iter().next() {
+                Some(finding) => Err(finding.what),
+                None => Ok(()),
+            };
+            (name.clone(), result)
+        });
+    }
+
+    join_all(tests).await.into_iter().collect()
 }
 
 impl Handle {
@@ -60,50 +78,38 @@ impl Handle {
             "No client is affected: this is a test message from the Pointsman site {}.",
             config.site.name
         );
-        let mut each = Vec::new();
-        for (name, channel) in config
-            .channels
-            .iter()
-            .filter(|(name, _)| only.is_none_or(|only| only == *name))
-        {
-            let call = Call {
-                execution: ExecutionId(format!(
-                    "channel-test-{}",
-                    Clock.now().wall.as_millisecond()
-                )),
-                stage: "test".to_owned(),
-                attempt: 1,
-                act: Act::Apply,
-                token: Token::default(),
-                op: message(name, channel, text.clone()),
-                timeout: SEND_TIMEOUT,
-                began: None,
-                approved: false,
-                asked: String::new(),
-                hazards: None,
-            };
-            each.push(async move {
-                match agents.perform(&call).await {
-                    Outcome::Applied { .. } => (name.clone(), Ok(())),
-                    outcome => (name.clone(), Err(outcome.kind_and_text().1.to_owned())),
-                }
+
+        let mut tests = Vec::new();
+        for (name, channel) in config.channels.iter() {
+            if only.is_some_and(|only| only != *name) {
+                continue;
+            }
+
+            let call = test_call(notify_op(name, channel, text.clone()));
+            tests.push(async move {
+                let result = match agents.perform(&call).await {
+                    Outcome::Applied { .. } => Ok(()),
+                    failure => {
+                        let (_, description) = failure.kind_and_text();
+                        Err(description.to_owned())
+                    }
+                };
+                (name.clone(), result)
             });
         }
 
-        let results: ChannelResults = join_all(each).await.into_iter().collect();
-        self.channels_tested(ChannelTest::Message, results.clone())
+        let results: ChannelResults = join_all(tests).await.into_iter().collect();
+        self.report_channel_test(ChannelTest::Message, results.clone())
             .await?;
         Ok(results)
     }
 
-    pub(super) async fn channels_tested(
+    /// Reports the results of a test to the control loop.
+    pub(super) async fn report_channel_test(
         &self,
         test: ChannelTest,
         results: ChannelResults,
     ) -> Result<(), DaemonStopped> {
-        self.messages
-            .send(ControlMessage::Channels(test, results))
-            .await
-            .map_err(|_| DaemonStopped)
+        self.send(ControlMessage::Channels(test, results)).await
     }
 }

@@ -1,8 +1,8 @@
 //! Asks a region's Kubernetes cluster for the addresses of a service, an ingress or a gateway.
 //!
-//! Some load balancers have addresses, others a name, whose addresses a resolver is then asked for.
-//! An object without either has not lost its addresses: its controller may be restarting. So that
-//! counts as no answer.
+//! A load balancer's endpoints are IP addresses or host names. Host names are resolved in DNS. If
+//! an object lists no endpoint, the result is unknown rather than empty, because its controller may
+//! only be restarting.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -14,13 +14,14 @@ use pointsman_io::{Contact, Net, kubernetes};
 use pointsman_wire::{Name, RecordType};
 use serde_json::Value;
 
-use super::resolver::ask;
+use super::resolver;
 
-/// For how many seconds an address is valid. The cluster is asked again when half of that is over.
+/// The TTL of an address, in seconds. The cluster is asked again after half of this time.
 const TTL: u32 = 20;
-/// Time that the cluster has for an answer.
-const WAIT: Duration = Duration::from_secs(5);
+/// Time that the cluster has to answer.
+const ANSWER_WAIT: Duration = Duration::from_secs(5);
 
+/// Looks up the addresses of the Kubernetes object that the alias `target` refers to.
 pub(super) async fn look_up(
     target: Name,
     object: &Exposed,
@@ -28,110 +29,136 @@ pub(super) async fn look_up(
     net: &Net,
     resolvers: &[SocketAddr],
 ) -> Lookup {
-    let (families, via) = match places(object, config, net).await {
-        Ok(places) => families(places, resolvers).await,
-        Err(message) => ([message.clone(), message], Vec::new()),
+    match read_endpoints(object, config, net).await {
+        Ok(endpoints) => resolve_endpoints(target, endpoints, resolvers).await,
+        Err(result) => Lookup {
+            target,
+            families: [result.clone(), result],
+            via: Vec::new(),
+        },
+    }
+}
+
+/// Reads the endpoints of an object's load balancer from its cluster. If there are none, the error
+/// is the result for both address families.
+async fn read_endpoints(
+    object: &Exposed,
+    config: &Config,
+    net: &Net,
+) -> Result<Vec<String>, Resolved> {
+    let Some(cluster) = &config.regions[object.region].kubernetes else {
+        return Err(Resolved::Unknown(
+            "its region has no Kubernetes cluster".to_owned(),
+        ));
     };
+
+    let path = api_path(object);
+    let body = match kubernetes::read(net, cluster, &path, &mut Contact::new(ANSWER_WAIT)).await {
+        Ok(body) => body,
+        Err(error) if error.is(StatusCode::NOT_FOUND) => {
+            return Err(Resolved::Nothing(error.to_string()));
+        }
+        Err(error) => return Err(Resolved::Unknown(error.to_string())),
+    };
+
+    let endpoints = endpoints_in(&body["status"]);
+    if endpoints.is_empty() {
+        let why = "it has no address yet, or its controller has withdrawn it";
+        return Err(Resolved::Unknown(why.to_owned()));
+    }
+
+    Ok(endpoints)
+}
+
+/// The path of an object in the Kubernetes API.
+fn api_path(object: &Exposed) -> String {
+    let resource = match object.kind {
+        ExposedKind::Gateway => "gateways",
+        ExposedKind::Ingress => "ingresses",
+        ExposedKind::Service => "services",
+    };
+    let group = match object.kind {
+        ExposedKind::Gateway => "apis/gateway.networking.k8s.io/v1",
+        ExposedKind::Ingress => "apis/networking.k8s.io/v1",
+        ExposedKind::Service => "api/v1",
+    };
+
+    let Exposed {
+        namespace, name, ..
+    } = object;
+    format!("/{group}/namespaces/{namespace}/{resource}/{name}")
+}
+
+/// The IP addresses and host names in an object's status.
+fn endpoints_in(status: &Value) -> Vec<String> {
+    let mut endpoints = Vec::new();
+
+    // Services and ingresses list load balancers.
+    let balancers = status["loadBalancer"]["ingress"].as_array();
+    for balancer in balancers.into_iter().flatten() {
+        let endpoint = balancer["ip"].as_str().or(balancer["hostname"].as_str());
+        endpoints.extend(endpoint.map(str::to_owned));
+    }
+
+    // Gateways list addresses.
+    for address in status["addresses"].as_array().into_iter().flatten() {
+        endpoints.extend(address["value"].as_str().map(str::to_owned));
+    }
+
+    endpoints
+}
+
+/// Collects the IP addresses among the endpoints, and those that their host names resolve to.
+async fn resolve_endpoints(
+    target: Name,
+    endpoints: Vec<String>,
+    resolvers: &[SocketAddr],
+) -> Lookup {
+    let mut v4 = Vec::new();
+    let mut v6 = Vec::new();
+    let mut host_names = Vec::new();
+    let mut ttl = TTL;
+    let mut last_error = None;
+
+    for endpoint in endpoints {
+        if let Ok(address) = endpoint.parse::<IpAddr>() {
+            match address {
+                IpAddr::V4(_) => v4.push(address),
+                IpAddr::V6(_) => v6.push(address),
+            }
+            continue;
+        }
+
+        let Ok(name) = Name::parse(&endpoint) else {
+            continue;
+        };
+        for (family, rtype) in [(&mut v4, RecordType::A), (&mut v6, RecordType::AAAA)] {
+            match resolver::resolve(&name, rtype, resolvers).await.result {
+                Resolved::Addresses(addresses, record_ttl) => {
+                    ttl = ttl.min(record_ttl);
+                    family.extend(addresses);
+                }
+                Resolved::Nothing(_) => {}
+                Resolved::Unknown(why) => last_error = Some(why),
+            }
+        }
+        host_names.push(name);
+    }
+
+    let families = [v4, v6].map(|addresses| {
+        if !addresses.is_empty() {
+            Resolved::Addresses(addresses, ttl)
+        } else if let Some(why) = &last_error {
+            Resolved::Unknown(why.clone())
+        } else {
+            Resolved::Nothing("its load balancer has none of this family".to_owned())
+        }
+    });
     Lookup {
         target,
         families,
-        via,
+        via: host_names,
     }
-}
-
-/// The addresses and names of the object's load balancer, or why there are none.
-async fn places(object: &Exposed, config: &Config, net: &Net) -> Result<Vec<String>, Resolved> {
-    let Exposed {
-        kind,
-        namespace,
-        name,
-        region,
-    } = object;
-    let unknown = |why: String| Resolved::Unknown(why);
-    let Some(cluster) = &config.regions[*region].kubernetes else {
-        return Err(unknown("its region has no Kubernetes cluster".to_owned()));
-    };
-
-    let (group, kinds) = match kind {
-        ExposedKind::Gateway => ("apis/gateway.networking.k8s.io/v1", "gateways"),
-        ExposedKind::Ingress => ("apis/networking.k8s.io/v1", "ingresses"),
-        ExposedKind::Service => ("api/v1", "services"),
-    };
-    let path = format!("/{group}/namespaces/{namespace}/{kinds}/{name}");
-    match kubernetes::read(net, cluster, &path, &mut Contact::new(WAIT)).await {
-        Ok(object) => {
-            let places = places_of(&object["status"]);
-            let none =
-                || unknown("it has no address yet, or its controller has withdrawn it".to_owned());
-            if places.is_empty() {
-                Err(none())
-            } else {
-                Ok(places)
-            }
-        }
-        Err(trouble) if trouble.is(StatusCode::NOT_FOUND) => {
-            Err(Resolved::Nothing(trouble.to_string()))
-        }
-        Err(trouble) => Err(unknown(trouble.to_string())),
-    }
-}
-
-/// The addresses and names in an object's status.
-fn places_of(status: &Value) -> Vec<String> {
-    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
-    let balancers = list(&status["loadBalancer"]["ingress"]).into_iter();
-    let balancers = balancers.map(|one| {
-        if one["ip"].is_string() {
-            one["ip"].clone()
-        } else {
-            one["hostname"].clone()
-        }
-    });
-    let gateways = list(&status["addresses"])
-        .into_iter()
-        .map(|one| one["value"].clone());
-    balancers
-        .chain(gateways)
-        .filter_map(|place| place.as_str().map(str::to_owned))
-        .collect()
-}
-
-/// All addresses at these places, by family, and the names among them.
-async fn families(places: Vec<String>, resolvers: &[SocketAddr]) -> ([Resolved; 2], Vec<Name>) {
-    let mut families = [const { Vec::new() }; 2];
-    let mut via = Vec::new();
-    let mut ttl = TTL;
-    let mut trouble = None;
-    for place in places {
-        match place.parse::<IpAddr>() {
-            Ok(address) => families[usize::from(address.is_ipv6())].push(address),
-            Err(_) => {
-                let Ok(name) = Name::parse(&place) else {
-                    continue;
-                };
-
-                for (family, rtype) in families.iter_mut().zip([RecordType::A, RecordType::AAAA]) {
-                    match ask(&name, rtype, resolvers).await.0 {
-                        Resolved::Addresses(addresses, valid) => {
-                            ttl = ttl.min(valid);
-                            family.extend(addresses);
-                        }
-                        Resolved::Nothing(_) => {}
-                        Resolved::Unknown(why) => trouble = Some(why),
-                    }
-                }
-
-                via.push(name);
-            }
-        }
-    }
-
-    let families = families.map(|addresses| match (addresses.is_empty(), &trouble) {
-        (false, _) => Resolved::Addresses(addresses, ttl),
-        (true, Some(why)) => Resolved::Unknown(why.clone()),
-        (true, None) => Resolved::Nothing("its load balancer has none of this family".to_owned()),
-    });
-    (families, via)
 }
 
 #[cfg(test)]
@@ -144,11 +171,15 @@ mod tests {
     async fn reads_what_load_balancers_and_gateways_say() {
         let balancer =
             json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}, {"hostname": "lb.test"}]}});
-        assert_eq!(places_of(&balancer), ["192.0.2.1", "lb.test"]);
+        assert_eq!(endpoints_in(&balancer), ["192.0.2.1", "lb.test"]);
         let gateway = json!({"addresses": [{"type": "IPAddress", "value": "2001:db8::1"}]});
-        let places = places_of(&gateway);
-        assert!(places_of(&json!({"loadBalancer": {}})).is_empty());
-        let ([v4, v6], via) = families(places, &[]).await;
+        let endpoints = endpoints_in(&gateway);
+        assert!(endpoints_in(&json!({"loadBalancer": {}})).is_empty());
+        let Lookup {
+            families: [v4, v6],
+            via,
+            ..
+        } = resolve_endpoints(Name::root(), endpoints, &[]).await;
         assert!(matches!(v4, Resolved::Nothing(_)) && via.is_empty());
         assert_eq!(
             v6,

@@ -12,6 +12,9 @@
 //! - `feed`: publishes what the serving listeners answer
 //! - `calls`: agent calls in flight
 //! - `notices`: messages to notification channels in flight
+//! - `channels`: tests the notification channels
+//! - `listeners`: reports listeners that lack their address or their certificate
+//! - `permanent`: restarts background tasks that end before the daemon
 //! - `restore`: reads back what an earlier process stored
 //! - `catch_up`: retries a store that could not be opened for writing
 //! - `reload`, `change`, `geo`, `zone_files`: apply a new configuration, zone, geo database or
@@ -19,14 +22,16 @@
 //! - `file_change`: decides when files that changed are read
 //! - `aliases`, `resolver`, `exposed`: resolve alias targets
 //! - `keys`, `parent`: roll the keys of signed zones and check the DS records at their parents
+//! - `shared_keys`: shares those keys between sites
 //! - `signatures`: signs zones before their signatures expire
 //! - `ready`: tests whether workflows could be carried out
+//! - `rehearsals`: simulates the next outage, with the results of those tests
 //! - `fences`: reads the fencing state kept in databases, and rebuilds the bars of guards
 //! - `promotions`: reads the same state at a site that has lost etcd
 //! - `pending_upgrade`: decides when a new process may take over
 //! - `updates`, `schedules`: turn dynamic updates and schedules into orders
 //! - `history`, `reports`: read the past from the store, outside the loop
-//! - `event_log`, `telemetry`, `unmeasured`: log lines and metrics
+//! - `event_log`, `telemetry`, `unmeasured`, `stale_load`: log lines and metrics
 
 mod aliases;
 mod beacon;

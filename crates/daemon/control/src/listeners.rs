@@ -18,11 +18,12 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub struct Listeners {
     addresses: Vec<SocketAddr>,
-    certificates: [(&'static str, Option<Arc<Certificate>>); 2],
+    dns_certificate: Option<Arc<Certificate>>,
+    api_certificate: Option<Arc<Certificate>>,
 }
 
 impl Listeners {
-    /// `dns` and `api`: the certificates of `tls` and `api.tls`.
+    /// `dns` is the certificate that the key `tls` configures, and `api` is that of `api.tls`.
     pub fn new(
         config: &Config,
         dns: Option<Arc<Certificate>>,
@@ -31,36 +32,44 @@ impl Listeners {
         let listen = &config.listen;
         let mut addresses: Vec<_> = listen.http.into_iter().chain(listen.api).collect();
         if config.mode != Mode::Observe {
-            addresses.extend(
-                plain(config)
-                    .chain(encrypted(config))
-                    .chain(listen.serving)
-                    .chain(listen.agent_check),
-            );
+            addresses.extend(plain_dns_addresses(config));
+            addresses.extend(encrypted_dns_addresses(config));
+            addresses.extend(listen.serving);
+            addresses.extend(listen.agent_check);
         }
 
         addresses.sort();
         addresses.dedup();
         Self {
             addresses,
-            certificates: [("tls", dns), ("api.tls", api)],
+            dns_certificate: dns,
+            api_certificate: api,
         }
     }
 
-    /// Whether the site should serve DNS, and has no listener that does.
+    /// Whether the site should serve DNS, but all of its DNS listeners are down.
     pub fn serve_no_dns(config: &Config, faults: &[ListenerFault]) -> bool {
-        let is_down = |name: &str| faults.iter().any(|it| it.is_down && it.listener == name);
+        if faults.is_empty() {
+            return false;
+        }
+
+        let is_down = |name: &str| {
+            faults
+                .iter()
+                .any(|fault| fault.is_down && fault.listener == name)
+        };
         let is_missing = |address: SocketAddr| is_down(&address.to_string());
-        !faults.is_empty()
-            && plain(config).all(is_missing)
-            && (is_down("tls") || encrypted(config).all(is_missing))
+
+        // Without the certificate of `tls`, no encrypted listener can serve clients.
+        plain_dns_addresses(config).all(is_missing)
+            && (is_down("tls") || encrypted_dns_addresses(config).all(is_missing))
     }
 
-    /// The faults of addresses.
+    /// A fault for each address that no interface has.
     pub fn missing_addresses(&self) -> impl Iterator<Item = ListenerFault> {
         self.addresses
             .iter()
-            .filter(|it| is_missing_address(**it))
+            .filter(|address| is_missing_address(**address))
             .map(|address| ListenerFault {
                 listener: address.to_string(),
                 is_down: true,
@@ -69,85 +78,91 @@ impl Listeners {
             })
     }
 
-    /// The faults of certificates.
+    /// A fault for each certificate that cannot be read. The listener is down only if it has no
+    /// earlier certificate either.
     pub fn unusable_certificates(&self) -> impl Iterator<Item = ListenerFault> {
-        self.certificates.iter().filter_map(|(key, certificate)| {
+        let certificates = [
+            ("tls", &self.dns_certificate),
+            ("api.tls", &self.api_certificate),
+        ];
+        certificates.into_iter().filter_map(|(key, certificate)| {
             let certificate = certificate.as_ref()?;
             Some(ListenerFault {
-                listener: (*key).to_owned(),
+                listener: key.to_owned(),
                 is_down: certificate.ends().is_none(),
                 why: certificate.fault()?,
             })
         })
     }
 
-    /// Tells the daemon the current faults, and returns them; `None` if it has stopped.
+    /// Reports the current faults to the daemon, and returns them; `None` if the daemon has
+    /// stopped.
     pub async fn report(&self, handle: &Handle) -> Option<Vec<ListenerFault>> {
         let faults: Vec<_> = self
             .missing_addresses()
             .chain(self.unusable_certificates())
             .collect();
-        handle
-            .messages
-            .send(ControlMessage::ListenerFaults(faults.clone()))
-            .await
-            .ok()?;
+
+        let message = ControlMessage::ListenerFaults(faults.clone());
+        handle.send(message).await.ok()?;
         Some(faults)
     }
 
     /// Reports and logs the faults until the daemon stops.
     pub async fn watch(self, handle: Handle) {
-        let mut logged = Vec::new();
-        while let Some(mut down) = self.report(&handle).await {
-            down.retain(|it| it.is_down);
-            for ListenerFault { listener, why, .. } in
-                down.iter().filter(|it| !logged.contains(*it))
-            {
-                error!(
-                    event = "listener.down",
-                    listener, "`{listener}` serves no clients: {why}"
-                );
-            }
+        let mut down_before = Vec::new();
+        while let Some(mut faults) = self.report(&handle).await {
+            faults.retain(|fault| fault.is_down);
+            log_changes(&down_before, &faults);
+            down_before = faults;
 
-            for ListenerFault { listener, .. } in logged {
-                if down.iter().all(|it| it.listener != listener) {
-                    info!(
-                        event = "listener.up",
-                        listener, "`{listener}` serves clients"
-                    );
-                }
-            }
-
-            logged = down;
             tokio::time::sleep(CHECK_EVERY).await;
         }
     }
 }
 
-fn plain(config: &Config) -> impl Iterator<Item = SocketAddr> {
-    let proxied = config
-        .listen
-        .proxy
-        .iter()
-        .filter(|it| it.carries == Carries::Dns)
-        .map(|it| it.address);
-    config.listen.dns.iter().copied().chain(proxied)
+/// Logs the listeners that are newly down or down for a new reason, and those that have recovered.
+fn log_changes(down_before: &[ListenerFault], down_now: &[ListenerFault]) {
+    for fault in down_now {
+        if !down_before.contains(fault) {
+            let ListenerFault { listener, why, .. } = fault;
+            error!(
+                event = "listener.down",
+                listener, "`{listener}` serves no clients: {why}"
+            );
+        }
+    }
+
+    for ListenerFault { listener, .. } in down_before {
+        let is_still_down = down_now.iter().any(|fault| fault.listener == *listener);
+        if !is_still_down {
+            info!(
+                event = "listener.up",
+                listener, "`{listener}` serves clients"
+            );
+        }
+    }
 }
 
-fn encrypted(config: &Config) -> impl Iterator<Item = SocketAddr> {
-    let proxied = config
-        .listen
+/// The addresses for unencrypted DNS, including those behind a proxy.
+fn plain_dns_addresses(config: &Config) -> impl Iterator<Item = SocketAddr> {
+    let listen = &config.listen;
+    let proxied = listen
         .proxy
         .iter()
-        .filter(|it| it.carries != Carries::Dns)
-        .map(|it| it.address);
-    [
-        &config.listen.tls,
-        &config.listen.https,
-        &config.listen.quic,
-    ]
-    .into_iter()
-    .flatten()
-    .copied()
-    .chain(proxied)
+        .filter(|proxy| proxy.carries == Carries::Dns)
+        .map(|proxy| proxy.address);
+    listen.dns.iter().copied().chain(proxied)
+}
+
+/// The addresses for DNS over TLS, HTTPS and QUIC, including those behind a proxy.
+fn encrypted_dns_addresses(config: &Config) -> impl Iterator<Item = SocketAddr> {
+    let listen = &config.listen;
+    let direct = listen.tls.iter().chain(&listen.https).chain(&listen.quic);
+    let proxied = listen
+        .proxy
+        .iter()
+        .filter(|proxy| proxy.carries != Carries::Dns)
+        .map(|proxy| proxy.address);
+    direct.copied().chain(proxied)
 }

@@ -1,7 +1,7 @@
 //! Restarts the tasks that must run for as long as the daemon does.
 //!
-//! The process does not exit for such a task, because DNS needs none of them, and the fault may
-//! recur at once.
+//! The process does not exit when such a task fails, because DNS is served without these tasks, and
+//! the fault might recur at once in a new process.
 
 use std::time::Duration;
 
@@ -19,29 +19,38 @@ impl Handle {
         F: Future<Output = ()> + Send + 'static,
     {
         let weak = WeakHandle::of(self.clone());
-        let count = move |restarts| {
-            counter!("pointsman_task_restarts_total", "task" => task).increment(restarts)
-        };
-        count(0);
+
+        // Export the counter before the first restart.
+        count_restarts(task, 0);
+
         let mut running = tokio::spawn(start(self.clone()));
         tokio::spawn(async move {
             loop {
                 let ended = running.await;
                 tokio::time::sleep(RESTART_AFTER).await;
-                let Some(handle) = weak.upgrade() else { return };
-                let Ok(()) = handle.query(|_, _| ()).await else {
-                    return;
-                };
 
-                let why =
-                    ended.map_or_else(|why| why.to_string(), |()| "it has returned".to_owned());
+                // Every task ends with the daemon. Restart it only if the control loop still
+                // answers.
+                let Some(handle) = weak.upgrade() else { return };
+                if handle.ping().await.is_err() {
+                    return;
+                }
+
+                let why = match ended {
+                    Ok(()) => "it has returned".to_owned(),
+                    Err(error) => error.to_string(),
+                };
                 error!(
                     event = "daemon.task_restarted",
                     task, "the task `{task}` is restarted: {why}; please report this bug"
                 );
-                count(1);
+                count_restarts(task, 1);
                 running = tokio::spawn(start(handle));
             }
         });
     }
+}
+
+fn count_restarts(task: &'static str, restarts: u64) {
+    counter!("pointsman_task_restarts_total", "task" => task).increment(restarts);
 }

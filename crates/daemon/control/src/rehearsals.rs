@@ -16,18 +16,18 @@ use pointsman_sim::predict::{Evidence, rehearse};
 use pointsman_workflow::{Rehearsal, Rehearsals, StageTests, Survival};
 use tokio::sync::{mpsc, oneshot};
 
-use super::handle::{ControlMessage, TestRequest, WeakHandle};
+use super::handle::{ControlMessage, Running, TestRequest, WeakHandle};
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
-/// A result is renewed at this age, because [`Basis`] leaves out what takes long to compare.
+/// A result is renewed at this age, because [`Basis`] omits the state that is expensive to compare.
 const AGE_MAX: Duration = Duration::from_secs(55);
 /// After a rehearsal, the next one waits for this multiple of its duration, unless an operator asks
 /// for it. After a change it waits for at most [`AGE_MAX`].
-const REST_FACTOR: u32 = 20;
+const PAUSE_FACTOR: u32 = 20;
 
 /// The results of a readiness test.
-pub(super) struct Tested {
-    /// The files that were tested.
+pub(super) struct TestResults {
+    /// The configuration files that were tested, without the services of Kubernetes objects.
     pub config: Weak<Config>,
     pub stages: Arc<StageTests>,
     /// Why etcd may not survive the loss of a region.
@@ -36,232 +36,268 @@ pub(super) struct Tested {
     pub requests: Vec<TestRequest>,
 }
 
+impl TestResults {
+    /// Whether the test was made with the configuration files of this setup.
+    fn are_for(&self, setup: &Setup) -> bool {
+        self.config.as_ptr() == Arc::as_ptr(setup.file_config())
+    }
+}
+
 /// The part of the daemon's state whose change causes a rehearsal.
 #[derive(PartialEq)]
 struct Basis {
     roles: ReadinessBasis,
     table: Generation,
-    /// With whether each is in its cooldown.
-    regions: Vec<(Option<Eligibility>, bool)>,
+    regions: Vec<RegionBasis>,
     is_switched_off: bool,
+}
+
+/// The part of [`Basis`] for one region.
+#[derive(PartialEq)]
+struct RegionBasis {
+    eligibility: Option<Eligibility>,
+    has_cooldown: bool,
 }
 
 impl Basis {
     fn of(daemon: &Daemon, now: Now) -> Self {
-        let region = |id| {
-            (
-                daemon.traffic().eligibility_of(id).copied(),
-                daemon.situation().has_cooldown(id, now.wall),
-            )
-        };
+        let region_ids = daemon.setup().config.regions.ids();
+        let regions = region_ids.map(|id| RegionBasis {
+            eligibility: daemon.traffic().eligibility_of(id).copied(),
+            has_cooldown: daemon.situation().has_cooldown(id, now.wall),
+        });
+
         Self {
             roles: daemon.planner().readiness_basis(),
             table: daemon.generation(),
-            regions: daemon.setup().config.regions.ids().map(region).collect(),
+            regions: regions.collect(),
             is_switched_off: daemon.situation().is_switched_off(),
         }
     }
 }
 
-/// This site's newest rehearsals, and what they were made from.
-struct Own {
+/// This site's newest rehearsals, and the inputs that they were computed from.
+struct LocalRehearsals {
     rehearsals: Arc<Rehearsals>,
     config: Weak<Config>,
     stages: Arc<StageTests>,
     basis: Basis,
-    ended: Mono,
-    rests_until: Mono,
+    ended_at: Mono,
+    /// The end of the pause that [`PAUSE_FACTOR`] requires.
+    paused_until: Mono,
 }
 
+/// State kept from round to round.
 #[derive(Default)]
 struct Rehearser {
-    own: Option<Own>,
-    /// What the daemon's result was combined from.
-    facts: Option<SiteFacts>,
-    /// That result. Keeping it here also keeps the control loop from freeing it.
+    local: Option<LocalRehearsals>,
+    /// The facts about the sites that the last report was combined from. `None` forces a new
+    /// report.
+    reported_facts: Option<SiteFacts>,
+    /// The last report. This reference also ensures that the control loop is not the one to free
+    /// it.
     reported: Option<Arc<Rehearsed>>,
 }
 
-/// Runs until the daemon or the sender has ended.
-pub(super) async fn run(weak: &WeakHandle, mut tests: mpsc::Receiver<Tested>) -> Option<()> {
+/// Rehearses and reports, starting with the first test results, until the daemon or the sender has
+/// ended.
+pub(super) async fn run(
+    weak: &WeakHandle,
+    mut receiver: mpsc::Receiver<TestResults>,
+) -> Option<()> {
     let mut rehearser = Rehearser::default();
-    let mut tested = tests.recv().await?;
+    let mut tests = receiver.recv().await?;
     loop {
-        rehearser.round(weak, &tested).await?;
-        for request in tested.requests.drain(..) {
+        rehearser.round(weak, &tests).await?;
+        for request in tests.requests.drain(..) {
             // The operator may have stopped waiting.
             let _ = request.done.send(());
         }
 
-        if let Ok(next) = tokio::time::timeout(POLL_EVERY, tests.recv()).await {
-            tested = next?;
-            rehearser.facts = None;
+        if let Ok(newer) = tokio::time::timeout(POLL_EVERY, receiver.recv()).await {
+            tests = newer?;
+            rehearser.reported_facts = None;
         }
     }
 }
 
 impl Rehearser {
-    async fn round(&mut self, weak: &WeakHandle, tested: &Tested) -> Option<()> {
+    /// Rehearses if that is due, and reports the result. `None` if the daemon has ended.
+    async fn round(&mut self, weak: &WeakHandle, tests: &TestResults) -> Option<()> {
         let handle = weak.upgrade()?;
         let config = handle.config();
-        if config.mode == Mode::Act
-            && config
-                .workflows
-                .iter()
-                .flat_map(|it| &it.when)
-                .any(Trigger::is_for_loss)
-        {
+        if fails_over_automatically(&config) {
             let basis = handle
                 .query(|daemon, running| Basis::of(daemon, running.now))
                 .await
                 .ok()?;
             drop(handle);
-            if self.is_due(&basis, tested) {
-                self.rehearse(weak, basis, tested).await?;
+
+            if self.is_due(&basis, tests) {
+                self.rehearse(weak, basis, tests).await?;
             }
         } else {
-            self.own = None;
+            self.local = None;
         }
 
+        self.report_if_changed(weak, tests).await
+    }
+
+    /// Combines this site's rehearsals with the facts about all sites, and sends the result to the
+    /// control loop, unless no input has changed. `None` if the daemon has ended.
+    async fn report_if_changed(&mut self, weak: &WeakHandle, tests: &TestResults) -> Option<()> {
         let (setup, facts) = weak
             .upgrade()?
             .query(|daemon, _| (Arc::clone(daemon.setup()), daemon.site_facts()))
             .await
             .ok()?;
-        if self.facts.as_ref() == Some(&facts) || !is_tested(&setup, tested) {
+        let is_reported = self.reported_facts.as_ref() == Some(&facts);
+        if is_reported || !tests.are_for(&setup) {
             return Some(());
         }
+        self.reported_facts = Some(facts.clone());
 
-        self.facts = Some(facts.clone());
-        let own = self.own.as_ref().map(|it| Arc::clone(&it.rehearsals));
-        let doubt = tested.store_doubt.clone();
+        let local = self
+            .local
+            .as_ref()
+            .map(|local| Arc::clone(&local.rehearsals));
+        let store_doubt = tests.store_doubt.clone();
         let combine = move || {
-            Arc::new(facts.combine(
-                &setup,
-                own.as_deref().cloned().unwrap_or_default(),
-                doubt.as_deref(),
-            ))
+            let local = local.as_deref().cloned().unwrap_or_default();
+            Arc::new(facts.combine(&setup, local, store_doubt.as_deref()))
         };
-
         let Some(rehearsed) = in_background(combine).await else {
             return Some(());
         };
 
-        log_changes(
-            self.reported.as_ref().map(|it| &it.rehearsals),
-            &rehearsed.rehearsals,
-        );
-        let handle = weak.upgrade()?;
-        handle
-            .messages
-            .send(ControlMessage::Rehearsed(Arc::clone(&rehearsed)))
-            .await
-            .ok()?;
+        let previous = self.reported.as_ref().map(|reported| &reported.rehearsals);
+        log_changes(previous, &rehearsed.rehearsals);
 
-        // Waits until the loop has let go of the previous result.
-        handle.query(|_, _| ()).await.ok()?;
+        let handle = weak.upgrade()?;
+        let message = ControlMessage::Rehearsed(Arc::clone(&rehearsed));
+        handle.send(message).await.ok()?;
+
+        // Wait until the control loop has dropped its reference to the previous report, so that
+        // the report is freed here and not in the loop.
+        handle.ping().await.ok()?;
         self.reported = Some(rehearsed);
         Some(())
     }
 
-    fn is_due(&self, basis: &Basis, tested: &Tested) -> bool {
-        let Some(own) = self
-            .own
-            .as_ref()
-            .filter(|own| own.config.ptr_eq(&tested.config))
-        else {
+    /// Whether to rehearse now. A new configuration is rehearsed at once.
+    fn is_due(&self, basis: &Basis, tests: &TestResults) -> bool {
+        let Some(last) = &self.local else {
             return true;
         };
+        if !last.config.ptr_eq(&tests.config) {
+            return true;
+        }
 
         let now = Clock.mono();
-        let has_changed = own.basis != *basis || own.stages != tested.stages;
-        if !tested.requests.is_empty() {
-            now >= own.rests_until || has_changed
+        let is_requested = !tests.requests.is_empty();
+        let has_changed = last.basis != *basis || last.stages != tests.stages;
+        let is_pause_over = now >= last.paused_until;
+        let is_too_old = now >= last.ended_at + AGE_MAX;
+
+        if is_requested {
+            is_pause_over || has_changed
         } else if has_changed {
-            now >= own.rests_until.min(own.ended + AGE_MAX)
+            is_pause_over || is_too_old
         } else {
-            now >= own.rests_until.max(own.ended + AGE_MAX)
+            is_pause_over && is_too_old
         }
     }
 
-    async fn rehearse(&mut self, weak: &WeakHandle, basis: Basis, tested: &Tested) -> Option<()> {
-        let query = |daemon: &Daemon, running: &super::Running| {
-            (
-                Arc::clone(daemon.setup()),
-                rehearsal_state(daemon, running.now),
-                daemon.situation().busy_workflows(),
-            )
+    /// Rehearses on a copy of the daemon's state, and stores the result in `self.local`. Does
+    /// nothing if the configuration has changed since the tests. `None` if the daemon has ended.
+    async fn rehearse(
+        &mut self,
+        weak: &WeakHandle,
+        basis: Basis,
+        tests: &TestResults,
+    ) -> Option<()> {
+        let copy_state = |daemon: &Daemon, running: &Running| {
+            let setup = Arc::clone(daemon.setup());
+            let state = rehearsal_state(daemon, running.now);
+            let busy_workflows = daemon.situation().busy_workflows();
+            (setup, state, busy_workflows)
         };
-
-        let (setup, state, busy) = weak.upgrade()?.query(query).await.ok()?;
-        if !is_tested(&setup, tested) {
+        let (setup, state, busy_workflows) = weak.upgrade()?.query(copy_state).await.ok()?;
+        if !tests.are_for(&setup) {
             return Some(());
         }
 
         let began = Clock.mono();
-        let stages = Arc::clone(&tested.stages);
-        let work = move || {
-            rehearse(
-                &setup,
-                Some(Evidence {
-                    state: &state,
-                    tests: &stages,
-                    busy: &busy,
-                }),
-            )
+        let stages = Arc::clone(&tests.stages);
+        let simulate = move || {
+            let evidence = Evidence {
+                state: &state,
+                tests: &stages,
+                busy: &busy_workflows,
+            };
+            rehearse(&setup, Some(evidence))
         };
 
-        // A missing result counts as unknown.
-        let rehearsals = Arc::new(in_background(work).await.unwrap_or_default());
-        let ended = Clock.mono();
-        let config = tested.config.clone();
-        let stages = Arc::clone(&tested.stages);
-        self.own = Some(Own {
+        // If the simulation fails, the results are missing, which counts as unknown.
+        let rehearsals = Arc::new(in_background(simulate).await.unwrap_or_default());
+        let ended_at = Clock.mono();
+
+        self.local = Some(LocalRehearsals {
             rehearsals,
-            config,
-            stages,
+            config: tests.config.clone(),
+            stages: Arc::clone(&tests.stages),
             basis,
-            ended,
-            rests_until: ended + ended.since(began) * REST_FACTOR,
+            ended_at,
+            paused_until: ended_at + ended_at.since(began) * PAUSE_FACTOR,
         });
-        self.facts = None;
+        self.reported_facts = None;
         Some(())
     }
 }
 
-fn is_tested(setup: &Setup, tested: &Tested) -> bool {
-    tested.config.as_ptr() == Arc::as_ptr(setup.file_config())
+/// Whether an outage would start a workflow. Otherwise there is nothing to rehearse.
+fn fails_over_automatically(config: &Config) -> bool {
+    let mut triggers = config.workflows.iter().flat_map(|workflow| &workflow.when);
+    config.mode == Mode::Act && triggers.any(Trigger::is_for_loss)
 }
 
-/// `None` if the work fails. Unlike a blocking task, the thread does not delay the end of the
-/// process.
+/// Runs `work` on a new thread; `None` if the thread cannot be started or panics. Unlike a blocking
+/// task, the thread does not delay the end of the process.
 async fn in_background<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     let (sender, result) = oneshot::channel();
-    let thread = std::thread::Builder::new()
+    std::thread::Builder::new()
         .name("rehearsal".to_owned())
         .spawn(move || {
             let _ = sender.send(work());
-        });
-    thread.ok()?;
+        })
+        .ok()?;
+
     result.await.ok()
 }
 
-/// Logs the results that have changed, equal ones together. Results are unknown during every move,
-/// which is no news.
+/// Logs the workflows whose worst result has changed. Workflows with equal results share a line.
 fn log_changes(before: Option<&Rehearsals>, after: &Rehearsals) {
-    let mut alike: BTreeMap<&Rehearsal, BTreeSet<&str>> = BTreeMap::new();
-    for (workflow, all) in after {
-        let earlier = before
-            .and_then(|it| Rehearsal::worst(it.get(workflow)?))
-            .map(Rehearsal::label);
-        if let Some(worst) = Rehearsal::worst(all)
-            .filter(|it| it.result != Survival::Unknown && earlier != Some(it.label()))
-        {
-            alike.entry(worst).or_default().insert(workflow);
+    let mut workflows_by_result: BTreeMap<&Rehearsal, BTreeSet<&str>> = BTreeMap::new();
+    for (workflow, rehearsals) in after {
+        let Some(worst) = Rehearsal::worst(rehearsals) else {
+            continue;
+        };
+
+        // The result is unknown during every move, so that is not worth a line.
+        if worst.result == Survival::Unknown {
+            continue;
+        }
+
+        let worst_before = before.and_then(|before| Rehearsal::worst(before.get(workflow)?));
+        if worst_before.map(Rehearsal::label) != Some(worst.label()) {
+            workflows_by_result
+                .entry(worst)
+                .or_default()
+                .insert(workflow);
         }
     }
 
-    for (rehearsal, workflows) in alike {
+    for (rehearsal, workflows) in workflows_by_result {
         let workflows = listed(&Vec::from_iter(workflows));
         let result = rehearsal.label();
         if rehearsal.is_broken() {

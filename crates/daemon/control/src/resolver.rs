@@ -8,46 +8,56 @@ use pointsman_io::{Clock, Deadline, dns};
 use pointsman_table::address;
 use pointsman_wire::{Message, Name, Rcode, RecordType};
 
-/// Time that one resolver has for an answer: over UDP, and over TCP if that brings none.
+/// Time that one resolver has to answer, including a retry over TCP.
 const RESOLVER_WAIT: Duration = Duration::from_secs(3);
 /// Most queries for one lookup, if a resolver does not follow CNAME records itself.
-const QUESTIONS_MAX: usize = 8;
+const QUERIES_MAX: usize = 8;
 /// Most CNAME records in a chain.
 const LINKS_MAX: usize = 16;
 
-/// Asks one resolver after the other until one can say which addresses of this type a name has.
-/// Also returns the names that CNAME records lead to.
-pub(super) async fn ask(
+/// The result of resolving one address family of a name.
+pub(super) struct Resolution {
+    pub result: Resolved,
+    /// The names that CNAME records lead to, in order.
+    pub via: Vec<Name>,
+}
+
+/// Asks the resolvers in order for a name's addresses of one type, until a resolver gives a
+/// definite answer. If none does, the result holds the error of the last resolver.
+pub(super) async fn resolve(
     name: &Name,
     rtype: RecordType,
     resolvers: &[SocketAddr],
-) -> (Resolved, Vec<Name>) {
-    let mut why =
+) -> Resolution {
+    let mut last_error =
         "there is no resolver to ask: neither `dns: {resolvers: …}` nor /etc/resolv.conf names one"
             .to_owned();
     for resolver in resolvers {
-        match follow(*resolver, name, rtype, Clock.deadline(RESOLVER_WAIT)).await {
-            Ok(found) => return found,
-            Err(trouble) => why = trouble,
+        match ask_resolver(*resolver, name, rtype, Clock.deadline(RESOLVER_WAIT)).await {
+            Ok(resolution) => return resolution,
+            Err(error) => last_error = error,
         }
     }
 
-    (Resolved::Unknown(why), Vec::new())
+    Resolution {
+        result: Resolved::Unknown(last_error),
+        via: Vec::new(),
+    }
 }
 
-/// Asks one resolver for the addresses of a name, and for the end of a chain of CNAME records if
-/// the resolver does not follow it.
-async fn follow(
+/// Asks one resolver for the addresses of a name. If the resolver does not follow a chain of CNAME
+/// records to its end, it is asked again for the last name in the chain.
+async fn ask_resolver(
     resolver: SocketAddr,
     name: &Name,
     rtype: RecordType,
     deadline: Deadline,
-) -> Result<(Resolved, Vec<Name>), String> {
+) -> Result<Resolution, String> {
     let mut chain = Chain {
         names: vec![name.clone()],
         ttl: u32::MAX,
     };
-    for _ in 0..QUESTIONS_MAX {
+    for _ in 0..QUERIES_MAX {
         let asked = chain.end().clone();
         let message = dns::ask_server(resolver, &asked, rtype, true, deadline).await?;
         let rcode = message.rcode();
@@ -55,19 +65,21 @@ async fn follow(
             return Err(format!("{resolver} answers {rcode} for {asked} {rtype}"));
         }
 
-        let addresses = chain.read(&message, rtype)?;
+        let addresses = chain.follow(&message, rtype)?;
         let end = chain.end();
-        let reported = if !addresses.is_empty() {
+        let result = if !addresses.is_empty() {
             Resolved::Addresses(addresses, chain.ttl)
         } else if rcode == Rcode::NXDOMAIN {
             Resolved::Nothing(format!("{end} does not exist, says {resolver}"))
         } else if *end == asked {
             Resolved::Nothing(format!("{end} has no address, says {resolver}"))
         } else {
+            // The answer ends with a CNAME record: ask for its target.
             continue;
         };
 
-        return Ok((reported, chain.names.split_off(1)));
+        let via = chain.names.split_off(1);
+        return Ok(Resolution { result, via });
     }
 
     Err(format!(
@@ -75,10 +87,10 @@ async fn follow(
     ))
 }
 
-/// A name and those that its CNAME records lead to.
+/// A name, followed by the names that its CNAME records lead to.
 struct Chain {
     names: Vec<Name>,
-    /// The lowest TTL on the way.
+    /// The lowest TTL of the records that were followed.
     ttl: u32,
 }
 
@@ -88,39 +100,38 @@ impl Chain {
     }
 
     /// Follows the CNAME records in an answer, and returns the addresses at their end.
-    fn read(&mut self, message: &Message, rtype: RecordType) -> Result<Vec<IpAddr>, String> {
+    fn follow(&mut self, message: &Message, rtype: RecordType) -> Result<Vec<IpAddr>, String> {
         let [answer, ..] = &message.sections;
         loop {
             let end = self.end().as_wire();
-            let here = || {
-                answer
-                    .iter()
-                    .filter(|record| record.owner.eq_ignore_ascii_case(end))
-            };
-            let addresses = here().filter(|record| record.rtype == rtype);
-            let ttl = addresses.clone().map(|record| record.ttl).min();
-            let addresses: Vec<IpAddr> = addresses
+            let mut records = answer
+                .iter()
+                .filter(|record| record.owner.eq_ignore_ascii_case(end));
+
+            let address_records = records.clone().filter(|record| record.rtype == rtype);
+            let lowest_ttl = address_records.clone().map(|record| record.ttl).min();
+            let addresses: Vec<IpAddr> = address_records
                 .filter_map(|record| address(&record.rdata))
                 .collect();
             if !addresses.is_empty() {
-                self.ttl = self.ttl.min(ttl.unwrap_or_default());
+                self.ttl = self.ttl.min(lowest_ttl.unwrap_or_default());
                 return Ok(addresses);
             }
-            let Some(cname) = here().find(|record| record.rtype == RecordType::CNAME) else {
+
+            let Some(cname) = records.find(|record| record.rtype == RecordType::CNAME) else {
                 return Ok(Vec::new());
             };
-
-            let next = Name::from_wire(&cname.rdata)
+            let target = Name::from_wire(&cname.rdata)
                 .map_err(|why| format!("a CNAME record has an invalid target: {why}"))?;
             self.ttl = self.ttl.min(cname.ttl);
-            if self.names.contains(&next) || self.names.len() > LINKS_MAX {
+
+            if self.names.contains(&target) || self.names.len() > LINKS_MAX {
                 return Err(format!(
                     "the CNAME records of {} form a loop or too long a chain",
                     self.names[0]
                 ));
             }
-
-            self.names.push(next);
+            self.names.push(target);
         }
     }
 }
@@ -169,7 +180,7 @@ mod tests {
             names: vec![Name::parse("a.test").unwrap()],
             ttl: u32::MAX,
         };
-        let addresses = chain.read(&answer(records), RecordType::A)?;
+        let addresses = chain.follow(&answer(records), RecordType::A)?;
         let names: Vec<_> = chain.names.iter().map(ToString::to_string).collect();
         Ok((addresses.len(), names.join(" "), chain.ttl))
     }
