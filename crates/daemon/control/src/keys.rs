@@ -1,43 +1,49 @@
 //! Maintains the keys of signed zones, outside the control loop.
 //!
-//! ```text
-//!            ┌───────────────── every few seconds ─────────────────┐
-//!            ▼                                                     │
-//!   keys in the table ──► in force? note it ─► step ─► write ─► sign with the new keys
-//!   DS at the parent ───► DS seen? note it ──┘
-//! ```
+//! Every few seconds, a round does the following for each zone:
+//!
+//! 1. It records that the keys are in force, once all sites serve them.
+//! 2. It records that the parent has added or removed the DS record.
+//! 3. It takes the steps of a rollover that are due, and writes them to the key directory.
+//! 4. It passes changed keys to the control loop, which signs with them.
+//!
 //! The files in the key directory are authoritative: `pointsman keys` changes them under the same
-//! lock. A step of a rollover is written before it is served, and its times count only from when
-//! all sites serve it. Of several sites only the one that leads does so, and the others get its
-//! keys ([`Sharing`]). If they share no store, nothing is written here: each serves the keys that
-//! the operator distributes.
+//! lock. A step of a rollover is written before it is served, and its waiting times count only from
+//! when all sites serve it.
+//!
+//! Of several sites, only the leader advances the keys, and the others get them from the shared
+//! store ([`Sharing`]). If the sites share no store, nothing is written here: each site serves the
+//! keys that the operator distributes.
+
+mod zone_task;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Mono, Now, Timestamp, listed};
-use pointsman_config::{Config, Dnssec, Mode, ZoneFile};
-use pointsman_decide::{Order, OrderKind, Reply, ServedKeys, Setup};
+use pointsman_base::{Mono, Now, listed};
+use pointsman_config::{Config, Dnssec, Mode};
+use pointsman_decide::{Daemon, Order, OrderKind, Reply, ServedKeys, Setup};
 use pointsman_io::Clock;
 use pointsman_log::{error, info, warn};
 use pointsman_sign::{
-    KeyRing, KeyTransition, KeyView, ParentDsSets, ParentView, SigningKey, ZoneKeys, ZoneKeysView,
+    KeyTransition, KeyView, ParentDsSets, ParentView, SharedKeys, ZoneKeys, ZoneKeysView,
 };
-use pointsman_sys::{self as sys, KeyDirectory, SteppedKeys};
+use pointsman_sys::{self as sys, KeyDirectory};
 use pointsman_wire::Name;
 use tokio::task::{JoinSet, spawn_blocking};
 
-use super::handle::{Handle, WeakHandle};
+use self::zone_task::{CachedKeys, ParentAnswer, ZoneResult, ZoneTask};
+use super::handle::{Handle, Running, WeakHandle};
 use super::parent::ask_parent;
 use super::shared_keys::{Offer, Sharing};
 
 /// Time between two rounds: how soon a change made by `pointsman keys` is noticed.
-const EVERY: Duration = Duration::from_secs(5);
+const IDLE_PAUSE: Duration = Duration::from_secs(5);
 /// Time to the next round while a change waits to be served.
-const SOON: Duration = Duration::from_millis(250);
+const CHANGE_PAUSE: Duration = Duration::from_millis(250);
 /// Time to the next round while this site waits for keys, or for other sites to serve them.
-const WAITING: Duration = Duration::from_secs(1);
+const WAITING_PAUSE: Duration = Duration::from_secs(1);
 /// A rollover counts as blocked after this time. Connected sites need one round.
 const BLOCKED_AFTER: Duration = Duration::from_secs(12);
 /// How often in a row the other sites may refuse new keys before that is reported. They may just
@@ -53,244 +59,276 @@ pub(super) async fn run(handle: Handle) {
     }
 }
 
-/// State kept from round to round.
+/// What a round needs from the control loop.
+struct DaemonSnapshot {
+    setup: Arc<Setup>,
+    /// The keys of the signatures that are served.
+    in_force: Vec<Arc<ZoneKeys>>,
+    is_serving: bool,
+    is_leader: bool,
+    /// The keys of each zone in this site's copy of the shared store.
+    shared_keys: HashMap<Name, SharedKeys>,
+    /// For each zone, the other sites that may serve other keys than this site.
+    lagging_sites: HashMap<Name, Vec<String>>,
+}
+
+impl DaemonSnapshot {
+    fn of(daemon: &Daemon, running: &Running) -> Self {
+        let setup = Arc::clone(daemon.setup());
+        let storage = daemon.storage();
+        let in_force = daemon.publisher().keys_in_force();
+
+        let mut shared_keys = HashMap::new();
+        for (zone, _) in sys::signed_zones(&setup.config) {
+            if let Some(keys) = storage.shared_keys(&zone.name) {
+                shared_keys.insert(zone.name.clone(), keys);
+            }
+        }
+
+        // A site that is cut off cannot know what the other sites serve.
+        let mut lagging_sites = HashMap::new();
+        if setup.config.store.shares_keys() && !storage.is_alone() {
+            for keys in &in_force {
+                let sites = storage.sites_without_keys(&setup, keys.zone(), keys.digest());
+                lagging_sites.insert(keys.zone().clone(), sites);
+            }
+        }
+
+        Self {
+            setup,
+            in_force,
+            is_serving: running.serving,
+            is_leader: daemon.decides() && storage.has_joined(),
+            shared_keys,
+            lagging_sites,
+        }
+    }
+}
+
+/// A step of a rollover that waits for other sites to serve it.
+struct WaitingStep {
+    /// The state of the zone's keys, which identifies the step.
+    keys: Vec<KeyView>,
+    since: Mono,
+}
+
+/// The state that passes from round to round.
 #[derive(Default)]
 struct KeyMaintenance {
-    /// What each zone's parent answered last, and when.
-    parents: HashMap<Name, (ParentDsSets, Timestamp)>,
+    /// The last answer of each zone's parent.
+    parent_answers: HashMap<Name, ParentAnswer>,
     /// When each zone's parent is to be asked again.
-    asked: HashMap<Name, Mono>,
-    /// Questions to parents in flight.
-    asking: JoinSet<(Name, ParentDsSets)>,
-    /// The key ring that each zone's keys were last read for: they are read again only when it
-    /// changes.
-    read: HashMap<Name, (KeyRing, Arc<ZoneKeys>)>,
+    ask_parent_at: HashMap<Name, Mono>,
+    /// Queries to parents in flight.
+    parent_queries: JoinSet<(Name, ParentDsSets)>,
+    /// The keys of each zone, which are read again only when its key ring changes.
+    cached_keys: HashMap<Name, CachedKeys>,
     /// The problem logged last for each zone, so that it is logged once.
-    troubles: HashMap<Name, String>,
-    /// How often in a row the other sites did not take a zone's new keys.
-    refused: HashMap<Name, u32>,
-    /// For each zone whose rollover waits for other sites: the state of its keys, and since when it
-    /// waits.
-    waiting: HashMap<Name, (Vec<KeyView>, Mono)>,
+    logged_problems: HashMap<Name, String>,
+    /// How often in a row the other sites have refused a zone's new keys.
+    refusals: HashMap<Name, u32>,
+    /// The zones whose rollover waits for other sites.
+    waiting: HashMap<Name, WaitingStep>,
     /// The last keys of each zone that were both served and in the store.
     served: ServedKeys,
     /// The zones whose blocked rollover was logged.
-    blocked: HashSet<Name>,
-    /// The setup that `read` and `asked` belong to.
+    logged_blocked: HashSet<Name>,
+    /// The setup that `cached_keys` and `ask_parent_at` belong to.
     setup: Option<Arc<Setup>>,
-}
-
-/// Result of one round for one zone.
-struct ZoneResult {
-    view: ZoneKeysView,
-    keys: Option<Arc<ZoneKeys>>,
-    ring: Option<KeyRing>,
-    made: Vec<(u16, pointsman_sign::Role)>,
-    turns: Vec<KeyTransition>,
-    /// Gives the zone's newest keys to all sites.
-    offer: Option<Offer>,
 }
 
 impl KeyMaintenance {
     /// Runs one round and returns the time until the next; `None` if the daemon has ended.
     async fn round(&mut self, weak: &WeakHandle) -> Option<Duration> {
         let handle = weak.upgrade()?;
-        let query = handle.query(|daemon, running| {
-            let setup = Arc::clone(daemon.setup());
-            let zones = sys::signed_zones(&setup.config);
-            let shared = zones.filter_map(|(zone, _)| {
-                Some((zone.name.clone(), daemon.storage().shared_keys(&zone.name)?))
-            });
-            let shared: HashMap<_, _> = shared.collect();
-            let in_force = daemon.publisher().keys_in_force();
-            let lagging = in_force.iter().map(|keys| {
-                (
-                    keys.zone().clone(),
-                    daemon
-                        .storage()
-                        .sites_without_keys(daemon.setup(), keys.zone(), keys.digest()),
-                )
-            });
-
-            // A site that is cut off cannot tell what the others serve.
-            let is_informed = setup.config.store.shares_keys() && !daemon.storage().is_alone();
-            let lagging: HashMap<_, _> = if is_informed {
-                lagging.collect()
-            } else {
-                HashMap::new()
-            };
-            (
-                setup,
-                in_force,
-                running.serving,
-                daemon.decides() && daemon.storage().has_joined(),
-                shared,
-                lagging,
-            )
-        });
-        let (setup, in_force, serving, leads, mut shared, mut lagging) = query.await.ok()?;
-
-        // Release the handle while parents and disks are slow, or it would keep the channel open.
+        let mut daemon = handle.query(DaemonSnapshot::of).await.ok()?;
+        // Parents and disks may be slow. Meanwhile the handle would keep the loop's channel open.
         drop(handle);
 
-        // Kubernetes objects may change every second, which is no reason to ask the parents again.
-        let has_other_objects = |known: &Setup| {
-            Arc::ptr_eq(known.file_config(), setup.file_config())
-                && !Arc::ptr_eq(&known.declared.ledger, &setup.declared.ledger)
-        };
-        if !self
-            .setup
-            .as_ref()
-            .is_some_and(|known| Arc::ptr_eq(known, &setup) || has_other_objects(known))
-        {
-            self.read.clear();
-            self.asked.clear();
-        }
-
-        self.setup = Some(Arc::clone(&setup));
+        let setup = Arc::clone(&daemon.setup);
+        self.note_setup(&setup);
         if sys::signed_zones(&setup.config).next().is_none() || setup.config.mode == Mode::Observe {
-            return Some(EVERY);
+            return Some(IDLE_PAUSE);
         }
 
         self.ask_parents(&setup.config);
         let now = Clock.now();
-        let mut zones = Vec::new();
-
-        // Keys of a zone that is not served cannot come into force; if they were lost, no new ones
-        // are made.
-        let served = |zone: &ZoneFile| !setup.image.is_vacant(zone.name.as_wire());
-        let site = &setup.config.site.name;
-        let secret = setup.config.store.etcd.as_ref();
-        let secret = secret.and_then(|etcd| etcd.secret.as_ref());
-        for (zone, dnssec) in sys::signed_zones(&setup.config).filter(|(zone, _)| served(zone)) {
-            let newest = shared.remove(&zone.name);
-            let lagging = lagging.remove(&zone.name).unwrap_or_default();
-            let task = ZoneTask {
-                zone: zone.name.clone(),
-                dnssec: dnssec.clone(),
-                in_force: in_force
-                    .iter()
-                    .find(|keys| *keys.zone() == zone.name)
-                    .cloned(),
-                says: self.parents.get(&zone.name).cloned(),
-                read: self.read.get(&zone.name).cloned(),
-                // Keys advance only where this daemon serves the zone, because a step counts from
-                // then; and at one site only, whose keys the others get.
-                moves: serving && leads && (setup.config.sites.len() == 1 || secret.is_some()),
-                is_everywhere: lagging.is_empty(),
-                config: Arc::clone(&setup.config),
-                sharing: secret.map(|secret| Sharing {
-                    secret: secret.clone(),
-                    newest,
-                    is_from_copy: true,
-                }),
-                now,
-            };
-            let mut result = spawn_blocking(move || task.run()).await.ok()?;
-            let is_shared = result.offer.is_none() && result.view.trouble.is_none();
-            if let Some(keys) = result
-                .keys
-                .as_ref()
-                .filter(|keys| is_shared && in_force.contains(keys))
-            {
-                self.served.insert(zone.name.clone(), keys.digest());
+        let mut views = Vec::new();
+        let mut wanted_keys = Vec::new();
+        for (zone, dnssec) in sys::signed_zones(&setup.config) {
+            // The keys of a zone that is not served cannot come into force. If they were lost, no
+            // new keys are made.
+            if setup.image.is_vacant(zone.name.as_wire()) {
+                continue;
             }
 
-            if let Some(offer) = result.offer.take() {
-                let mark = offer.keys.mark.clone();
-                let what = OrderKind::ShareKeys {
-                    zone: zone.name.to_string(),
-                    before: offer.before,
-                    keys: offer.keys,
-                };
-                let order = Order {
-                    owner: site.clone(),
-                    reason: "the keys have changed".to_owned(),
-                    what,
-                };
-                let taken = weak.upgrade()?.order(order).await.ok()?;
-                if taken.is_ok() {
-                    // Otherwise a change before the next round would look like a conflict with
-                    // another site. If this fails, that round tries again.
-                    let directory = dnssec.directory.clone();
-                    let _ = spawn_blocking(move || KeyDirectory::lock(&directory)?.set_mark(&mark))
-                        .await;
-                }
-
-                self.offered(&mut result.view, taken);
-            }
-
-            self.note_lagging(&mut result.view, lagging, now.mono);
-            zones.push(self.log_changes(result));
+            let result = self
+                .maintain_zone(weak, &mut daemon, &zone.name, dnssec, now)
+                .await?;
+            views.push(result.view);
+            wanted_keys.extend(result.keys);
         }
 
-        let wanted: Vec<_> = zones
-            .iter()
-            .filter_map(|result| result.keys.clone())
-            .collect();
-        let same =
-            wanted.len() == in_force.len() && wanted.iter().all(|keys| in_force.contains(keys));
-        let views: Vec<_> = zones.into_iter().map(|result| result.view).collect();
-        let is_settled = |view: &ZoneKeysView| {
-            view.in_force || !serving || self.waiting.contains_key(&view.zone)
+        let are_in_force = wanted_keys.len() == daemon.in_force.len()
+            && wanted_keys
+                .iter()
+                .all(|keys| daemon.in_force.contains(keys));
+        let lacks_keys = wanted_keys.len() < views.len();
+        let pause = if !are_in_force || self.expects_change(&views, daemon.is_serving) {
+            CHANGE_PAUSE
+        } else if lacks_keys || !self.waiting.is_empty() {
+            WAITING_PAUSE
+        } else {
+            pause_until_next_step(&views, now)
         };
-        let settled = same && self.asking.is_empty() && views.iter().all(is_settled);
-        let waits = !self.waiting.is_empty() || wanted.len() < views.len();
-        let next = views.iter().filter_map(|view| view.next).min();
-        let due = next.and_then(|next| Duration::try_from(next.duration_since(now.wall)).ok());
-        let signed: HashSet<&Name> = views.iter().map(|view| &view.zone).collect();
-        self.served.retain(|zone, _| signed.contains(zone));
-        self.waiting.retain(|zone, _| signed.contains(zone));
+
+        let signed_zones: HashSet<&Name> = views.iter().map(|view| &view.zone).collect();
+        self.served.retain(|zone, _| signed_zones.contains(zone));
+        self.waiting.retain(|zone, _| signed_zones.contains(zone));
+
+        let new_keys = (!are_in_force).then_some(wanted_keys);
         weak.upgrade()?
-            .keys(setup, views, self.served.clone(), (!same).then_some(wanted))
+            .keys(setup, views, self.served.clone(), new_keys)
             .await
             .ok()?;
-        Some(match (settled, waits) {
-            (false, _) => SOON,
-            (true, true) => WAITING,
-            (true, false) => due.unwrap_or(EVERY).clamp(SOON, EVERY),
-        })
+        Some(pause)
     }
 
-    /// Names the sites that have kept a step of a rollover waiting for too long.
-    fn note_lagging(&mut self, view: &mut ZoneKeysView, sites: Vec<String>, now: Mono) {
+    /// After a reload, makes the round read all keys and ask all parents again.
+    fn note_setup(&mut self, setup: &Arc<Setup>) {
+        let is_unchanged = self.setup.as_ref().is_some_and(|known| {
+            // Kubernetes objects may change every second, which is no reason to ask the parents.
+            let differs_only_in_objects = Arc::ptr_eq(known.file_config(), setup.file_config())
+                && !Arc::ptr_eq(&known.declared.ledger, &setup.declared.ledger);
+            Arc::ptr_eq(known, setup) || differs_only_in_objects
+        });
+        if !is_unchanged {
+            self.cached_keys.clear();
+            self.ask_parent_at.clear();
+        }
+
+        self.setup = Some(Arc::clone(setup));
+    }
+
+    /// Whether the next round will probably have work: a parent's answer is outstanding, or keys
+    /// wait only for this site to put them in force.
+    fn expects_change(&self, views: &[ZoneKeysView], is_serving: bool) -> bool {
+        let waits_for_this_site =
+            |view: &ZoneKeysView| !view.in_force && !self.waiting.contains_key(&view.zone);
+        !self.parent_queries.is_empty() || (is_serving && views.iter().any(waits_for_this_site))
+    }
+
+    /// Advances and shares the keys of one zone, and logs what has changed; `None` if the daemon
+    /// has ended, or the zone's task has panicked.
+    async fn maintain_zone(
+        &mut self,
+        weak: &WeakHandle,
+        daemon: &mut DaemonSnapshot,
+        zone: &Name,
+        dnssec: &Dnssec,
+        now: Now,
+    ) -> Option<ZoneResult> {
+        let config = &daemon.setup.config;
+        let etcd = config.store.etcd.as_ref();
+        let secret = etcd.and_then(|etcd| etcd.secret.as_ref());
+        let stored_keys = daemon.shared_keys.remove(zone);
+        let lagging_sites = daemon.lagging_sites.remove(zone).unwrap_or_default();
+
+        // Keys advance only while this daemon serves DNS, because the waiting time of a step counts
+        // from when it is served. Only the leader advances them, and only if all sites get its
+        // keys.
+        let reaches_all_sites = config.sites.len() == 1 || secret.is_some();
+        let may_advance = daemon.is_serving && daemon.is_leader && reaches_all_sites;
+
+        let task = ZoneTask {
+            zone: zone.clone(),
+            dnssec: dnssec.clone(),
+            in_force: daemon
+                .in_force
+                .iter()
+                .find(|keys| keys.zone() == zone)
+                .cloned(),
+            parent_answer: self.parent_answers.get(zone).cloned(),
+            cached_keys: self.cached_keys.get(zone).cloned(),
+            may_advance,
+            is_served_everywhere: lagging_sites.is_empty(),
+            config: Arc::clone(config),
+            sharing: secret.map(|secret| Sharing {
+                secret: secret.clone(),
+                stored: stored_keys,
+                is_from_copy: true,
+            }),
+            now,
+        };
+        let mut result = spawn_blocking(move || task.run()).await.ok()?;
+
+        // This site confirms to the other sites only keys that the store has too.
+        let is_shared = result.offer.is_none() && result.view.trouble.is_none();
+        if is_shared
+            && let Some(keys) = &result.keys
+            && daemon.in_force.contains(keys)
+        {
+            self.served.insert(zone.clone(), keys.digest());
+        }
+
+        if let Some(offer) = result.offer.take() {
+            let reply = share_keys(weak, &config.site.name, zone, dnssec, offer).await?;
+            self.note_offer_reply(&mut result.view, reply);
+        }
+        self.note_lagging_sites(&mut result.view, lagging_sites, now.mono);
+
+        if let Some(cached) = result.keys_to_cache.take() {
+            self.cached_keys.insert(zone.clone(), cached);
+        }
+        log_key_changes(&result);
+        self.log_problem(&result.view);
+        Some(result)
+    }
+
+    /// Tracks how long a step of a rollover has waited for `sites`. After [`BLOCKED_AFTER`], names
+    /// them in the view and in the log.
+    fn note_lagging_sites(&mut self, view: &mut ZoneKeysView, sites: Vec<String>, now: Mono) {
         let zone = &view.zone;
-        let earlier = self
-            .waiting
-            .remove(zone)
-            .filter(|(keys, _)| *keys == view.keys);
+        let earlier = self.waiting.remove(zone);
         if view.in_force || sites.is_empty() {
-            self.blocked.remove(zone);
+            self.logged_blocked.remove(zone);
             return;
         }
 
-        let since = earlier.map_or(now, |(_, since)| since);
+        // The wait starts again with each step.
+        let since = match earlier {
+            Some(step) if step.keys == view.keys => step.since,
+            _ => now,
+        };
+        let keys = view.keys.clone();
         self.waiting
-            .insert(zone.clone(), (view.keys.clone(), since));
-        if now.since(since) >= BLOCKED_AFTER {
-            if self.blocked.insert(zone.clone()) {
-                let sites = listed(&sites);
-                warn!(
-                    event = "dnssec.rollover_blocked",
-                    %zone,
-                    sites,
-                    "the key rollover of {zone} waits for {sites}"
-                );
-            }
-            view.blocked_by = sites;
+            .insert(zone.clone(), WaitingStep { keys, since });
+        if now.since(since) < BLOCKED_AFTER {
+            return;
         }
+
+        if self.logged_blocked.insert(zone.clone()) {
+            let sites = listed(&sites);
+            warn!(
+                event = "dnssec.rollover_blocked",
+                %zone,
+                sites,
+                "the key rollover of {zone} waits for {sites}"
+            );
+        }
+        view.blocked_by = sites;
     }
 
-    /// Notes whether the other sites have taken a zone's new keys.
-    fn offered(&mut self, view: &mut ZoneKeysView, taken: Reply) {
-        let Err(why) = taken else {
-            self.refused.remove(&view.zone);
+    /// Counts the refusals of a zone's new keys. More than [`REFUSALS_MAX`] in a row are a problem.
+    fn note_offer_reply(&mut self, view: &mut ZoneKeysView, reply: Reply) {
+        let Err(why) = reply else {
+            self.refusals.remove(&view.zone);
             return;
         };
 
-        let refused = self.refused.entry(view.zone.clone()).or_default();
-        *refused += 1;
-        if *refused > REFUSALS_MAX {
+        let refusals = self.refusals.entry(view.zone.clone()).or_default();
+        *refusals += 1;
+        if *refusals > REFUSALS_MAX {
             view.trouble.get_or_insert(format!(
                 "the other sites do not have its newest keys: {why}"
             ));
@@ -300,224 +338,131 @@ impl KeyMaintenance {
     /// Collects the answers of parents, and asks those that are due.
     fn ask_parents(&mut self, config: &Config) {
         let now = Clock.now();
-        while let Some(answered) = self.asking.try_join_next() {
-            // The task panicked: the parent is asked again when it is due.
-            let Ok((zone, says)) = answered else { continue };
-            self.parents.insert(zone, (says, now.wall));
+        while let Some(joined) = self.parent_queries.try_join_next() {
+            // After a panic, the parent is asked again when it is due.
+            let Ok((zone, ds_sets)) = joined else {
+                continue;
+            };
+            let answer = ParentAnswer {
+                ds_sets,
+                received_at: now.wall,
+            };
+            self.parent_answers.insert(zone, answer);
         }
 
         for (zone, dnssec) in sys::signed_zones(config) {
-            let due = self
-                .asked
-                .get(&zone.name)
-                .is_none_or(|next| now.mono >= *next);
-            if due && !zone.name.is_root() {
-                self.asked
-                    .insert(zone.name.clone(), now.mono + dnssec.ask_every);
-                let name = zone.name.clone();
-                let dnssec = dnssec.clone();
-                let resolvers = config.resolvers.clone();
-                self.asking.spawn(async move {
-                    let says = ask_parent(&name, &dnssec, resolvers).await;
-                    (name, says)
-                });
+            let ask_at = self.ask_parent_at.get(&zone.name);
+            if zone.name.is_root() || ask_at.is_some_and(|ask_at| now.mono < *ask_at) {
+                continue;
             }
+
+            self.ask_parent_at
+                .insert(zone.name.clone(), now.mono + dnssec.ask_every);
+            let name = zone.name.clone();
+            let dnssec = dnssec.clone();
+            let resolvers = config.resolvers.clone();
+            self.parent_queries.spawn(async move {
+                let ds_sets = ask_parent(&name, &dnssec, resolvers).await;
+                (name, ds_sets)
+            });
         }
     }
 
-    /// Logs new keys, key state changes, and each new problem once.
-    fn log_changes(&mut self, mut result: ZoneResult) -> ZoneResult {
-        let zone = result.view.zone.clone();
-        for (tag, role) in &result.made {
-            info!(
-                event = "dnssec.key_made",
-                %zone,
-                tag,
-                %role,
-                "{zone} has a new key: {role} {tag}"
-            );
-        }
-
-        for KeyTransition { tag, role, to } in &result.turns {
-            let state = to.map_or("forgotten", |state| state.as_str());
-            info!(
-                event = "dnssec.key",
-                %zone,
-                tag,
-                %role,
-                state,
-                "{role} {tag} of {zone} is {state} now"
-            );
-        }
-
-        if let (Some(ring), Some(keys)) = (result.ring.take(), &result.keys) {
-            self.read.insert(zone.clone(), (ring, Arc::clone(keys)));
-        }
-
-        let differs = match &result.view.parent {
-            ParentView::Differs { why, .. } => Some(why.clone()),
+    /// Logs a zone's problem when it appears, changes or ends. A problem with the keys takes
+    /// precedence over DS records that differ.
+    fn log_problem(&mut self, view: &ZoneKeysView) {
+        let zone = &view.zone;
+        let parent_problem = match &view.parent {
+            ParentView::Differs { why, .. } => Some(why),
             _ => None,
         };
-        let trouble = result.view.trouble.clone().or(differs);
-        match (&trouble, self.troubles.get(&zone)) {
-            (Some(why), before) if before != Some(why) => match result.view.trouble {
-                Some(_) => error!(event = "dnssec.keys_stuck", %zone, "{zone}: {why}"),
-                None => warn!(event = "dnssec.parent_differs", %zone, "{why}"),
-            },
-            (None, Some(_)) => {
+
+        let Some(why) = view.trouble.as_ref().or(parent_problem) else {
+            if self.logged_problems.remove(zone).is_some() {
                 info!(
                     event = "dnssec.keys_well",
                     %zone,
                     "the keys of {zone} have no problem any more"
                 );
             }
-            _ => {}
-        }
-
-        match trouble {
-            Some(why) => drop(self.troubles.insert(zone, why)),
-            None => drop(self.troubles.remove(&zone)),
-        }
-
-        result
-    }
-}
-
-/// One zone's work in one round; runs on a thread that may block on disks.
-struct ZoneTask {
-    zone: Name,
-    dnssec: Dnssec,
-    in_force: Option<Arc<ZoneKeys>>,
-    says: Option<(ParentDsSets, Timestamp)>,
-    read: Option<(KeyRing, Arc<ZoneKeys>)>,
-    moves: bool,
-    /// All other sites serve the keys that are in force here.
-    is_everywhere: bool,
-    config: Arc<Config>,
-    /// What the sites share about the keys; `None` if they share none.
-    sharing: Option<Sharing>,
-    now: Now,
-}
-
-impl ZoneTask {
-    fn run(self) -> ZoneResult {
-        let sync = || {
-            self.sharing
-                .as_ref()
-                .map_or(Ok(None), |sharing| sharing.sync(&self.zone, &self.dnssec))
+            return;
         };
-        let result = sync().and_then(|offer| {
-            let moved = self.advance(offer.is_none())?;
-            // A step is shared at once.
-            Ok((moved, if self.moves { sync()? } else { offer }))
-        });
-        let result = result.and_then(|(moved, offer)| Ok((self.keys(&moved.ring)?, moved, offer)));
-        let wall = self.now.wall;
-        match result {
-            Ok((keys, SteppedKeys { made, turns, ring }, offer)) => {
-                let mut view = ZoneKeysView::of(&self.zone, &ring, &self.dnssec.policy, wall);
-                if let Some((says, at)) = &self.says {
-                    let entries: Vec<&SigningKey> =
-                        keys.key_signers().iter().map(AsRef::as_ref).collect();
-                    view.parent = says.compare(&self.zone, &ring, &entries, *at);
-                }
-
-                ZoneResult {
-                    view,
-                    keys: Some(keys),
-                    ring: Some(ring),
-                    made,
-                    turns,
-                    offer,
-                }
-            }
-            // Keep the keys that are served now.
-            Err(why) => {
-                let ring = self.read.map_or_else(KeyRing::new, |(ring, _)| ring);
-                let mut view = ZoneKeysView::of(&self.zone, &ring, &self.dnssec.policy, wall);
-                view.trouble = Some(why);
-                let made = Vec::new();
-                let turns = Vec::new();
-                ZoneResult {
-                    view,
-                    keys: self.in_force,
-                    ring: None,
-                    made,
-                    turns,
-                    offer: None,
-                }
-            }
+        if self.logged_problems.get(zone) == Some(why) {
+            return;
         }
+
+        if view.trouble.is_some() {
+            error!(event = "dnssec.keys_stuck", %zone, "{zone}: {why}");
+        } else {
+            warn!(event = "dnssec.parent_differs", %zone, "{why}");
+        }
+        self.logged_problems.insert(zone.clone(), why.clone());
+    }
+}
+
+/// Orders that a zone's new keys be written to the shared store; `None` if the daemon has ended.
+async fn share_keys(
+    weak: &WeakHandle,
+    site: &str,
+    zone: &Name,
+    dnssec: &Dnssec,
+    offer: Offer,
+) -> Option<Reply> {
+    let mark = offer.keys.mark.clone();
+    let order = Order {
+        owner: site.to_owned(),
+        reason: "the keys have changed".to_owned(),
+        what: OrderKind::ShareKeys {
+            zone: zone.to_string(),
+            before: offer.before,
+            keys: offer.keys,
+        },
+    };
+    let reply = weak.upgrade()?.order(order).await.ok()?;
+
+    if reply.is_ok() {
+        // Record at once that the store has these keys. Otherwise a change before the next round
+        // would look like a conflict with another site. If this fails, that round tries again.
+        let directory = dnssec.directory.clone();
+        let _ = spawn_blocking(move || KeyDirectory::lock(&directory)?.set_mark(&mark)).await;
     }
 
-    /// `is_shared`: the store has the keys in the directory. Sites of earlier releases are assumed
-    /// to serve those.
-    fn advance(&self, is_shared: bool) -> Result<SteppedKeys, String> {
-        // Peek before locking, because locking creates the directory.
-        match KeyDirectory::peek(&self.dnssec.directory)?.filter(|ring| !ring.keys.is_empty()) {
-            Some(ring) if !self.moves => {
-                return Ok(SteppedKeys {
-                    made: Vec::new(),
-                    turns: Vec::new(),
-                    ring,
-                });
-            }
-            Some(_) => {}
-            None if self.in_force.is_some() => {
-                return Err(sys::lost_keys(&self.zone, &self.dnssec.directory));
-            }
-            None if self.moves && sys::may_make_first_keys(&self.config, &self.zone) => {}
-            None => {
-                let directory = self.dnssec.directory.display();
-                return Err(format!(
-                    "its queries get SERVFAIL, because {directory} has no keys: {}",
-                    sys::FIND_KEYS
-                ));
-            }
-        }
+    Some(reply)
+}
 
-        let directory = KeyDirectory::lock(&self.dnssec.directory)?;
-        let before = directory.ring()?;
-        let mut ring = before.clone();
-        let mut turns = Vec::new();
-        let wall = self.now.wall;
-        let is_served = |keys: &ZoneKeys| self.in_force.as_deref() == Some(keys);
-        if !ring.in_force && is_shared && self.is_everywhere && is_served(&*self.keys(&ring)?) {
-            ring.put_in_force(wall);
-        }
+/// The time until the earliest scheduled step of any zone, within the limits of a pause.
+fn pause_until_next_step(views: &[ZoneKeysView], now: Now) -> Duration {
+    let Some(next_step) = views.iter().filter_map(|view| view.next).min() else {
+        return IDLE_PAUSE;
+    };
 
-        // Only answers from all servers of the parent (`all`) prove that a DS record is seen or
-        // gone everywhere; one resolver's answer does not.
-        if let Some((says, _)) = self.says.as_ref().filter(|(says, _)| says.all) {
-            if let Some(record) = ring.awaits_ds().cloned() {
-                let key = sys::signing_key(&self.dnssec.directory, &record)?;
-                if says.all_name(&self.zone, &key) {
-                    turns = ring
-                        .ds_seen(record.tag, wall)
-                        .map_err(|why| why.to_string())?;
-                }
-            }
+    Duration::try_from(next_step.duration_since(now.wall))
+        .unwrap_or(IDLE_PAUSE)
+        .clamp(CHANGE_PAUSE, IDLE_PAUSE)
+}
 
-            let waits = ring.unsign.is_some_and(|unsign| unsign.ds_gone.is_none());
-            if waits && says.all_are_without() {
-                ring.ds_gone(wall).map_err(|why| why.to_string())?;
-            }
-        }
-
-        if ring != before {
-            directory.save(&ring)?;
-        }
-
-        let mut moved = sys::step_keys(&directory, &self.dnssec.policy, wall)?;
-        turns.append(&mut moved.turns);
-        Ok(SteppedKeys { turns, ..moved })
+/// Logs the keys that were made, and those that have changed their state.
+fn log_key_changes(result: &ZoneResult) {
+    let zone = &result.view.zone;
+    for (tag, role) in &result.generated {
+        info!(
+            event = "dnssec.key_made",
+            %zone,
+            tag,
+            %role,
+            "{zone} has a new key: {role} {tag}"
+        );
     }
 
-    /// The keys to sign with; read from disk only if the key ring has changed.
-    fn keys(&self, ring: &KeyRing) -> Result<Arc<ZoneKeys>, String> {
-        match &self.read {
-            Some((read, keys)) if read == ring => Ok(Arc::clone(keys)),
-            _ => sys::zone_keys(&self.zone, &self.dnssec, ring).map(Arc::new),
-        }
+    for KeyTransition { tag, role, to } in &result.transitions {
+        let state = to.map_or("forgotten", |state| state.as_str());
+        info!(
+            event = "dnssec.key",
+            %zone,
+            tag,
+            %role,
+            state,
+            "{role} {tag} of {zone} is {state} now"
+        );
     }
 }

@@ -1,8 +1,10 @@
 //! Gives all sites the same keys for signed zones, through the store that they share.
 //!
-//! `pointsman keys` changes the files of the site where it is run, and the site that leads advances
+//! `pointsman keys` changes the files of the site where it is run, and the leader site advances
 //! rollovers in its own files. Every site compares its files with the store every few seconds
-//! ([`KeySync`]): the newest keys go wherever they are missing.
+//! ([`KeySync`]): it takes newer keys from the store, or offers its own keys if they are newer.
+
+use std::collections::BTreeMap;
 
 use pointsman_base::SecretRef;
 use pointsman_config::{Config, Dnssec, EtcdStore, Mode};
@@ -16,16 +18,17 @@ use ring::rand::SystemRandom;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-/// Where the keys of zones are in the store.
-const KEYS: &str = "state/keys/";
+/// The prefix of the store keys under which the zones' keys are shared.
+const KEYS_PREFIX: &str = "state/keys/";
 
 /// What the sites share about the keys of a zone.
 pub(super) struct Sharing {
     /// The secret that encrypts the keys.
     pub(super) secret: SecretRef,
     /// The keys in the store.
-    pub(super) newest: Option<SharedKeys>,
-    /// They come from this site's copy, and not from a store that may have another history.
+    pub(super) stored: Option<SharedKeys>,
+    /// Whether `stored` comes from this site's copy of the shared store. Keys that were read
+    /// directly from etcd may belong to another history, so they never replace unrelated keys.
     pub(super) is_from_copy: bool,
 }
 
@@ -37,86 +40,116 @@ pub(super) struct Offer {
 }
 
 impl Sharing {
-    /// Fetches newer keys from the store. If those in the zone's directory are newer, returns them.
+    /// Takes the keys in the store if they are newer. If those in the zone's directory are newer,
+    /// returns them as an offer.
     pub(super) fn sync(&self, zone: &Name, dnssec: &Dnssec) -> Result<Option<Offer>, String> {
-        let cipher = cipher(&self.secret)?;
+        let cipher = read_cipher(&self.secret)?;
         let directory = KeyDirectory::lock(&dnssec.directory)?;
         let ours = directory.bundle()?;
-        let last = directory.mark();
-        let digest = ours.as_ref().map(|keys| cipher.digest(keys));
-        let shared = self.newest.as_ref();
-        let mut sync = KeySync::of(
-            shared.map(|keys| &keys.mark),
-            digest.as_deref(),
-            last.as_ref(),
-        );
-        let has_changed =
-            |digest: Option<&String>| digest != last.as_ref().map(|last| &last.digest);
-        if let Some((shared, ours)) = shared.zip(ours.as_ref())
-            && sync == KeySync::Offer
-            && has_changed(Some(&shared.mark.digest))
-            && cipher
-                .open(zone, shared)
-                .is_ok_and(|theirs| ours.ring.is_stand_in_for(&theirs.ring))
+        let last_synced = directory.mark();
+        let our_digest = ours.as_ref().map(|keys| cipher.digest(keys));
+        let last_digest = last_synced.as_ref().map(|mark| &mark.digest);
+
+        let stored = self.stored.as_ref();
+        let stored_mark = stored.map(|keys| &keys.mark);
+        let mut action = KeySync::of(stored_mark, our_digest.as_deref(), last_synced.as_ref());
+
+        // Keys that were generated after a loss can have a higher version than the real keys, which
+        // a backup has brought back to the store. The versions of different histories cannot be
+        // compared, so the real keys win.
+        if action == KeySync::Offer
+            && let Some(stored) = stored
+            && let Some(ours) = &ours
+            && last_digest != Some(&stored.mark.digest)
+            && let Ok(theirs) = cipher.open(zone, stored)
+            && ours.ring.is_stand_in_for(&theirs.ring)
         {
-            // The versions of different histories cannot be compared.
-            sync = KeySync::Take;
+            action = KeySync::Take;
         }
 
-        match (sync, shared, ours) {
-            (KeySync::Take, Some(shared), ours) => {
-                let mut theirs = cipher.open(zone, shared)?;
-                match ours {
-                    Some(ours) if !ours.ring.is_related_to(&theirs.ring) => {
-                        if !self.is_from_copy {
-                            return Ok(None);
-                        }
+        match action {
+            KeySync::Take => {
+                let Some(stored) = stored else {
+                    return Ok(None);
+                };
 
-                        let aside = directory.copy_aside(Clock.now().wall)?;
-                        warn!(
-                            %zone,
-                            "the other sites have unrelated keys for {zone}; the previous ones are \
-                             in {}",
-                            aside.display()
-                        );
-                    }
-                    Some(ours) if has_changed(digest.as_ref()) => {
-                        warn!(
-                            %zone,
-                            "another site has changed the keys of {zone} too; check `pointsman \
-                             keys status {zone}`"
-                        );
-                        theirs.repeat_changes_of(ours);
-                    }
-                    _ => {}
+                let theirs = cipher.open(zone, stored)?;
+                let have_ours_changed = our_digest.as_ref() != last_digest;
+                if let Some(keys) = self.merge(&directory, zone, theirs, ours, have_ours_changed)? {
+                    install_keys(&directory, zone, &keys, &stored.mark)?;
                 }
+                Ok(None)
+            }
+            KeySync::Offer => {
+                let Some(ours) = ours else { return Ok(None) };
 
-                take(&directory, zone, &theirs, &shared.mark).map(|()| None)
+                let stored_version = stored_mark.map_or(0, |mark| mark.version);
+                let last_version = last_synced.map_or(0, |mark| mark.version);
+                let version = stored_version.max(last_version) + 1;
+                Ok(Some(Offer {
+                    keys: cipher.seal(zone, &ours, version, &SystemRandom::new())?,
+                    before: stored_mark.map(|mark| mark.digest.clone()),
+                }))
             }
-            (KeySync::Offer, _, Some(ours)) => {
-                let known = shared
-                    .map(|keys| keys.mark.version)
-                    .max(last.map(|last| last.version));
-                let version = known.unwrap_or_default() + 1;
-                let keys = cipher.seal(zone, &ours, version, &SystemRandom::new())?;
-                let before = shared.map(|keys| keys.mark.digest.clone());
-                Ok(Some(Offer { before, keys }))
+            KeySync::Same => {
+                if let Some(mark) = stored_mark
+                    && last_synced.as_ref() != Some(mark)
+                {
+                    directory.set_mark(mark)?;
+                }
+                Ok(None)
             }
-            (KeySync::Same, Some(shared), _) if last.as_ref() != Some(&shared.mark) => {
-                directory.set_mark(&shared.mark).map(|()| None)
-            }
-            _ => Ok(None),
         }
+    }
+
+    /// The keys that replace `ours` when the store has newer ones; `None` if `ours` must stay.
+    /// Unrelated keys are copied aside before they are replaced.
+    fn merge(
+        &self,
+        directory: &KeyDirectory,
+        zone: &Name,
+        mut theirs: KeyBundle,
+        ours: Option<KeyBundle>,
+        have_ours_changed: bool,
+    ) -> Result<Option<KeyBundle>, String> {
+        let Some(ours) = ours else {
+            return Ok(Some(theirs));
+        };
+
+        if !ours.ring.is_related_to(&theirs.ring) {
+            if !self.is_from_copy {
+                return Ok(None);
+            }
+
+            let aside = directory.copy_aside(Clock.now().wall)?;
+            warn!(
+                %zone,
+                "the other sites have unrelated keys for {zone}; the previous ones are in {}",
+                aside.display()
+            );
+        } else if have_ours_changed {
+            // An operator may have started a roll here while the leader took a step. Taking the
+            // leader's keys as they are would drop that roll.
+            warn!(
+                %zone,
+                "another site has changed the keys of {zone} too; check `pointsman keys status \
+                 {zone}`"
+            );
+            theirs.repeat_changes_of(ours);
+        }
+
+        Ok(Some(theirs))
     }
 }
 
-fn cipher(secret: &SecretRef) -> Result<KeyCipher, String> {
+fn read_cipher(secret: &SecretRef) -> Result<KeyCipher, String> {
     read_secret_now(secret)
         .map(|secret| KeyCipher::new(&secret))
         .map_err(|why| why.description)
 }
 
-fn take(
+/// Writes keys from the store to the directory, and records which version they are.
+fn install_keys(
     directory: &KeyDirectory,
     zone: &Name,
     keys: &KeyBundle,
@@ -124,6 +157,7 @@ fn take(
 ) -> Result<(), String> {
     directory.take(keys)?;
     directory.set_mark(mark)?;
+
     info!(
         event = "dnssec.keys_shared",
         %zone,
@@ -138,12 +172,10 @@ fn take(
 /// # Errors
 /// The store cannot be reached, or its keys cannot be read.
 pub async fn fetch_keys(config: &Config) -> Result<(), String> {
-    let Some((etcd, secret)) = config
-        .store
-        .etcd
-        .as_ref()
-        .and_then(|etcd| Some((etcd, etcd.secret.clone()?)))
-    else {
+    let Some(etcd) = &config.store.etcd else {
+        return Ok(());
+    };
+    let Some(secret) = etcd.secret.clone() else {
         return Ok(());
     };
 
@@ -154,38 +186,52 @@ pub async fn fetch_keys(config: &Config) -> Result<(), String> {
         return Ok(());
     }
 
-    let found = read_in_time(etcd, config).await;
-    let found = found.map_err(|why| format!("the DNSSEC keys in etcd cannot be read: {why}"))?;
-    let fetch = move |(zone, dnssec): &(Name, Dnssec)| {
-        let Some(text) = found.get(&zone.to_string()) else {
-            return Ok(());
-        };
-
-        let newest = serde_json::from_str(text)
-            .map_err(|why| format!("the keys of {zone} in etcd: {why}"))?;
-        Sharing {
-            secret: secret.clone(),
-            newest,
-            is_from_copy: false,
-        }
-        .sync(zone, dnssec)
-        .map(drop)
-    };
-
-    let taken = spawn_blocking(move || zones.iter().map(fetch).collect::<Vec<_>>());
-    taken
+    let stored = read_stored_keys(etcd, config)
         .await
-        .map_err(|why| why.to_string())?
-        .into_iter()
-        .collect()
+        .map_err(|why| format!("the DNSSEC keys in etcd cannot be read: {why}"))?;
+
+    // An error does not stop the other zones. The first error is returned.
+    spawn_blocking(move || {
+        let mut result = Ok(());
+        for (zone, dnssec) in &zones {
+            if let Some(json) = stored.get(&zone.to_string()) {
+                let fetched = fetch_zone_keys(zone, dnssec, &secret, json);
+                result = result.and(fetched);
+            }
+        }
+        result
+    })
+    .await
+    .map_err(|why| why.to_string())?
 }
 
-async fn read_in_time(
+/// Takes a zone's keys from `json`, their value in etcd, if they are newer than this site's keys.
+fn fetch_zone_keys(
+    zone: &Name,
+    dnssec: &Dnssec,
+    secret: &SecretRef,
+    json: &str,
+) -> Result<(), String> {
+    let stored =
+        serde_json::from_str(json).map_err(|why| format!("the keys of {zone} in etcd: {why}"))?;
+    let sharing = Sharing {
+        secret: secret.clone(),
+        stored,
+        is_from_copy: false,
+    };
+
+    // Newer keys of this site are offered later, by the running daemon.
+    sharing.sync(zone, dnssec).map(drop)
+}
+
+/// Reads the keys of all zones from etcd, within `dns.open_after`.
+async fn read_stored_keys(
     etcd: &EtcdStore,
     config: &Config,
-) -> Result<std::collections::BTreeMap<String, String>, String> {
-    let read = timeout(config.dns.open_after, read_shared(etcd, KEYS)).await;
-    read.map_err(|_| "the store does not answer".to_owned())?
+) -> Result<BTreeMap<String, String>, String> {
+    timeout(config.dns.open_after, read_shared(etcd, KEYS_PREFIX))
+        .await
+        .map_err(|_| "the store does not answer".to_owned())?
 }
 
 #[cfg(test)]
@@ -243,7 +289,7 @@ mod tests {
                 let secret = self.config.store.etcd.clone().unwrap().secret.unwrap();
                 let sharing = Sharing {
                     secret,
-                    newest: store.clone(),
+                    stored: store.clone(),
                     is_from_copy,
                 };
                 let offer = sharing
