@@ -22,7 +22,7 @@ pub(super) const ALIVE: &str = "alive";
 /// Store key of the name that identifies the state directory among those of all sites.
 pub(super) const INSTANCE: &str = "instance";
 
-/// What the store held.
+/// The store at the start of the control loop, and what it held.
 #[derive(Debug)]
 pub(super) struct Opened {
     /// The store, or why it cannot be written to.
@@ -32,9 +32,9 @@ pub(super) struct Opened {
     /// Identifies the state directory among those of all sites; `None` if it has no name yet.
     pub(super) instance: Option<String>,
     /// When the previous process was last known to be alive.
-    pub(super) alive: Option<Timestamp>,
+    pub(super) last_alive: Option<Timestamp>,
     /// The directory was empty: this is a first start, or everything was lost.
-    pub(super) new: bool,
+    pub(super) is_new: bool,
     /// The store can be read but not written to. This may be temporary, so it is retried.
     pub(super) is_retryable: bool,
 }
@@ -49,59 +49,62 @@ pub(super) struct Opened {
 /// state.
 ///
 /// # Errors
-/// [`StoreError::InUse`]: another daemon owns the store and knows the dials. A second daemon that does not
-/// know them could send clients back to a former writer.
+/// [`StoreError::InUse`]: another daemon owns the store and knows the dials. A second daemon that
+/// does not know them could send clients back to a former writer.
 pub(super) fn open(
     directory: &Path,
     mode: StoreMode,
     on_event: impl FnMut(store::WriterEvent) + Send + 'static,
     now: Now,
 ) -> Result<Opened, StoreError> {
-    let mut new = false;
-    let mut is_retryable = false;
+    let mut is_new = false;
     let mut converted = Ok(None);
     let opened = EmbeddedStore::open_with(directory, on_event, |contents| {
-        new = contents.epoch == 1 && contents.state.is_empty();
+        is_new = contents.epoch == 1 && contents.state.is_empty();
         plan_import(mode, contents, &mut converted)
     });
-    let (store, kept) = match opened {
+    let unreadable = |why: StoreError| Opened {
+        is_new,
+        ..Opened::unreadable(why.to_string())
+    };
+
+    let (store, contents) = match opened {
         Ok(opened) => {
             if let Ok(Some(kind)) = &converted {
                 log_conversion(kind);
             }
 
             let epoch = opened.store.epoch();
-            let head = opened.store.reader().head();
-            let kept = head.map(|head| Kept {
+            let head = match opened.store.reader().head() {
+                Ok(head) => head,
+                Err(why) => return Ok(unreadable(why)),
+            };
+            let contents = RawContents {
                 epoch,
-                next: head.next,
+                next_index: head.next,
                 replay: opened.replay,
                 state: opened.state,
-            });
-            (Ok(opened.store), kept.map_err(|why| why.to_string()))
+            };
+            (Ok(opened.store), contents)
         }
         Err(why @ StoreError::InUse { .. }) => return Err(why),
-        Err(why) => {
-            let kept = read(directory, mode, &mut converted);
-            // Retry only a store whose state was read: otherwise a daemon that does not know that
-            // state would overwrite it later.
-            is_retryable = kept.is_ok() && converted.is_ok();
-            (Err(why.to_string()), kept.map_err(|why| why.to_string()))
-        }
+        Err(why) => match read_unwritable(directory, mode, &mut converted) {
+            Ok(contents) => (Err(why.to_string()), contents),
+            // The error of opening the store for writing is more useful than that of reading it.
+            Err(_) => return Ok(unreadable(why)),
+        },
     };
 
-    let kept = match (kept, &store) {
-        (Ok(kept), _) => kept,
-        (Err(why), Ok(_)) => {
-            return Ok(Opened::nothing(Err(why), new, is_retryable));
-        }
-        // The reason why it cannot be written to says more than the reason why it cannot be read.
-        (Err(_), Err(_)) => {
-            return Ok(Opened::nothing(store, new, is_retryable));
-        }
-    };
+    // Retry only a store whose state was read and converted. Otherwise a daemon that does not know
+    // that state would overwrite it later.
+    let is_retryable = store.is_err() && converted.is_ok();
 
-    let (mut restored, alive, validity) = kept.parse(now);
+    let ParsedContents {
+        mut restored,
+        last_alive,
+        journal_error,
+    } = contents.parse(now);
+
     if let Ok(Some(ConversionKind::Export(journal))) = &converted {
         // The site's own records now follow the shared ones. A database that remembers a token with
         // one of their indices got it from a leader after this copy was made, and that must disarm
@@ -109,18 +112,23 @@ pub(super) fn open(
         restored.head = journal.next.saturating_sub(1);
     }
 
-    let validity = validity.and(converted.map(drop));
+    // A store whose journal or conversion has an error is closed, so that nothing is added to it.
+    let store = match journal_error.or(converted.err()) {
+        Some(why) => Err(why),
+        None => store,
+    };
+
     let instance = restored
         .state
         .get(INSTANCE)
         .and_then(|name| name.as_str())
         .map(str::to_owned);
     Ok(Opened {
-        store: validity.and(store),
+        store,
         restored,
         instance,
-        alive,
-        new,
+        last_alive,
+        is_new,
         is_retryable,
     })
 }
@@ -137,9 +145,9 @@ fn plan_import(
 ) -> Option<Import> {
     // An unreadable journal is reported when the engine is restored.
     let records = store::workflow_records(contents.replay).ok()?;
-    let conversion = convert(mode, contents.state, &records, contents.epoch);
-    let Conversion { state, kind } = match conversion {
-        Ok(conversion) => conversion?,
+    let Conversion { state, kind } = match convert(mode, contents.state, &records, contents.epoch) {
+        Ok(Some(conversion)) => conversion,
+        Ok(None) => return None,
         Err(why) => {
             *converted = Err(format!(
                 "this site's copy of the shared store cannot be converted: {why}"
@@ -149,7 +157,7 @@ fn plan_import(
     };
 
     let journal = match &kind {
-        ConversionKind::Export(journal) => Some(imported(journal)),
+        ConversionKind::Export(journal) => Some(journal_to_import(journal)),
         ConversionKind::Bookkeeping | ConversionKind::DiscardStale => None,
     };
     *converted = Ok(Some(kind));
@@ -159,35 +167,33 @@ fn plan_import(
     })
 }
 
-fn imported(journal: &SharedJournal) -> ImportedJournal {
-    let records = journal.records.iter().map(
-        |workflow::Replayed {
-             stamp,
-             record,
-             open,
-         }| {
-            let threads = record
-                .threads()
-                .into_iter()
-                .filter(|thread| *open || *thread != Thread::Opens);
-            let index = stamp.token.index;
-            let epoch = stamp.token.epoch;
-            let kind = record.kind().to_owned();
-            let body = record.body();
-            (
-                store::StoredRecord {
-                    index,
-                    epoch,
-                    at: stamp.at,
-                    kind,
-                    body,
-                },
-                threads.collect(),
-            )
-        },
-    );
+/// The journal of the shared store, in the form of the embedded store.
+fn journal_to_import(journal: &SharedJournal) -> ImportedJournal {
+    let mut records = Vec::with_capacity(journal.records.len());
+    for replayed in &journal.records {
+        let workflow::Replayed {
+            stamp,
+            record,
+            open,
+        } = replayed;
+
+        let threads = record
+            .threads()
+            .into_iter()
+            .filter(|thread| *open || *thread != Thread::Opens)
+            .collect();
+        let stored = store::StoredRecord {
+            index: stamp.token.index,
+            epoch: stamp.token.epoch,
+            at: stamp.at,
+            kind: record.kind().to_owned(),
+            body: record.body(),
+        };
+        records.push((stored, threads));
+    }
+
     ImportedJournal {
-        records: records.collect(),
+        records,
         next: journal.next,
         epoch: journal.epoch,
     }
@@ -211,125 +217,124 @@ fn log_conversion(kind: &ConversionKind) {
 
 impl Opened {
     /// A store of which nothing could be read.
-    pub(super) fn nothing(
-        store: Result<EmbeddedStore, String>,
-        new: bool,
-        is_retryable: bool,
-    ) -> Self {
+    pub(super) fn unreadable(why: String) -> Self {
         Self {
-            store,
+            store: Err(why),
             restored: Restored::nothing(),
             instance: None,
-            alive: None,
-            new,
-            is_retryable,
+            last_alive: None,
+            is_new: false,
+            is_retryable: false,
         }
     }
 }
 
 /// What the store holds, not yet parsed.
-struct Kept {
+struct RawContents {
     epoch: u64,
-    next: u64,
+    /// The index that the next journal record gets.
+    next_index: u64,
     replay: Vec<ReplayedRecord>,
     state: Vec<(String, String)>,
 }
 
+struct ParsedContents {
+    restored: Restored,
+    /// When the previous process was last known to be alive.
+    last_alive: Option<Timestamp>,
+    /// Why the executions could not be restored.
+    journal_error: Option<String>,
+}
+
 /// Reads a store that cannot be opened for writing, unless another daemon owns it.
-fn read(directory: &Path, mode: StoreMode, converted: &mut Converted) -> Result<Kept, StoreError> {
+fn read_unwritable(
+    directory: &Path,
+    mode: StoreMode,
+    converted: &mut Converted,
+) -> Result<RawContents, StoreError> {
     let reader = Reader::open(directory)?;
     let epoch = reader.head()?.epoch + 1;
     let replay = reader.replay()?;
     let state = reader.state()?;
-    *converted = Ok(None);
 
-    // A full disk must not hide the dynamic updates and quarantines that only the copy has.
-    if let Some(import) = plan_import(
-        mode,
-        Contents {
-            epoch,
-            replay: &replay,
-            state: &state,
-        },
-        converted,
-    ) && let Err(why) = reader.import_in_memory(import)
+    // Convert in memory: a full disk must not hide the dynamic updates and quarantines that only
+    // the copy of the shared store has.
+    *converted = Ok(None);
+    let contents = Contents {
+        epoch,
+        replay: &replay,
+        state: &state,
+    };
+    if let Some(import) = plan_import(mode, contents, converted)
+        && let Err(why) = reader.import_in_memory(import)
     {
         *converted = Err(why.to_string());
-        return Ok(Kept {
+        return Ok(RawContents {
             epoch,
-            next: reader.head()?.next,
+            next_index: reader.head()?.next,
             replay,
             state,
         });
     }
 
+    // Read everything again, because the import may have changed it. Nothing is written under this
+    // epoch, so the next process that can write may take the same epoch.
     let head = reader.head()?;
-
-    // Nothing is written under this epoch, so the next process that can write may take the same
-    // one.
-    Ok(Kept {
+    Ok(RawContents {
         epoch: head.epoch + 1,
-        next: head.next,
+        next_index: head.next,
         replay: reader.replay()?,
         state: reader.state()?,
     })
 }
 
-impl Kept {
-    /// Parses the state, the executions and the time of the last sign of life. A journal that
-    /// cannot be parsed leaves the rest of the state intact, but no workflow resumes from it.
-    fn parse(self, now: Now) -> (Restored, Option<Timestamp>, Result<(), String>) {
-        let Self {
-            epoch,
-            next,
-            replay,
-            state,
-        } = self;
-        let broken = |index: u64, why: String| {
-            format!("record {index} of the journal cannot be read: {why}")
-        };
-        let marks = store::marks(
-            state
-                .iter()
-                .map(|(key, value)| (key.as_str(), value.as_str())),
-        );
-        let state: BTreeMap<String, Value> = state
-            .into_iter()
-            // A value that is not JSON stays as text, so that the daemon reports it instead of
-            // missing it.
-            .map(|(key, text)| {
-                (
-                    key,
-                    serde_json::from_str(&text).unwrap_or(Value::String(text)),
-                )
-            })
-            .collect();
-        let epoch = epoch + Ahead::read(&state).by;
-        let replayed = store::workflow_records(&replay).map_err(|(index, why)| broken(index, why));
-        let records = replayed.clone().unwrap_or_default();
-        let engine = replayed.and_then(|records| {
+impl RawContents {
+    /// Parses the state and restores the executions. A journal that cannot be parsed leaves the
+    /// rest of the state intact, but no workflow resumes from it.
+    fn parse(self, now: Now) -> ParsedContents {
+        let entries = self.state.iter();
+        let marks = store::marks(entries.map(|(key, value)| (key.as_str(), value.as_str())));
+        let state = parse_state(self.state);
+        let epoch = self.epoch + Ahead::read(&state).by;
+
+        let records = store::workflow_records(&self.replay)
+            .map_err(|(index, why)| format!("record {index} of the journal cannot be read: {why}"));
+        let replayed = records.clone().unwrap_or_default();
+        let engine = records.and_then(|records| {
             Engine::restore(epoch, marks, records, now.mono).map_err(|why| why.to_string())
         });
-        let (engine, validity) = match engine {
-            Ok(engine) => (engine, Ok(())),
-            Err(why) => (Engine::new(epoch), Err(why)),
+        let (engine, journal_error) = match engine {
+            Ok(engine) => (engine, None),
+            Err(why) => (Engine::new(epoch), Some(why)),
         };
-        let alive = state
+
+        let last_alive = state
             .get(ALIVE)
             .and_then(|value| serde_json::from_value(value.clone()).ok());
-        let head = next.saturating_sub(1);
-        (
-            Restored {
+        ParsedContents {
+            restored: Restored {
                 epoch,
-                head,
+                head: self.next_index.saturating_sub(1),
                 state,
                 engine,
-                replayed: records,
+                replayed,
             },
-            alive,
-            validity,
-        )
+            last_alive,
+            journal_error,
+        }
     }
+}
+
+/// Parses the stored values. A value that is not JSON stays as text, so that the daemon reports it
+/// as invalid instead of treating it as absent.
+fn parse_state(entries: Vec<(String, String)>) -> BTreeMap<String, Value> {
+    entries
+        .into_iter()
+        .map(|(key, text)| {
+            let value = serde_json::from_str(&text).unwrap_or(Value::String(text));
+            (key, value)
+        })
+        .collect()
 }
 
 /// Reads executions, running and finished, from the journal while no daemon runs.
@@ -344,11 +349,16 @@ pub fn executions_on_disk(directory: &Path, now: Now) -> Result<Vec<ExecutionVie
         .map_err(|(index, why)| format!("record {index}: {why}"))?;
     let engine =
         Engine::restore(head.epoch + 1, [], records, now.mono).map_err(|why| why.to_string())?;
+
     let mut views: Vec<ExecutionView> = engine.settled().cloned().collect();
     views.extend(engine.executions(now));
-    let state = reader.state().map_err(|why| why.to_string())?.into_iter();
-    let state = state.filter_map(|(key, text)| Some((key, serde_json::from_str(&text).ok()?)));
-    add_stored_losses(&state.collect(), &mut views);
+
+    let entries = reader.state().map_err(|why| why.to_string())?;
+    let state = entries
+        .into_iter()
+        .filter_map(|(key, text)| Some((key, serde_json::from_str(&text).ok()?)))
+        .collect();
+    add_stored_losses(&state, &mut views);
     Ok(views)
 }
 

@@ -5,9 +5,12 @@
 //! here waits for a disk, a target or a client: slow work runs in other tasks, which send back its
 //! result.
 
+mod handover;
 mod inputs;
+mod messages;
 mod outputs;
 mod serving;
+mod shutdown;
 mod startup;
 mod upgrade;
 
@@ -30,10 +33,13 @@ use pointsman_store::{self as store, EmbeddedStore, SharedStore};
 use pointsman_store_protocol::SharedEvent;
 use pointsman_sys::{Succession, Successor, Systemd};
 use pointsman_table::{Signed, Table};
-use tokio::sync::{Mutex, mpsc, oneshot, watch};
+use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, sleep_until};
 
+use self::handover::Handover;
+use self::shutdown::Absence;
+use self::upgrade::PendingUpgrade;
 use super::beacon::{Beacon, SocketTests};
 use super::calls::Calls;
 use super::catch_up::CatchUp;
@@ -41,7 +47,6 @@ use super::feed::Feed;
 use super::fences::Fences;
 use super::handle::{ControlMessage, Handle, MESSAGES_MAX, ReplySender, TraceEvent};
 use super::notices::Notices;
-use super::pending_upgrade::Waiting;
 use super::promotions::Promotions;
 use super::signatures::Signatures;
 use super::stale_load::StaleLoad;
@@ -49,7 +54,7 @@ use super::telemetry::Durations;
 use super::unmeasured::Unmeasured;
 use super::{aliases, keys, ready, schedules, updates};
 
-pub(super) use self::upgrade::no_upgrade;
+pub(super) use self::upgrade::report_upgrade_failure;
 
 /// What the daemon is started with.
 #[derive(Debug)]
@@ -58,8 +63,8 @@ pub struct DaemonOptions {
     pub setup: Arc<Setup>,
     /// The signatures of the zones, if any zone is signed ([`sign`](super::sign)).
     pub signed: Option<Arc<Signed>>,
-    /// The DNS sockets, bound before anything else so that an address in use is found out at once;
-    /// `None` in mode `observe`.
+    /// The DNS sockets; `None` in mode `observe`. They are bound first, so that an address that is
+    /// in use fails the start at once.
     pub sockets: Option<Sockets>,
     /// Receives probe results, events and agent calls; `None` if nothing listens.
     pub listener: Option<mpsc::UnboundedSender<TraceEvent>>,
@@ -82,8 +87,8 @@ pub enum DaemonEnd {
     Succeeded,
 }
 
-/// Time that agent calls in flight have to end when the daemon stops. The next start checks what
-/// became of those that are cut off.
+/// How long a stopping daemon waits for agent calls in flight. The next start checks the outcome of
+/// the calls that were aborted.
 pub const STOP_WAIT: Duration = Duration::from_secs(5);
 /// How often the daemon records in the store that it is alive.
 const ALIVE_EVERY: Duration = Duration::from_secs(30);
@@ -91,35 +96,38 @@ const ALIVE_EVERY: Duration = Duration::from_secs(30);
 /// them.
 const LOG_TARGET: &str = "pointsman::control::run";
 const TICK: Duration = Duration::from_secs(1);
-/// Most probe reports handled before the next decisions.
+/// Maximum number of probe reports that are handled before the next decision.
 const REPORTS_MAX: usize = 1024;
 
 /// Starts the daemon, which runs until it is asked to stop.
 ///
-/// It ends at once, with the reason in its log, if another daemon owns the store. If the store
-/// merely cannot be written to, DNS is still served.
+/// The daemon logs an error and ends at once if another daemon owns the store. If the store only
+/// cannot be written to, DNS is still served.
 pub fn start(options: DaemonOptions) -> (Handle, JoinHandle<DaemonEnd>) {
-    let (sender, mut messages) = mpsc::channel(MESSAGES_MAX);
+    let (message_sender, messages) = mpsc::channel(MESSAGES_MAX);
     let (serving, is_serving) = watch::channel(false);
-    let inbox = Inbox::default();
-    let (tests, test_requests) = mpsc::channel(ready::REQUESTS_MAX);
-    let config = watch::Sender::new(Arc::clone(&options.setup.config));
-    let beacon = Beacon::default();
-    let feed = Feed::default();
-    let handle = Handle {
-        messages: sender,
-        inbox: inbox.clone(),
-        serving: is_serving,
-        tests,
-        config,
-        beacon: beacon.clone(),
-        feed: feed.clone(),
+    let (test_sender, test_requests) = mpsc::channel(ready::REQUESTS_MAX);
+    let (updates, update_requests) = UpdateQueue::open();
+    let links = Links {
+        inbox: Inbox::default(),
+        serving,
+        beacon: Beacon::default(),
+        feed: Feed::default(),
+        updates,
     };
-    let (updates, requests) = UpdateQueue::open();
+    let handle = Handle {
+        messages: message_sender,
+        inbox: links.inbox.clone(),
+        serving: is_serving,
+        tests: test_sender,
+        config: watch::Sender::new(Arc::clone(&options.setup.config)),
+        beacon: links.beacon.clone(),
+        feed: links.feed.clone(),
+    };
 
-    // The queues outlive a task that panics.
+    // A task that panics is restarted, so its queue must outlive it.
     let test_requests = Arc::new(Mutex::new(test_requests));
-    let requests = Arc::new(Mutex::new(requests));
+    let update_requests = Arc::new(Mutex::new(update_requests));
     handle.keep_running("aliases", aliases::run);
     handle.keep_running("keys", keys::run);
     handle.keep_running("readiness", move |handle| {
@@ -127,86 +135,85 @@ pub fn start(options: DaemonOptions) -> (Handle, JoinHandle<DaemonEnd>) {
     });
     handle.keep_running("schedules", schedules::run);
     handle.keep_running("updates", move |handle| {
-        updates::run(handle, Arc::clone(&requests))
+        updates::run(handle, Arc::clone(&update_requests))
     });
-    let task = tokio::spawn(async move {
-        let mut next = (options, None);
-        loop {
-            let (options, service) = next;
-            let control = match Control::new(
-                options,
-                &inbox,
-                serving.clone(),
-                beacon.clone(),
-                feed.clone(),
-                updates.clone(),
-                service,
-            )
-            .await
-            {
-                Ok((control, inputs)) => control.run(&mut messages, inputs).await,
-                Err(why) => {
-                    error!(event = "daemon.refused", "{why}");
-                    return DaemonEnd::Stopped;
-                }
-            };
 
-            match control {
-                Ended::For(end) => return end,
-                Ended::Again(options, service) => next = (*options, service),
-            }
-        }
-    });
+    let task = tokio::spawn(run_daemon(options, links, messages));
     (handle, task)
 }
 
-/// How the control loop ended.
-enum Ended {
-    /// The daemon ends.
-    For(DaemonEnd),
-    /// Start the loop again from the store, because a successor took it and gave it back, or
-    /// because it can be written to at last. The same threads keep answering queries.
-    Again(Box<DaemonOptions>, Option<Service>),
+/// Runs the control loop, and restarts it whenever it has to resume from the store.
+async fn run_daemon(
+    mut options: DaemonOptions,
+    links: Links,
+    mut messages: mpsc::Receiver<ControlMessage>,
+) -> DaemonEnd {
+    let mut running_server = None;
+    loop {
+        let (control, inputs) = match Control::new(options, &links, running_server).await {
+            Ok(started) => started,
+            Err(why) => {
+                error!(event = "daemon.refused", "{why}");
+                return DaemonEnd::Stopped;
+            }
+        };
+
+        match control.run(&mut messages, inputs).await {
+            LoopEnd::Exit(end) => return end,
+            LoopEnd::Restart(next_options, server) => {
+                options = *next_options;
+                running_server = server;
+            }
+        }
+    }
 }
 
-/// The DNS server and the table that it answers from.
-struct Service {
+/// The loop's connections to other tasks. They outlive a restart of the loop.
+struct Links {
+    inbox: Inbox,
+    serving: watch::Sender<bool>,
+    beacon: Beacon,
+    feed: Feed,
+    updates: UpdateSender,
+}
+
+/// How the control loop ended.
+enum LoopEnd {
+    /// The daemon ends.
+    Exit(DaemonEnd),
+    /// The loop starts again from the store, because a successor has failed to take over, or
+    /// because the store has become writable. The same threads keep answering queries.
+    Restart(Box<DaemonOptions>, Option<RunningServer>),
+}
+
+/// The DNS server and the table that it answers from, while the loop restarts.
+struct RunningServer {
     server: DnsServer,
     socket_tests: Option<SocketTests>,
     table: Arc<ArcSwap<Table>>,
 }
 
-/// Where the result of an upgrade goes.
-type Reply = oneshot::Sender<Result<String, String>>;
-
 /// Inputs of the loop other than control messages.
 struct Inputs {
     reports: mpsc::Receiver<ProbeReport>,
-    stored: mpsc::UnboundedReceiver<store::WriterEvent>,
+    store_events: mpsc::UnboundedReceiver<store::WriterEvent>,
 }
 
-/// An upgrade that was requested and has not begun to hand over.
-struct PendingUpgrade {
-    reply: Reply,
-    /// How long it may wait for running stages.
-    wait: Duration,
-    waiting: Waiting,
-    /// `None` while the successor is preparing.
-    successor: Option<Successor>,
-    /// Whether the wait was logged.
-    has_waited: bool,
-}
-
+/// The daemon's state, and the adapters that carry out its decisions.
 struct Control {
     daemon: Daemon,
+    /// The table that the DNS threads answer from.
     table: Arc<ArcSwap<Table>>,
+    /// The DNS sockets, until the server takes them.
     sockets: Option<Sockets>,
+    /// `None` while DNS is not served.
     server: Option<DnsServer>,
     socket_tests: Option<SocketTests>,
     beacon: Beacon,
     feed: Feed,
     process: watch::Receiver<ProcessState>,
     notifier: Option<Notifier>,
+    /// The query counters that are reported while there is no server.
     counts: Counts,
     serving: watch::Sender<bool>,
     probes: Option<Probes>,
@@ -218,12 +225,13 @@ struct Control {
     signatures: Signatures,
     unmeasured: Unmeasured,
     stale_load: StaleLoad,
-    /// Compiles many updates at once, outside the loop.
+    /// Compiles large batches of dynamic updates outside the loop.
     amending: JoinSet<Amended>,
     /// Where the DNS server hands over dynamic updates.
     updates: UpdateSender,
+    /// `None` if the store cannot be written to, or was closed for a successor.
     store: Option<EmbeddedStore>,
-    /// The store that the sites share; `None` if this one decides alone.
+    /// The store that the sites share; `None` if this site decides alone.
     shared: Option<SharedStore>,
     catch_up: CatchUp,
     /// Why the site had no shared state when that was last logged.
@@ -232,24 +240,27 @@ struct Control {
     replies: BTreeMap<OrderId, ReplySender>,
     listener: Option<mpsc::UnboundedSender<TraceEvent>>,
     systemd: Systemd,
+    /// The status line that was last sent to the service manager.
     shown_status: String,
     /// When DNS opens at the latest, even if the first round of checks is not over.
     open_at: Mono,
     /// Whether an earlier process left state that is recent enough to serve from.
-    fresh: bool,
-    alive_at: Mono,
-    wake: Option<Mono>,
+    has_recent_state: bool,
+    /// When the daemon next records in the store that it is alive.
+    record_alive_at: Mono,
+    /// When the next decision is due, even if no input arrives.
+    wake_at: Option<Mono>,
     /// When a stopping daemon ends at the latest; `None` while it is not stopping.
     stop_at: Option<Mono>,
     succession: Option<Arc<Succession>>,
     /// An upgrade that was requested and has not begun to hand over.
     upgrade: Option<PendingUpgrade>,
     /// A reload is applied, and not yet saved.
-    is_saving: bool,
-    /// Its successor, while that is preparing.
-    preparing: JoinSet<Result<Successor, String>>,
-    /// A successor that is prepared and waits for the store.
-    successor: Option<(Successor, Reply)>,
+    is_saving_reload: bool,
+    /// Waits for the successor of `upgrade` to prepare.
+    preparing_successor: JoinSet<Result<Successor, String>>,
+    /// The handover that follows when the loop has stopped.
+    handover: Option<Handover>,
 }
 
 impl Control {
@@ -257,116 +268,156 @@ impl Control {
         mut self,
         messages: &mut mpsc::Receiver<ControlMessage>,
         mut inputs: Inputs,
-    ) -> Ended {
+    ) -> LoopEnd {
         let mut tick = interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut reports = Vec::with_capacity(REPORTS_MAX);
+
         self.decide();
         if self.daemon.setup().config.mode == Mode::Observe {
             // No socket is opened in this mode, so the service manager has nothing to wait for.
             self.systemd.ready();
             self.show_status();
         }
+        self.open_dns_if_due();
+        self.start_notifier_if_due();
 
-        self.open_if_due();
-        self.notify_if_due();
         loop {
-            let wake = self.wake.map(|at| at.since(Clock.mono()));
+            let wake_in = self.wake_at.map(|wake_at| wake_at.since(Clock.mono()));
             let setup = Arc::clone(self.daemon.setup());
             let image = Arc::clone(self.daemon.publisher().image());
             tokio::select! {
-                count = inputs.reports.recv_many(&mut reports, REPORTS_MAX), if self.is_probing() => {
+                count = inputs.reports.recv_many(&mut reports, REPORTS_MAX),
+                    if self.is_probing() =>
+                {
                     if count == 0 {
-                        self.give_up("probing stopped unexpectedly");
+                        self.stop_after_fault("probing stopped unexpectedly");
                     }
 
-                    let now = Clock.now();
-                    for report in reports.drain(..) {
-                        self.report(report, now);
-                    }
-
+                    self.handle_probe_reports(&mut reports);
                     if !self.daemon.has_news() {
                         continue;
                     }
                 }
-                Some(event) = inputs.stored.recv() => self.stored(event),
-                Some(event) = next(&mut self.shared) => self.shared(event),
+                Some(event) = inputs.store_events.recv() => self.handle_store_event(event),
+                Some(event) = next_shared_event(&mut self.shared) => {
+                    self.handle_shared_event(event);
+                }
                 Some(ended) = self.calls.ended() => {
-                    ended
-                        .into_iter()
-                        .for_each(|(call, outcome)| self.call_ended(&call, outcome));
-                    // Before the next decision, which may start the next stage.
+                    for (call, outcome) in ended {
+                        self.handle_call_outcome(&call, outcome);
+                    }
+
+                    // Try to hand over now, because the next decision may start another stage.
                     self.upgrade_if_due();
                 }
                 Some(ended) = self.notices.ended() => {
-                    ended.iter().for_each(|(call, outcome)| {
-                        self.daemon.notice_ended(call, outcome, Clock.now())
-                    });
+                    for (call, outcome) in &ended {
+                        self.daemon.notice_ended(call, outcome, Clock.now());
+                    }
                 }
-                Some((found, asked)) = self.fences.found() => self.fences_found(&found, asked),
+                Some((found, asked)) = self.fences.found() => self.handle_fences(&found, asked),
                 Some(found) = self.promotions.found() => self.daemon.promotions_read(&found),
-                Some(prepared) = self.preparing.join_next() => self.prepared(prepared),
+                Some(prepared) = self.preparing_successor.join_next() => {
+                    self.handle_prepared_successor(prepared);
+                }
                 Some(written) = self.catch_up.ended() => {
-                    // Resume from the store only if no order was given since this write began; else
-                    // the next write includes it.
-                    if written.is_some_and(|written| written == *self.daemon.storage().owed_state())
+                    // The store lacks any order that was given after this write began. Resuming
+                    // would lose that order, so the loop waits for the next write, which has it.
+                    if let Some(written) = written
+                        && written == *self.daemon.storage().owed_state()
                         && !self.is_stopping()
                     {
-                        info!(
-                            event = "store.opened",
-                            "the store can be written to: the daemon resumes from it"
-                        );
-                        self.stop_probes().await;
-                        self.leave(false).await;
-                        return self.again();
+                        return self.resume_from_writable_store().await;
                     }
                 }
                 message = messages.recv() => {
-                    let only_reads = matches!(message, Some(ControlMessage::Query(_)));
-                    self.message(message.unwrap_or(ControlMessage::Stop), &mut inputs)
-                        .await;
+                    // The channel closes when the last handle is dropped.
+                    let message = message.unwrap_or(ControlMessage::Stop);
+                    let only_reads = matches!(message, ControlMessage::Query(_));
+                    self.handle_message(message, &mut inputs).await;
                     if only_reads {
                         continue;
                     }
                 }
                 signed = self.signatures.made(&setup, &image) => self.daemon.sign(signed),
-                // A panic is reported by the panic handler, and the next turn tries again.
-                Some(amended) = self.amending.join_next() => amended.into_iter().for_each(|it| self.daemon.amend(it)),
+                Some(joined) = self.amending.join_next() => {
+                    // A panic is reported by the panic handler, and the next turn tries again.
+                    if let Ok(amended) = joined {
+                        self.daemon.amend(amended);
+                    }
+                }
                 Ok(()) = self.process.changed() => {}
-                _ = tick.tick() => self.tick(),
-                () = after(wake) => {}
+                _ = tick.tick() => self.handle_tick(),
+                () = sleep_or_pend(wake_in) => {}
             }
-            self.take_store_events(&mut inputs);
+
+            self.handle_ready_store_events(&mut inputs);
             self.decide();
             self.amend_if_due();
-            self.open_if_due();
-            self.notify_if_due();
+            self.open_dns_if_due();
+            self.start_notifier_if_due();
             self.upgrade_if_due();
-            if let Some(stop_at) = self.stop_at {
-                // A handover begins only when the successor can resume all calls that are left.
-                let settled =
-                    (self.calls.is_empty() || self.successor.is_some()) && self.daemon.is_settled();
-                if settled || Clock.mono() >= stop_at {
-                    break;
-                }
+            if self.has_finished_stopping() {
+                break;
             }
         }
 
-        match self.successor.take() {
-            Some((successor, reply)) => {
-                self.hand_over(successor, reply, messages, &mut inputs.reports)
-                    .await
-            }
-            None => {
-                self.end().await;
-                Ended::For(DaemonEnd::Stopped)
-            }
+        if let Some(handover) = self.handover.take() {
+            return self
+                .hand_over(handover, messages, &mut inputs.reports)
+                .await;
         }
+
+        self.shut_down().await;
+        LoopEnd::Exit(DaemonEnd::Stopped)
+    }
+
+    /// Restarts the loop, now that a store that could not be opened at the start has all changes.
+    async fn resume_from_writable_store(mut self) -> LoopEnd {
+        info!(
+            event = "store.opened",
+            "the store can be written to: the daemon resumes from it"
+        );
+        self.stop_probes().await;
+        self.leave_shared_store(Absence::Brief).await;
+        self.into_restart()
+    }
+
+    /// Starts the control loop again from the store, while the same threads keep answering queries.
+    fn into_restart(self) -> LoopEnd {
+        let Self {
+            daemon,
+            table,
+            server,
+            socket_tests,
+            sockets,
+            listener,
+            systemd,
+            succession,
+            ..
+        } = self;
+
+        let options = DaemonOptions {
+            setup: daemon.setup_to_resume(),
+            signed: daemon.publisher().signed().cloned(),
+            sockets,
+            listener,
+            systemd,
+            succession,
+            succeeds: false,
+        };
+        let running_server = server.map(|server| RunningServer {
+            server,
+            socket_tests,
+            table,
+        });
+        LoopEnd::Restart(Box::new(options), running_server)
     }
 }
 
 /// Publishes a table, unless it is not newer than the one that is served.
-fn publish(served: &ArcSwap<Table>, table: Arc<Table>) {
+fn publish_table(served: &ArcSwap<Table>, table: Arc<Table>) {
     let generation = served.load().generation();
     if table.generation() <= generation {
         let served = generation.0;
@@ -374,18 +425,20 @@ fn publish(served: &ArcSwap<Table>, table: Arc<Table>) {
         error!(served, offered, "a table that is not newer was refused");
         return;
     }
+
     served.store(table);
 }
 
-/// Waits for news from the store that the sites share.
-async fn next(shared: &mut Option<SharedStore>) -> Option<SharedEvent> {
+/// Waits for an event of the shared store; for ever if there is no such store.
+async fn next_shared_event(shared: &mut Option<SharedStore>) -> Option<SharedEvent> {
     match shared {
         Some(shared) => shared.event().await,
         None => std::future::pending().await,
     }
 }
 
-async fn after(span: Option<Duration>) {
+/// Sleeps for `span`; for ever if it is `None`.
+async fn sleep_or_pend(span: Option<Duration>) {
     match span {
         Some(span) => sleep_until(tokio::time::Instant::now() + span).await,
         None => std::future::pending().await,

@@ -14,7 +14,8 @@ use metrics::{describe_counter, describe_gauge, describe_histogram};
 
 pub use answers::render_answers;
 pub(crate) use events::{
-    Durations, call, concluded, event, execution_over, keep, signed, start_counters,
+    Durations, call, count_event, count_finished_execution, record_conclusion, signed,
+    start_counters, touch_gauges,
 };
 pub use scrape::refresh;
 
@@ -30,6 +31,19 @@ pub(super) fn describe() {
     load::describe();
     pools::describe();
     steering::describe();
+
+    describe_process();
+    describe_health();
+    describe_probes();
+    describe_clusters();
+    describe_sites_and_stores();
+    describe_answers();
+    describe_zones();
+    describe_workflows();
+    describe_databases();
+}
+
+fn describe_process() {
     describe_gauge!(
         "pointsman_build_info",
         "Always 1; the version is in the label."
@@ -39,6 +53,46 @@ pub(super) fn describe() {
         "1 for the mode that is configured: observe, answer or act."
     );
     describe_gauge!("pointsman_serving", "1 while DNS is served.");
+    describe_gauge!(
+        "pointsman_config_hazard_timestamp_seconds",
+        "Time of the last configuration or network list that was applied although the reload guard \
+         warned; 0 if none was."
+    );
+    describe_gauge!(
+        "pointsman_listener_faults",
+        "Listening addresses that no interface has, and certificates whose files are unusable."
+    );
+    describe_counter!(
+        "pointsman_task_restarts_total",
+        "Restarts of a background task that ended because of a bug."
+    );
+    describe_gauge!(
+        "pointsman_config_reload_success",
+        "0 if the configuration on disk could not be applied, else 1."
+    );
+    describe_gauge!(
+        "pointsman_tls_certificate_expiry_timestamp_seconds",
+        "Expiry of the TLS certificate that is presented to clients, in seconds since the epoch."
+    );
+    describe_gauge!(
+        "pointsman_api_certificate_expiry_timestamp_seconds",
+        "Expiry of the API's TLS certificate, in seconds since the epoch."
+    );
+    describe_gauge!(
+        "pointsman_api_credential_expiry_timestamp_seconds",
+        "Configured expiry of an API credential, in seconds since the epoch."
+    );
+    describe_counter!(
+        "pointsman_api_denied_total",
+        "Requests that were denied, by reason."
+    );
+    describe_histogram!(
+        "pointsman_conclude_duration_seconds",
+        "Time from receiving inputs to publishing the routing table."
+    );
+}
+
+fn describe_health() {
     describe_gauge!(
         "pointsman_blind",
         "1 while this site assumes that its own network has failed: it holds its answers and \
@@ -61,9 +115,107 @@ pub(super) fn describe() {
         "1 for the health of a region according to a service's own checks, else 0."
     );
     describe_gauge!(
+        "pointsman_region_duty",
+        "1 for the current duty of a region, else 0."
+    );
+    describe_gauge!(
+        "pointsman_region_generation",
+        "Number of flips of a region, including those before a restart."
+    );
+    describe_counter!("pointsman_flips_total", "Changes of a region's health.");
+}
+
+fn describe_probes() {
+    describe_gauge!(
         "pointsman_check_monitoring_only",
         "1 for a check that is measured but does not affect health, else 0."
     );
+    describe_gauge!(
+        "pointsman_check_verdict",
+        "1 for the current verdict of a check, else 0."
+    );
+    describe_gauge!(
+        "pointsman_check_unknown_intervals",
+        "Number of intervals for which a check has not been measurable."
+    );
+    describe_gauge!("pointsman_probes_in_flight", "Probes that are under way.");
+    describe_gauge!(
+        "pointsman_held_connections",
+        "Idle connections that are held open to notice dead servers."
+    );
+    describe_counter!(
+        "pointsman_held_connections_closed_total",
+        "Held connections that a server closed, by whether that caused an early probe."
+    );
+    describe_counter!(
+        "pointsman_probe_limit_hits_total",
+        "How often probes that were due had to wait for others to end."
+    );
+    describe_counter!(
+        "pointsman_probe_reports_dropped_total",
+        "Probe results that were dropped because the control loop did not read them in time."
+    );
+    describe_counter!(
+        "pointsman_push_reports_total",
+        "Reports that targets have pushed."
+    );
+    describe_counter!(
+        "pointsman_push_refused_total",
+        "Refused push reports, Alertmanager notifications and workflow start requests, by reason."
+    );
+    describe_counter!(
+        "pointsman_alertmanager_notifications_total",
+        "Notifications received from an Alertmanager."
+    );
+    describe_gauge!(
+        "pointsman_alertmanager_age_seconds",
+        "Age of the newest notification from an Alertmanager."
+    );
+    describe_gauge!(
+        "pointsman_push_age_seconds",
+        "Age of the newest report that a target has pushed."
+    );
+    describe_gauge!(
+        "pointsman_check_duration_seconds",
+        "Duration of a check's newest probe."
+    );
+}
+
+fn describe_clusters() {
+    describe_gauge!(
+        "pointsman_cluster_standing",
+        "1 for the current standing of a group of voters, else 0."
+    );
+    describe_gauge!(
+        "pointsman_quorum_margin",
+        "Number of voters that a group can lose and still commit; negative if it cannot commit."
+    );
+    describe_gauge!(
+        "pointsman_cluster_voters",
+        "Voters of a group, as configured."
+    );
+    describe_gauge!(
+        "pointsman_cluster_voters_reached",
+        "Voters of a group that answered."
+    );
+    describe_gauge!(
+        "pointsman_cluster_sides",
+        "Number of network partitions in a group without a leader; 1 if all members reach each \
+         other."
+    );
+    describe_gauge!(
+        "pointsman_cluster_lag",
+        "Replication lag of a region's most current member, in the system's unit: bytes, entries \
+         or seconds."
+    );
+    describe_gauge!(
+        "pointsman_cluster_parts",
+        "Parts of a sharded system (queues, partitions, ranges) by state: total, lost, or critical \
+         (lost after one more failure)."
+    );
+}
+
+fn describe_sites_and_stores() {
     describe_gauge!(
         "pointsman_site_connected",
         "1 for a site that is connected to the shared store, else 0."
@@ -101,57 +253,21 @@ pub(super) fn describe() {
         "Etcd's quota, or its default if etcd does not report it."
     );
     describe_gauge!(
-        "pointsman_failover_stalled",
-        "1 while this site sees that a trigger's region is lost but its workflow has not failed \
-         over."
+        "pointsman_state_directory_writable",
+        "Whether writes to this site's state directory succeed."
     );
     describe_gauge!(
-        "pointsman_region_duty",
-        "1 for the current duty of a region, else 0."
+        "pointsman_store_healthy",
+        "Whether the journal can be written."
     );
-    describe_gauge!(
-        "pointsman_region_generation",
-        "Number of flips of a region, including those before a restart."
+    describe_counter!(
+        "pointsman_journal_facts_lost_total",
+        "Events that were not written to the journal because the store was unavailable for too \
+         long."
     );
-    describe_gauge!(
-        "pointsman_check_verdict",
-        "1 for the current verdict of a check, else 0."
-    );
-    describe_gauge!(
-        "pointsman_check_unknown_intervals",
-        "Number of intervals for which a check has not been measurable."
-    );
-    describe_gauge!(
-        "pointsman_cluster_standing",
-        "1 for the current standing of a group of voters, else 0."
-    );
-    describe_gauge!(
-        "pointsman_quorum_margin",
-        "Number of voters that a group can lose and still commit; negative if it cannot commit."
-    );
-    describe_gauge!(
-        "pointsman_cluster_voters",
-        "Voters of a group, as configured."
-    );
-    describe_gauge!(
-        "pointsman_cluster_voters_reached",
-        "Voters of a group that answered."
-    );
-    describe_gauge!(
-        "pointsman_cluster_sides",
-        "Number of network partitions in a group without a leader; 1 if all members reach each \
-         other."
-    );
-    describe_gauge!(
-        "pointsman_cluster_lag",
-        "Replication lag of a region's most current member, in the system's unit: bytes, entries \
-         or seconds."
-    );
-    describe_gauge!(
-        "pointsman_cluster_parts",
-        "Parts of a sharded system (queues, partitions, ranges) by state: total, lost, or critical \
-         (lost after one more failure)."
-    );
+}
+
+fn describe_answers() {
     describe_gauge!(
         "pointsman_service_share",
         "Share of a service's answers that a region gets; 0 if the region is not in the answers."
@@ -174,6 +290,30 @@ pub(super) fn describe() {
         "pointsman_table_generation",
         "Generation of the routing table that is served."
     );
+    describe_gauge!(
+        "pointsman_geo_reload_success",
+        "0 if newer geo databases could not be loaded, else 1."
+    );
+    describe_gauge!(
+        "pointsman_geo_database_built_seconds",
+        "Build time of a geo database, in seconds since the epoch."
+    );
+    describe_gauge!(
+        "pointsman_geo_networks",
+        "Number of networks in a geo database or network list."
+    );
+    describe_counter!("pointsman_queries_total", "Answers, by response code.");
+    describe_counter!(
+        "pointsman_query_events_total",
+        "Other query events: transports, truncation, drops."
+    );
+    describe_counter!(
+        "pointsman_serving_questions_total",
+        "Questions about a region on the serving listeners, by listener and result."
+    );
+}
+
+fn describe_zones() {
     describe_gauge!(
         "pointsman_zone_serial",
         "SOA serial of a zone, as it is served."
@@ -200,11 +340,6 @@ pub(super) fn describe() {
          was served."
     );
     describe_gauge!(
-        "pointsman_config_hazard_timestamp_seconds",
-        "Time of the last configuration or network list that was applied although the reload guard \
-         warned; 0 if none was."
-    );
-    describe_gauge!(
         "pointsman_zone_history_steps",
         "Older versions of a zone from which an incremental transfer (IXFR) is possible."
     );
@@ -212,6 +347,44 @@ pub(super) fn describe() {
         "pointsman_notify_total",
         "NOTIFY messages to secondary servers, by outcome: told, failed, or ahead (the secondary \
          has a newer serial)."
+    );
+    describe_gauge!(
+        "pointsman_dnssec_signatures",
+        "Number of precomputed DNSSEC signatures."
+    );
+    describe_gauge!(
+        "pointsman_dnssec_signing_seconds",
+        "Duration of the last DNSSEC signing run."
+    );
+    describe_gauge!(
+        "pointsman_dnssec_renewal_timestamp_seconds",
+        "Time of the next DNSSEC re-signing, in seconds since the epoch."
+    );
+    describe_gauge!(
+        "pointsman_dnssec_parent",
+        "1 for how the parent's DS records compare with a zone's keys, else 0: agrees, without (no \
+         DS), differs or unknown."
+    );
+    describe_gauge!(
+        "pointsman_dnssec_keys_well",
+        "0 if a zone's keys cannot be read, advanced or shared, else 1."
+    );
+    describe_gauge!(
+        "pointsman_dnssec_keys_next_timestamp_seconds",
+        "Time of the next scheduled change to a zone's keys, in seconds since the epoch; 0 if \
+         unknown."
+    );
+    describe_gauge!(
+        "pointsman_dnssec_key_age_seconds",
+        "Time since the oldest active key became active, by role."
+    );
+}
+
+fn describe_workflows() {
+    describe_gauge!(
+        "pointsman_failover_stalled",
+        "1 while this site sees that a trigger's region is lost but its workflow has not failed \
+         over."
     );
     describe_gauge!(
         "pointsman_trigger",
@@ -244,6 +417,25 @@ pub(super) fn describe() {
         "Open obligations in a region, such as an old writer to fence."
     );
     describe_gauge!(
+        "pointsman_automation_enabled",
+        "1 while workflows may start and continue."
+    );
+    describe_counter!(
+        "pointsman_executions_total",
+        "Finished executions, by final state."
+    );
+    describe_counter!(
+        "pointsman_stages_total",
+        "Calls to agents that have ended, by outcome."
+    );
+    describe_histogram!(
+        "pointsman_stage_duration_seconds",
+        "Duration of calls to agents."
+    );
+}
+
+fn describe_databases() {
+    describe_gauge!(
         "pointsman_database_alert",
         "1 while a database that a workflow moves has this kind of problem, else 0."
     );
@@ -258,166 +450,12 @@ pub(super) fn describe() {
          is."
     );
     describe_gauge!(
-        "pointsman_automation_enabled",
-        "1 while workflows may start and continue."
-    );
-    describe_gauge!(
         "pointsman_roles_armed",
         "1 while the stored state covers the fencing state of all databases. At 0, no database \
          role is changed."
     );
     describe_gauge!(
-        "pointsman_state_directory_writable",
-        "Whether writes to this site's state directory succeed."
-    );
-    describe_gauge!(
         "pointsman_database_loss_timestamp_seconds",
         "When lost commits of a database were last counted; 0 if never."
-    );
-    describe_gauge!(
-        "pointsman_listener_faults",
-        "Listening addresses that no interface has, and certificates whose files are unusable."
-    );
-    describe_counter!(
-        "pointsman_task_restarts_total",
-        "Restarts of a background task that ended because of a bug."
-    );
-    describe_gauge!(
-        "pointsman_store_healthy",
-        "Whether the journal can be written."
-    );
-    describe_gauge!(
-        "pointsman_config_reload_success",
-        "0 if the configuration on disk could not be applied, else 1."
-    );
-    describe_gauge!(
-        "pointsman_tls_certificate_expiry_timestamp_seconds",
-        "Expiry of the TLS certificate that is presented to clients, in seconds since the epoch."
-    );
-    describe_gauge!(
-        "pointsman_api_certificate_expiry_timestamp_seconds",
-        "Expiry of the API's TLS certificate, in seconds since the epoch."
-    );
-    describe_gauge!(
-        "pointsman_api_credential_expiry_timestamp_seconds",
-        "Configured expiry of an API credential, in seconds since the epoch."
-    );
-    describe_counter!(
-        "pointsman_api_denied_total",
-        "Requests that were denied, by reason."
-    );
-    describe_gauge!(
-        "pointsman_geo_reload_success",
-        "0 if newer geo databases could not be loaded, else 1."
-    );
-    describe_gauge!(
-        "pointsman_geo_database_built_seconds",
-        "Build time of a geo database, in seconds since the epoch."
-    );
-    describe_gauge!(
-        "pointsman_geo_networks",
-        "Number of networks in a geo database or network list."
-    );
-    describe_gauge!(
-        "pointsman_dnssec_signatures",
-        "Number of precomputed DNSSEC signatures."
-    );
-    describe_gauge!(
-        "pointsman_dnssec_signing_seconds",
-        "Duration of the last DNSSEC signing run."
-    );
-    describe_gauge!(
-        "pointsman_dnssec_renewal_timestamp_seconds",
-        "Time of the next DNSSEC re-signing, in seconds since the epoch."
-    );
-    describe_gauge!(
-        "pointsman_dnssec_parent",
-        "1 for how the parent's DS records compare with a zone's keys, else 0: agrees, without (no \
-         DS), differs or unknown."
-    );
-    describe_gauge!(
-        "pointsman_dnssec_keys_well",
-        "0 if a zone's keys cannot be read, advanced or shared, else 1."
-    );
-    describe_gauge!(
-        "pointsman_dnssec_keys_next_timestamp_seconds",
-        "Time of the next scheduled change to a zone's keys, in seconds since the epoch; 0 if \
-         unknown."
-    );
-    describe_gauge!(
-        "pointsman_dnssec_key_age_seconds",
-        "Time since the oldest active key became active, by role."
-    );
-    describe_counter!("pointsman_flips_total", "Changes of a region's health.");
-    describe_counter!("pointsman_queries_total", "Answers, by response code.");
-    describe_counter!(
-        "pointsman_query_events_total",
-        "Other query events: transports, truncation, drops."
-    );
-    describe_counter!(
-        "pointsman_executions_total",
-        "Finished executions, by final state."
-    );
-    describe_counter!(
-        "pointsman_stages_total",
-        "Calls to agents that have ended, by outcome."
-    );
-    describe_counter!(
-        "pointsman_journal_facts_lost_total",
-        "Events that were not written to the journal because the store was unavailable for too \
-         long."
-    );
-    describe_gauge!("pointsman_probes_in_flight", "Probes that are under way.");
-    describe_gauge!(
-        "pointsman_held_connections",
-        "Idle connections that are held open to notice dead servers."
-    );
-    describe_counter!(
-        "pointsman_held_connections_closed_total",
-        "Held connections that a server closed, by whether that caused an early probe."
-    );
-    describe_counter!(
-        "pointsman_probe_limit_hits_total",
-        "How often probes that were due had to wait for others to end."
-    );
-    describe_counter!(
-        "pointsman_probe_reports_dropped_total",
-        "Probe results that were dropped because the control loop did not read them in time."
-    );
-    describe_counter!(
-        "pointsman_serving_questions_total",
-        "Questions about a region on the serving listeners, by listener and result."
-    );
-    describe_counter!(
-        "pointsman_push_reports_total",
-        "Reports that targets have pushed."
-    );
-    describe_counter!(
-        "pointsman_push_refused_total",
-        "Refused push reports, Alertmanager notifications and workflow start requests, by reason."
-    );
-    describe_counter!(
-        "pointsman_alertmanager_notifications_total",
-        "Notifications received from an Alertmanager."
-    );
-    describe_gauge!(
-        "pointsman_alertmanager_age_seconds",
-        "Age of the newest notification from an Alertmanager."
-    );
-    describe_gauge!(
-        "pointsman_push_age_seconds",
-        "Age of the newest report that a target has pushed."
-    );
-    describe_gauge!(
-        "pointsman_check_duration_seconds",
-        "Duration of a check's newest probe."
-    );
-    describe_histogram!(
-        "pointsman_stage_duration_seconds",
-        "Duration of calls to agents."
-    );
-    describe_histogram!(
-        "pointsman_conclude_duration_seconds",
-        "Time from receiving inputs to publishing the routing table."
     );
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use pointsman_decide::Knowledge;
 use pointsman_log::info;
 use pointsman_sys::backup;
 
@@ -13,21 +14,15 @@ impl Reloader {
     /// # Errors
     /// The site has no state to back up, or a file cannot be read.
     pub async fn backup(&self) -> Result<Vec<u8>, String> {
-        let _turn = self.turn.lock().await;
+        let _guard = self.turn.lock().await;
         let query = self.handle.query(|daemon, running| {
-            let gap = daemon
-                .storage()
-                .knowledge()
-                .and_then(|knowledge| knowledge.gap().cloned());
-            (
-                Arc::clone(&daemon.setup().config),
-                running.journal.clone(),
-                gap,
-            )
+            let config = Arc::clone(&daemon.setup().config);
+            let gap = daemon.storage().knowledge().and_then(Knowledge::gap);
+            (config, running.journal.clone(), gap.cloned())
         });
-        let (config, store, gap) = query.await.map_err(|gone| gone.to_string())?;
+        let (config, store, gap) = query.await.map_err(|stopped| stopped.to_string())?;
 
-        // A scheduled job would replace a good backup with an empty one.
+        // Refuse an empty backup, because a scheduled job would replace a good backup with it.
         if let Some(gap) = gap {
             return Err(format!(
                 "this site has no shared state, because {gap}; back up another site"
@@ -35,12 +30,13 @@ impl Reloader {
         }
 
         let store = store.ok_or("this site's store is not open; `pointsman status` shows why")?;
-        let pack = move || {
+        let archive = blocking(move || {
             let file = backup::scratch_file(&config)?;
             store.copy_to(&file).map_err(|why| why.to_string())?;
             backup::pack(&config, file)
-        };
-        let archive = blocking(pack).await??;
+        })
+        .await??;
+
         info!(
             event = "store.backup",
             bytes = archive.len(),

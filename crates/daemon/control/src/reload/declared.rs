@@ -1,371 +1,107 @@
 //! Serves the `GlobalService` objects of the regions' clusters. `pointsman_kube_services` makes the
 //! decisions.
 //!
-//! Each turn updates the ledger, passes its readiness to the control loop, compiles the services if
-//! names, policies or addresses have changed, saves the ledger, and begins to write statuses.
+//! The *ledger* ([`AcceptedObjects`]) holds the accepted objects with their addresses and
+//! readiness. Each round does the following:
+//!
+//! 1. It updates the ledger from the watches, and passes the readiness to the control loop.
+//! 2. It compiles the services, if names, policies or addresses have changed.
+//! 3. It saves the ledger.
+//! 4. It begins to write the statuses of objects.
 
 mod acceptance;
+mod state;
 mod watch;
 mod writer;
 
-use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use pointsman_base::{Generation, Mono};
-use pointsman_config::{Config, Mode};
-use pointsman_decide::{Daemon, Setup};
-use pointsman_io::{Clock, Net};
-use pointsman_kube_services::{
-    AcceptedObjects, ClusterView, DeclaredView, Inputs, ObjectKey, Pointing, Reconciled,
-    StatusReason, reconcile, status_writes,
-};
-use pointsman_log::{info, warn};
+use pointsman_io::Clock;
+use pointsman_kube_services::AcceptedObjects;
+use pointsman_log::info;
 use pointsman_sys::Kept;
-use pointsman_table::Image;
-use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use self::acceptance::Acceptance;
-use self::watch::{Seen, Watch};
-use self::writer::{BATCH_MAX, RETRY_AFTER, Writer};
+use self::state::{DaemonSnapshot, DeclaredState};
+use super::apply::signing_keys;
 use super::{Reloader, blocking};
 use crate::aliases;
 use crate::handle::DaemonStopped;
 
-/// The longest time between two turns.
-const TURN_EVERY: Duration = Duration::from_secs(1);
-/// The pause before a turn, in which the other objects of one `kubectl apply` arrive.
-const GATHER: Duration = Duration::from_millis(50);
+/// Log target of this module, which the events in `state` have too.
+const LOG_TARGET: &str = "pointsman::control::reload::declared";
+/// The longest wait for a change between two rounds.
+const ROUND_EVERY: Duration = Duration::from_secs(1);
+/// The pause before a round, in which the other objects of one `kubectl apply` arrive.
+const DEBOUNCE: Duration = Duration::from_millis(50);
 /// How long a change waits for the addresses of new load balancer names. All other objects wait
 /// with it.
 const ALIASES_WAIT: Duration = Duration::from_secs(1);
-/// How long a change waits for a reload in one turn. Changes of readiness wait with it.
+/// How long a change waits for the reload lock in one round. Changes of readiness wait with it.
 const RELOAD_WAIT: Duration = Duration::from_millis(500);
 
-/// What a turn needs from the control loop.
-#[derive(Clone)]
-struct Basis {
-    setup: Arc<Setup>,
-    image: Arc<Image>,
-    has_updates: bool,
-    writes_status: bool,
-    answers: (Generation, u64),
-}
-
-impl Basis {
-    fn of(daemon: &Daemon) -> Self {
-        let config = &daemon.setup().config;
-
-        // Sites without a shared store have no leader.
-        let is_chosen = match config.store.etcd {
-            Some(_) => daemon.decides(),
-            None => config
-                .sites
-                .first()
-                .is_none_or(|first| *first == config.site.name),
-        };
-
-        Self {
-            setup: Arc::clone(daemon.setup()),
-            image: Arc::clone(daemon.publisher().image()),
-            has_updates: daemon.storage().has_joined() && daemon.amendment().is_none(),
-            writes_status: is_chosen && config.mode != Mode::Observe,
-            answers: (daemon.generation(), daemon.traffic().revision()),
-        }
-    }
-
-    fn decides_like(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.setup, &other.setup)
-            && Arc::ptr_eq(&self.image, &other.image)
-            && (self.has_updates, self.writes_status) == (other.has_updates, other.writes_status)
-    }
-}
-
-#[derive(Default)]
-struct Region {
-    watch: Option<Watch>,
-    /// What `State::outcome` was decided from.
-    seen: Seen,
-    writer: Writer,
-    /// When to compare the statuses again.
-    compare_at: Mono,
-}
-
-#[derive(Default)]
-struct State {
-    net: Net,
-    wake: Arc<Notify>,
-    regions: BTreeMap<String, Region>,
-    outcome: Arc<Reconciled>,
-    /// What `outcome` was decided from; `None` if it must be decided again.
-    basis: Option<Basis>,
-    saved: Arc<AcceptedObjects>,
-    /// With the version of the answers that it shows.
-    pointing: ((Generation, u64), Arc<HashMap<String, Pointing>>),
-}
-
-impl State {
-    /// Starts and ends watches, and copies what they have seen. Returns whether that has changed.
-    fn look(&mut self, config: &Config) -> bool {
-        let watched = config
-            .global_services
-            .iter()
-            .flat_map(|section| &section.regions);
-        let watched = watched.filter_map(|id| {
-            Some((
-                &**config.regions.name(*id),
-                config.regions[*id].kubernetes.as_ref()?,
-            ))
-        });
-        let watched: BTreeMap<_, _> = watched.collect();
-        self.regions.retain(|name, region| {
-            region
-                .watch
-                .as_ref()
-                .is_some_and(|watch| watched.get(name.as_str()) == Some(&watch.access()))
-        });
-        let mut has_changed = false;
-        for (name, access) in watched {
-            let region = self.regions.entry(name.to_owned()).or_default();
-            let seen = region
-                .watch
-                .get_or_insert_with(|| Watch::start(name, access, &self.net, &self.wake))
-                .seen();
-            has_changed |= seen.revision != region.seen.revision;
-            region.seen = seen;
-        }
-
-        has_changed
-    }
-
-    async fn reconcile(&mut self, basis: &Basis, accepted: Vec<String>) -> Result<(), String> {
-        let live = self
-            .regions
-            .iter()
-            .filter_map(|(name, it)| Some((name.clone(), it.seen.cluster.clone()?)));
-        let clusters: BTreeMap<_, _> = live.collect();
-        let old = Arc::clone(&self.outcome.ledger);
-        let from = basis.clone();
-        let outcome = blocking(move || {
-            let inputs = Inputs {
-                config: from.setup.file_config(),
-                image: &from.image,
-                clusters: &clusters,
-                is_follower: !from.writes_status,
-                has_updates: from.has_updates,
-                accepted: &accepted,
-                now: Clock.now().wall,
-            };
-            let outcome = reconcile(&old, inputs);
-            if outcome.ledger == old {
-                Reconciled {
-                    ledger: old,
-                    ..outcome
-                }
-            } else {
-                outcome
-            }
-        });
-        let outcome = outcome.await?;
-        for (region, held) in outcome
-            .held
-            .iter()
-            .filter(|(region, _)| !self.outcome.held.contains_key(*region))
-        {
-            warn!(
-                event = "kubernetes.deletion_held", %region, objects = held.objects,
-                "objects have disappeared in {region}, and are still served; `pointsman status` \
-                 shows how to accept that"
-            );
-        }
-
-        for (region, kinds) in &outcome.unreadable {
-            let known = self.outcome.unreadable.get(region);
-            for (kind, why) in kinds
-                .iter()
-                .filter(|(kind, _)| !known.is_some_and(|it| it.contains_key(kind)))
-            {
-                let kind = kind.as_str();
-                warn!(
-                    event = "kubernetes.watch_failed", %region, kind,
-                    "{kind} objects in {region} cannot be watched, so their last known state is \
-                     served: {why}"
-                );
-            }
-        }
-
-        for namespace in &outcome.shrunk {
-            warn!(
-                event = "kubernetes.namespace_shrunk", %namespace,
-                "the namespace {namespace} has lost many objects; `reload_guard: {{enforce: true, \
-                 strict: true}}` holds such deletions"
-            );
-        }
-
-        let is_final = !outcome.is_waiting && Arc::ptr_eq(&outcome.ledger, &self.outcome.ledger);
-        self.outcome = Arc::new(outcome);
-        self.basis = is_final.then(|| basis.clone());
-        self.regions
-            .values_mut()
-            .for_each(|region| region.compare_at = Mono::default());
-        Ok(())
-    }
-
-    async fn save(&mut self, config: &Config) -> Result<(), String> {
-        if !Arc::ptr_eq(&self.saved, &self.outcome.ledger) {
-            let kept = Kept::of(config);
-            let ledger = Arc::clone(&self.outcome.ledger);
-            blocking(move || kept.keep_declared(&ledger)).await??;
-            self.saved = Arc::clone(&self.outcome.ledger);
-        }
-        Ok(())
-    }
-
-    async fn write_statuses(&mut self) {
-        for (name, region) in &mut self.regions {
-            let (Some(watch), Some(cluster), Some(attempts)) = (
-                &region.watch,
-                region.seen.cluster.clone(),
-                region.writer.idle(),
-            ) else {
-                continue;
-            };
-
-            if Clock.mono() < region.compare_at {
-                continue;
-            }
-
-            let name = name.clone();
-            let outcome = Arc::clone(&self.outcome);
-            let pointing = Arc::clone(&self.pointing.1);
-            let writes = blocking(move || {
-                let is_due = |key: &ObjectKey, version: &str| {
-                    attempts.get(key).is_none_or(|(tried, _)| tried != version)
-                };
-                let writes = status_writes(
-                    (&name, &cluster),
-                    &outcome,
-                    &pointing,
-                    is_due,
-                    Clock.now().wall,
-                );
-                writes.take(BATCH_MAX).collect::<Vec<_>>()
-            });
-            let writes = writes.await.unwrap_or_default();
-            if writes.is_empty() {
-                region.compare_at = Clock.mono() + RETRY_AFTER;
-            }
-
-            region.writer.begin(writes, watch.access(), &self.net);
-        }
-    }
-
-    fn view(&self, setup: &Setup, trouble: Option<String>) -> DeclaredView {
-        let rejected = self.outcome.rejected.iter();
-        let rejected = rejected.filter(|(_, why)| {
-            why.values()
-                .any(|it| it.reason != StatusReason::ClustersDisagree)
-        });
-        let disagreeing = self.outcome.rejected.iter();
-        let disagreeing = disagreeing.filter(|(_, why)| {
-            why.values()
-                .all(|it| it.reason == StatusReason::ClustersDisagree)
-        });
-        let clusters = self.regions.iter().map(|(name, region)| ClusterView {
-            region: name.clone(),
-            objects: region
-                .seen
-                .cluster
-                .as_ref()
-                .map(|cluster| cluster.object_count()),
-            failing: region.seen.failing.clone(),
-            unreadable: self
-                .outcome
-                .unreadable
-                .get(name)
-                .into_iter()
-                .flatten()
-                .map(|(kind, why)| (kind.as_str().to_owned(), why.clone()))
-                .collect(),
-            status_error: region.writer.error.clone(),
-            held: self.outcome.held.get(name).cloned(),
-        });
-        DeclaredView {
-            served: setup.config.services.len() - setup.file_config().services.len(),
-            rejected: rejected
-                .map(|(key, _)| key)
-                .chain(setup.declared.unbuilt.keys())
-                .map(ObjectKey::to_string)
-                .collect(),
-            disagreeing: disagreeing.map(|(key, _)| key.to_string()).collect(),
-            clusters: clusters.collect(),
-            trouble,
-        }
-    }
+/// Whether the services of a ledger are served.
+#[derive(PartialEq, Eq)]
+enum Redeclaration {
+    Served,
+    /// The daemon is busy, so a later round must try again.
+    Postponed,
 }
 
 impl Reloader {
     /// Follows the objects until the daemon ends.
     pub async fn watch_declared(&self) {
-        let Ok(ledger) = self
-            .handle
-            .query(|daemon, _| Arc::clone(daemon.ledger()))
-            .await
-        else {
+        let Ok(ledger) = self.initial_ledger().await else {
             return;
         };
 
-        // The predecessor of an upgrade has followed the clusters since this process read the file
-        // at its start.
-        let kept = Kept::of(&self.handle.config());
-        let newest = blocking(move || kept.declared())
-            .await
-            .flatten()
-            .ok()
-            .flatten();
-        let ledger = newest.map_or(ledger, Arc::new);
-        let outcome = Arc::new(Reconciled {
-            ledger: Arc::clone(&ledger),
-            ..Reconciled::default()
-        });
-        let mut state = State {
-            outcome,
-            saved: ledger,
-            net: Net::new(),
-            ..State::default()
-        };
+        let mut state = DeclaredState::new(ledger);
         loop {
             let began = Clock.mono();
             if self.handle.config().global_services.is_none() {
-                state.regions.clear();
-            } else if Box::pin(self.follow_declared(&mut state)).await.is_err() {
+                state.stop_watches();
+            } else if Box::pin(self.declared_round(&mut state)).await.is_err() {
                 return;
             }
 
-            // Objects that change without a pause must leave the control loop time for its other
-            // work.
-            sleep(Clock.mono().since(began).min(TURN_EVERY) / 2).await;
-            let _ = timeout(TURN_EVERY, state.wake.notified()).await;
-            sleep(GATHER).await;
+            // Pause in proportion to the round's duration, so that objects that change continuously
+            // leave the control loop time for its other work.
+            sleep(Clock.mono().since(began).min(ROUND_EVERY) / 2).await;
+            let _ = timeout(ROUND_EVERY, state.changed.notified()).await;
+            sleep(DEBOUNCE).await;
         }
     }
 
-    /// Which held deletions the hashes of a reload accept.
-    pub(super) async fn held_deletions(
+    async fn initial_ledger(&self) -> Result<Arc<AcceptedObjects>, DaemonStopped> {
+        let at_start = self
+            .handle
+            .query(|daemon, _| Arc::clone(daemon.ledger()))
+            .await?;
+
+        // Read the saved ledger again. In an upgrade, the predecessor has continued to follow the
+        // clusters since this process read the file at its start.
+        let files = Kept::of(&self.handle.config());
+        match blocking(move || files.declared()).await.flatten() {
+            Ok(Some(newest)) => Ok(Arc::new(newest)),
+            Ok(None) | Err(_) => Ok(at_start),
+        }
+    }
+
+    /// Finds the held deletions that the hashes of a reload accept.
+    pub(super) async fn match_held_deletions(
         &self,
         hashes: &[String],
     ) -> Result<Acceptance, DaemonStopped> {
-        let clusters = self.handle.query(|daemon, _| {
-            daemon
-                .reported()
-                .declared_view(daemon.setup())
-                .map(|view| view.clusters.clone())
+        let query = self.handle.query(|daemon, _| {
+            let view = daemon.reported().declared_view(daemon.setup());
+            view.map(|view| view.clusters.clone()).unwrap_or_default()
         });
-        Ok(Acceptance::of(clusters.await?.unwrap_or_default(), hashes))
+        Ok(Acceptance::of(query.await?, hashes))
     }
 
-    /// Passes accepted deletions to the next turn.
+    /// Passes accepted deletions to the next round.
     pub(super) fn accept_deletions(&self, hashes: Vec<String>) {
         self.accepted_deletions
             .lock()
@@ -373,134 +109,130 @@ impl Reloader {
             .extend(hashes);
     }
 
-    async fn follow_declared(&self, state: &mut State) -> Result<(), DaemonStopped> {
-        let basis = self.handle.query(|daemon, _| Basis::of(daemon)).await?;
-        let accepted = std::mem::take(
-            &mut *self
-                .accepted_deletions
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner),
-        );
-        let has_news = state.look(&basis.setup.config) || !accepted.is_empty();
-        let mut result = Ok(());
-        if has_news
-            || !state
-                .basis
-                .as_ref()
-                .is_some_and(|old| old.decides_like(&basis))
-        {
-            result = state.reconcile(&basis, accepted).await;
-        }
+    fn take_accepted_deletions(&self) -> Vec<String> {
+        let mut hashes = self
+            .accepted_deletions
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        std::mem::take(&mut *hashes)
+    }
 
-        let ledger = Arc::clone(&state.outcome.ledger);
+    async fn daemon_snapshot(&self) -> Result<DaemonSnapshot, DaemonStopped> {
+        self.handle
+            .query(|daemon, _| DaemonSnapshot::of(daemon))
+            .await
+    }
+
+    /// Runs one round. A step that fails does not stop the others, and the first error is shown in
+    /// the status.
+    async fn declared_round(&self, state: &mut DeclaredState) -> Result<(), DaemonStopped> {
+        let before = self.daemon_snapshot().await?;
+        let accepted = self.take_accepted_deletions();
+        let have_clusters_changed = state.update_watches(&before.setup.config);
+        let is_outdated =
+            have_clusters_changed || !accepted.is_empty() || !state.is_reconciled_with(&before);
+        let reconciled = if is_outdated {
+            state.reconcile(&before, accepted).await
+        } else {
+            Ok(())
+        };
+
+        let ledger = Arc::clone(state.ledger());
         self.handle.set_ledger(Arc::clone(&ledger)).await?;
-        let compiled = &basis.setup.declared.ledger;
-        let is_applied = if Arc::ptr_eq(compiled, &ledger) || compiled.compiles_like(&ledger) {
-            Ok(true)
+
+        let served = &before.setup.declared.ledger;
+        let redeclared = if Arc::ptr_eq(served, &ledger) || served.compiles_like(&ledger) {
+            Ok(Redeclaration::Served)
         } else {
             self.redeclare(ledger).await
         };
-        result = result.and(state.save(&basis.setup.config).await);
+        let saved = state.save_ledger(&before.setup.config).await;
 
         // DNS opens when the view says that all clusters are listed, so their objects must be
-        // served first.
-        if is_applied == Ok(false) {
+        // served before the view is shown.
+        if redeclared == Ok(Redeclaration::Postponed) {
             return Ok(());
         }
 
-        result = result.and(is_applied.map(drop));
-        let now = self.handle.query(|daemon, _| Basis::of(daemon)).await?;
+        let first_error = reconciled.and(saved).and(redeclared).err();
+        let after = self.daemon_snapshot().await?;
         self.handle
-            .show_declared(state.view(&now.setup, result.err()))
+            .show_declared(state.view(&after.setup, first_error))
             .await?;
-        if !now.writes_status {
-            state
-                .regions
-                .values_mut()
-                .for_each(|region| region.writer = Writer::default());
+
+        self.update_statuses(state, &after).await
+    }
+
+    /// Begins to write the statuses that have changed, if this site is the one that writes them.
+    async fn update_statuses(
+        &self,
+        state: &mut DeclaredState,
+        daemon: &DaemonSnapshot,
+    ) -> Result<(), DaemonStopped> {
+        if !daemon.writes_status {
+            state.stop_writers();
             return Ok(());
         }
 
-        if state.pointing.0 != now.answers {
-            state.pointing = (
-                now.answers,
-                Arc::new(
-                    self.handle
-                        .query(|daemon, _| daemon.situation().pointing(daemon.aliases()))
-                        .await?,
-                ),
-            );
-            state
-                .regions
-                .values_mut()
-                .for_each(|region| region.compare_at = Mono::default());
+        if state.pointing_version() != daemon.routing {
+            let pointing = self
+                .handle
+                .query(|daemon, _| daemon.situation().pointing(daemon.aliases()))
+                .await?;
+            state.set_pointing(pointing, daemon.routing);
         }
 
-        // A status that is written while an older form is served would be wrong.
-        if now
-            .setup
-            .declared
-            .ledger
-            .compiles_like(&state.outcome.ledger)
-        {
+        // A status would be wrong if an older version of its object were still served.
+        if daemon.setup.declared.ledger.compiles_like(state.ledger()) {
             state.write_statuses().await;
         }
 
         Ok(())
     }
 
-    /// Serves the objects of a ledger. Returns `false` if the daemon is busy, so that a later turn
-    /// must try again.
-    async fn redeclare(&self, ledger: Arc<AcceptedObjects>) -> Result<bool, String> {
-        let Ok(_turn) = timeout(RELOAD_WAIT, self.turn.lock()).await else {
-            return Ok(false);
+    /// Compiles the objects of a ledger into services, and serves them.
+    async fn redeclare(&self, ledger: Arc<AcceptedObjects>) -> Result<Redeclaration, String> {
+        let Ok(_guard) = timeout(RELOAD_WAIT, self.turn.lock()).await else {
+            return Ok(Redeclaration::Postponed);
         };
+        let describe = |stopped: DaemonStopped| stopped.to_string();
 
-        let stopped = |gone: DaemonStopped| gone.to_string();
-        let query = self.handle.query(|daemon, _| {
-            let keys: Vec<_> = daemon
-                .publisher()
-                .signed()
-                .into_iter()
-                .flat_map(|signed| signed.keys())
-                .cloned()
-                .collect();
-            (Arc::clone(daemon.setup()), keys)
-        });
-        let (before, keys) = query.await.map_err(stopped)?;
-        let (setup, hosts) = blocking(move || {
+        let query = self
+            .handle
+            .query(|daemon, _| (Arc::clone(daemon.setup()), signing_keys(daemon)));
+        let (before, keys) = query.await.map_err(describe)?;
+        let (setup, new_aliases) = blocking(move || {
             let mut setup = before.redeclared(ledger);
             // The keys in the setup may have been rolled since it was made.
             Arc::make_mut(&mut setup).keys = keys;
-            let hosts = &setup.alias_targets() - &before.alias_targets();
-            (setup, hosts)
+            let new_aliases = &setup.alias_targets() - &before.alias_targets();
+            (setup, new_aliases)
         })
         .await?;
-        let (compiled, _) = self.compile(&setup).await?;
-        if !hosts.is_empty() {
-            let mut found = Vec::new();
-            let _ = timeout(
-                ALIASES_WAIT,
-                aliases::resolve(hosts, &setup.config, &mut found),
-            )
-            .await;
-            self.handle.resolved(found).await.map_err(stopped)?;
-        }
 
-        let compiled = self.catch_up(compiled, &setup).await?;
+        let (compiled, _) = self.compile(&setup).await?;
+        if !new_aliases.is_empty() {
+            let mut found = Vec::new();
+            let lookups = aliases::resolve(new_aliases, &setup.config, &mut found);
+            let _ = timeout(ALIASES_WAIT, lookups).await;
+            self.handle.resolved(found).await.map_err(describe)?;
+        }
+        let compiled = self.add_recent_updates(compiled, &setup).await?;
+
         let served = setup.config.services.len() - setup.file_config().services.len();
         let is_applied = self
             .handle
             .redeclare(setup, compiled)
             .await
-            .map_err(stopped)?;
-        if is_applied {
-            info!(
-                event = "kubernetes.applied",
-                served, "GlobalService objects have changed"
-            );
+            .map_err(describe)?;
+        if !is_applied {
+            return Ok(Redeclaration::Postponed);
         }
 
-        Ok(is_applied)
+        info!(
+            event = "kubernetes.applied",
+            served, "GlobalService objects have changed"
+        );
+        Ok(Redeclaration::Served)
     }
 }

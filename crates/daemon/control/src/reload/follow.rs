@@ -22,45 +22,54 @@ const NOT_FOLLOWED: &str =
 /// What the polls have found so far.
 #[derive(Default)]
 struct Follower {
-    /// `None` before the first poll.
+    /// The files that the configuration names; `None` before the first poll.
     files: Option<ConfigFiles>,
     change: FileChange,
-    /// `None` if the kernel's limit on inotify instances is reached.
-    open: Option<OpenFiles>,
+    /// Detects writers; `None` if the kernel's limit on inotify instances is reached.
+    open_files: Option<OpenFiles>,
     /// When to warn next that a writer has a file open; `None` while none has.
     warn_at: Option<Mono>,
 }
 
-impl Follower {
-    /// Returns the files and their stamps if they differ from those that were `read` last, and are
-    /// complete.
-    fn poll(&mut self, path: &Path, read: &Stamps) -> Option<(ConfigFiles, Stamps)> {
-        let files = self.files.take().unwrap_or_else(|| ConfigFiles::find(path));
-        let seen = files.stamps();
-        let is_due =
-            !self.is_being_written(&files) && self.change.poll(&seen, read) == FileAction::Read;
+/// A complete version of the files that has not been read yet.
+struct NewVersion {
+    files: ConfigFiles,
+    stamps: Stamps,
+}
 
-        // The configuration may name other files now. These must be stable too.
-        let named = if is_due {
-            ConfigFiles::find(path)
-        } else {
-            files.clone()
-        };
-        let due = (is_due && named == files).then_some((files, seen));
-        self.files = Some(named);
-        due
+impl Follower {
+    /// Returns the files if they have changed since `last_read`, and are complete.
+    fn poll(&mut self, path: &Path, last_read: &Stamps) -> Option<NewVersion> {
+        let files = self.files.take().unwrap_or_else(|| ConfigFiles::find(path));
+        let stamps = files.stamps();
+        if self.is_being_written(&files) || self.change.poll(&stamps, last_read) != FileAction::Read
+        {
+            self.files = Some(files);
+            return None;
+        }
+
+        // The changed configuration may name other files. These must be stable too, so they are
+        // polled before anything is read.
+        let named_files = ConfigFiles::find(path);
+        let names_same_files = named_files == files;
+        self.files = Some(named_files);
+        names_same_files.then_some(NewVersion { files, stamps })
     }
 
-    /// Half of a file can be valid.
+    /// Whether a writer has one of the files open. Such a file must not be read, because half of a
+    /// file can be a valid configuration.
     fn is_being_written(&mut self, files: &ConfigFiles) -> bool {
-        let files = files.all();
+        let paths = files.all();
         let now = Clock.mono();
-        self.open = self.open.take().or_else(|| OpenFiles::new().ok());
-        let Some(file) = self
-            .open
+        if self.open_files.is_none() {
+            self.open_files = OpenFiles::new().ok();
+        }
+
+        let open_file = self
+            .open_files
             .as_mut()
-            .and_then(|open| open.among(files.iter()).pop_first())
-        else {
+            .and_then(|open_files| open_files.among(paths.iter()).pop_first());
+        let Some(file) = open_file else {
             self.warn_at = None;
             return false;
         };
@@ -83,11 +92,12 @@ impl Follower {
 impl Reloader {
     /// Notes the stamps that the files had before the daemon read them at its start.
     pub fn started_with(&self, stamps: Stamps) {
-        self.read.send_replace(stamps);
+        self.last_read.send_replace(stamps);
     }
 
-    /// Notes that a reload is about to read the files. The caller holds the turn.
-    pub(super) async fn note_reading(&self) -> Result<(), DaemonStopped> {
+    /// Records the stamps of the files that a reload is about to read, so that this version is not
+    /// read again. The caller holds the reload lock.
+    pub(super) async fn record_file_stamps(&self) -> Result<(), DaemonStopped> {
         let path = self.path.clone();
         let stamps = if self.is_following().await? {
             blocking(move || ConfigFiles::current_stamps(&path))
@@ -97,7 +107,7 @@ impl Reloader {
             Stamps::new()
         };
 
-        self.read.send_replace(stamps);
+        self.last_read.send_replace(stamps);
         Ok(())
     }
 
@@ -115,8 +125,8 @@ impl Reloader {
             .await
     }
 
-    /// The next process reads the files itself, and every reload would make the successor of an
-    /// upgrade start again.
+    /// Whether the daemon is stopping or upgrading. It then ignores changes: the next process reads
+    /// the files itself, and every reload would restart the successor of an upgrade.
     async fn is_leaving(&self) -> Result<bool, DaemonStopped> {
         self.handle.query(|_, running| running.is_leaving).await
     }
@@ -129,62 +139,63 @@ impl Reloader {
 
         let mut polling = std::mem::take(follower);
         let path = self.path.clone();
-        let read = self.read.borrow().clone();
+        let last_read = self.last_read.borrow().clone();
         let is_paused = self.turn.lock().await.is_rolled_back() || self.is_leaving().await?;
 
-        // The files may be on a slow network mount.
+        // Poll on another thread, because the files may be on a slow network mount.
         let polled = blocking(move || {
-            let due = if is_paused {
+            let new_version = if is_paused {
                 None
             } else {
-                polling.poll(&path, &read)
+                polling.poll(&path, &last_read)
             };
-            (polling, due)
+            (polling, new_version)
         });
-        if let Ok((polled, due)) = polled.await {
-            *follower = polled;
-            if let Some((files, seen)) = due {
-                self.reload_changed(files, seen).await?;
-            }
-        }
+        let Ok((polled, new_version)) = polled.await else {
+            return Ok(());
+        };
 
+        *follower = polled;
+        if let Some(version) = new_version {
+            self.reload_new_version(version).await?;
+        }
         Ok(())
     }
 
-    async fn reload_changed(&self, files: ConfigFiles, seen: Stamps) -> Result<(), DaemonStopped> {
-        self.fetch_keys().await;
-        let mut state = self.turn.lock().await;
+    async fn reload_new_version(&self, version: NewVersion) -> Result<(), DaemonStopped> {
+        let NewVersion { files, stamps } = version;
+        self.fetch_missing_keys().await;
+        let mut trial = self.turn.lock().await;
 
-        // A rollback or an operator's reload may have had the turn first.
-        if state.is_rolled_back() || *self.read.borrow() == seen {
+        // A rollback or an operator's reload may have taken the lock first.
+        if trial.is_rolled_back() || *self.last_read.borrow() == stamps {
             return Ok(());
         }
 
         self.log_reading();
         let request = ReloadRequest::unattended(None, "the files have changed");
-
-        // A file that is cut off may lack the key. Restoring that file would then have no effect.
-        let prepared = self.prepare(&state, &request).await.and_then(|prepared| {
-            if prepared.setup.config.follow {
-                Ok(prepared)
-            } else {
-                Err(NOT_FOLLOWED.to_owned().into())
-            }
-        });
+        let prepared = match self.prepare(&trial, &request).await {
+            // A truncated file may lack `follow: true`. Applying it would end the following, so
+            // restoring the complete file would have no effect.
+            Ok(prepared) if !prepared.setup.config.follow => Err(NOT_FOLLOWED.to_owned().into()),
+            result => result,
+        };
 
         // Files that have changed while they were read may be a mixture of two versions. A later
         // poll reads them again.
         let is_stable = blocking(move || files.stamps())
             .await
-            .is_ok_and(|after| after == seen);
+            .is_ok_and(|stamps_after| stamps_after == stamps);
         if !is_stable || self.is_leaving().await? {
             return Ok(());
         }
-
-        self.read.send_replace(seen);
+        self.last_read.send_replace(stamps);
 
         // Errors are logged where the reload is refused.
-        if let Ok(reloaded) = self.complete(&mut state, request, None, prepared).await {
+        if let Ok(reloaded) = self
+            .apply_and_report(&mut trial, request, None, prepared)
+            .await
+        {
             info!("reloaded: {}", reloaded.message);
         }
 

@@ -11,86 +11,98 @@ use pointsman_decide::check_fingerprint;
 use pointsman_io::Net;
 use tokio::task::JoinSet;
 
-/// Most targets of one dry run. All are probed at once.
+/// Maximum number of checks and groups that one dry run probes. All are probed at once.
 const TARGETS_MAX: usize = 100;
 
-/// The warnings, followed by a summary; empty if no check has changed.
-pub(super) async fn changed_checks(old: Arc<Config>, new: Arc<Config>) -> Vec<String> {
+/// The checks and groups that a configuration adds or changes.
+#[derive(Default)]
+struct ChangedTargets {
+    checks: Vec<CheckId>,
+    groups: Vec<GroupId>,
+}
+
+/// Returns a warning for each probe that fails, followed by a summary. The result is empty if no
+/// check has changed.
+pub(super) async fn probe_changed_checks(old: Arc<Config>, new: Arc<Config>) -> Vec<String> {
     let config = Arc::clone(&new);
-    let (checks, groups) = super::blocking(move || changed(&old, &config))
+    let ChangedTargets { checks, groups } = super::blocking(move || changed_targets(&old, &config))
         .await
         .unwrap_or_default();
+    let changed = checks.len() + groups.len();
+
     let net = Net::new();
     let mut probes = JoinSet::new();
-    let all = checks.len() + groups.len();
-    let is_canary = |id: &GroupId| {
-        matches!(
-            new.clusters[new.groups[*id].cluster].kind.profile().family,
-            SystemFamily::Canary
-        )
-    };
-    for id in groups
-        .into_iter()
-        .filter(|id| !is_canary(id))
-        .take(TARGETS_MAX)
-    {
-        probes.spawn(group(net.clone(), Arc::clone(&new), id));
+    for id in groups {
+        if probes.len() < TARGETS_MAX && !is_canary(&new, id) {
+            probes.spawn(probe_group(net.clone(), Arc::clone(&new), id));
+        }
     }
-
-    for id in checks
-        .into_iter()
-        .filter(|id| only_reads(&new.checks[*id].kind))
-        .take(TARGETS_MAX - probes.len())
-    {
-        probes.spawn(check(net.clone(), Arc::clone(&new), id));
+    for id in checks {
+        if probes.len() < TARGETS_MAX && only_reads(&new.checks[id].kind) {
+            probes.spawn(probe_check(net.clone(), Arc::clone(&new), id));
+        }
     }
 
     let probed = probes.len();
     let mut notes = Vec::from_iter(probes.join_all().await.into_iter().flatten());
     notes.sort();
-    let failed = notes.len();
-    let skipped = all - probed;
-    notes.extend((all > 0).then(|| {
-        format!(
-            "new and changed checks: {} passed, {failed} failed, {skipped} not probed",
-            probed - failed
-        )
-    }));
+
+    if changed > 0 {
+        let failed = notes.len();
+        let passed = probed - failed;
+        let skipped = changed - probed;
+        notes.push(format!(
+            "new and changed checks: {passed} passed, {failed} failed, {skipped} not probed"
+        ));
+    }
     notes
 }
 
-fn changed(old: &Config, new: &Config) -> (Vec<CheckId>, Vec<GroupId>) {
-    let known: BTreeSet<_> = old
+fn changed_targets(old: &Config, new: &Config) -> ChangedTargets {
+    let old_fingerprints: BTreeSet<_> = old
         .checks
         .ids()
         .map(|id| check_fingerprint(old, id))
         .collect();
-    let own = new
+
+    // Cluster checks are probed through their groups.
+    let checks = new
         .checks
         .ids()
-        .filter(|id| !matches!(new.checks[*id].kind, CheckKind::Cluster(_)));
-    let identity = |config: &Config, id: GroupId| {
-        let group = &config.groups[id];
-        format!(
-            "{:?} {:?}",
-            config.clusters[group.cluster].kind,
-            Vec::from_iter(group.members.iter().map(|it| &it.endpoint))
-        )
-    };
-
-    let groups = new.groups.ids().filter(|id| {
-        old.groups
-            .id(new.groups.name(*id))
-            .is_none_or(|before| identity(old, before) != identity(new, *id))
-    });
-    (
-        own.filter(|id| !known.contains(&check_fingerprint(new, *id)))
-            .collect(),
-        groups.collect(),
-    )
+        .filter(|id| !matches!(new.checks[*id].kind, CheckKind::Cluster(_)))
+        .filter(|id| !old_fingerprints.contains(&check_fingerprint(new, *id)))
+        .collect();
+    let groups = new
+        .groups
+        .ids()
+        .filter(|id| has_group_changed(old, new, *id))
+        .collect();
+    ChangedTargets { checks, groups }
 }
 
-/// Whether a probe has no effect. Checks that wait for reports cannot be probed at all.
+/// Whether a group of `new` is not in `old`, or has other endpoints or another cluster kind there.
+fn has_group_changed(old: &Config, new: &Config, id: GroupId) -> bool {
+    let Some(old_id) = old.groups.id(new.groups.name(id)) else {
+        return true;
+    };
+
+    group_fingerprint(old, old_id) != group_fingerprint(new, id)
+}
+
+fn group_fingerprint(config: &Config, id: GroupId) -> String {
+    let group = &config.groups[id];
+    let endpoints = Vec::from_iter(group.members.iter().map(|member| &member.endpoint));
+    format!("{:?} {:?}", config.clusters[group.cluster].kind, endpoints)
+}
+
+/// Whether the probes of a group write to their targets, which a dry run must not do.
+fn is_canary(config: &Config, id: GroupId) -> bool {
+    let cluster = &config.clusters[config.groups[id].cluster];
+    matches!(cluster.kind.profile().family, SystemFamily::Canary)
+}
+
+/// Whether a probe leaves its target unchanged. Checks that wait for reports cannot be probed at
+/// all.
 fn only_reads(kind: &CheckKind) -> bool {
     match kind {
         CheckKind::Http(http) => matches!(http.method, HttpMethod::Get | HttpMethod::Head),
@@ -108,12 +120,11 @@ fn only_reads(kind: &CheckKind) -> bool {
     }
 }
 
-async fn check(net: Net, config: Arc<Config>, id: CheckId) -> Option<String> {
+/// Returns a warning if the check does not pass.
+async fn probe_check(net: Net, config: Arc<Config>, id: CheckId) -> Option<String> {
     let check = &config.checks[id];
-    match pointsman_probe::check(&net, id, &check.kind, check.schedule.timeout)
-        .await?
-        .finding
-    {
+    let sample = pointsman_probe::check(&net, id, &check.kind, check.schedule.timeout).await?;
+    match sample.finding {
         Finding::Pass(_) => None,
         Finding::Fail(why) | Finding::Unknown(why) | Finding::Hold(why) => Some(format!(
             "warning: the check {} does not pass: {why}",
@@ -122,25 +133,29 @@ async fn check(net: Net, config: Arc<Config>, id: CheckId) -> Option<String> {
     }
 }
 
-async fn group(net: Net, config: Arc<Config>, id: GroupId) -> Option<String> {
+/// Returns a warning about the first member that does not answer.
+async fn probe_group(net: Net, config: Arc<Config>, id: GroupId) -> Option<String> {
     let group = &config.groups[id];
-    let cluster = &config.clusters[config.groups[id].cluster];
+    let cluster = &config.clusters[group.cluster];
     let views =
         pointsman_probe::cluster::views(&net, cluster, group, cluster.schedule.timeout).await;
-    group
-        .members
-        .iter()
-        .zip(views)
-        .find_map(|(member, view)| match view {
-            NodeView::Answered(_) => None,
+
+    for (member, view) in group.members.iter().zip(views) {
+        match view {
+            NodeView::Answered(_) => {}
             NodeView::Refused(why)
             | NodeView::Silent(why)
             | NodeView::Denied(why)
             | NodeView::Malformed(why)
-            | NodeView::Unmeasured(why) => Some(format!(
-                "warning: {} of `{}` cannot be checked: {why}",
-                member.endpoint,
-                config.groups.name(id)
-            )),
-        })
+            | NodeView::Unmeasured(why) => {
+                return Some(format!(
+                    "warning: {} of `{}` cannot be checked: {why}",
+                    member.endpoint,
+                    config.groups.name(id)
+                ));
+            }
+        }
+    }
+
+    None
 }

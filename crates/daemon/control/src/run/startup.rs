@@ -6,22 +6,20 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use pointsman_agent::{Agents, Guards};
-use pointsman_base::{Now, rounded_span, show_span};
+use pointsman_base::{Now, Timestamp, rounded_span, show_span};
+use pointsman_config::Config;
 use pointsman_decide::{Daemon, StoreMode};
 use pointsman_io::{Clock, Net};
 use pointsman_log::{error, info, warn};
-use pointsman_probe::{Inbox, Probes};
+use pointsman_probe::Probes;
 use pointsman_query::Counts;
-use pointsman_serve::UpdateSender;
-use pointsman_store::{ProcessIdentity, SharedStore, StoreError};
-use tokio::sync::{mpsc, watch};
+use pointsman_store::{ProcessIdentity, SharedStore, StoreError, WriterEvent};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::{Control, DaemonOptions, Inputs, LOG_TARGET, Service, publish};
-use crate::beacon::Beacon;
+use super::{Control, DaemonOptions, Inputs, LOG_TARGET, Links, RunningServer, publish_table};
 use crate::calls::Calls;
 use crate::catch_up::{self, CatchUp};
-use crate::feed::Feed;
 use crate::fences::Fences;
 use crate::notices::Notices;
 use crate::promotions::Promotions;
@@ -34,17 +32,18 @@ use crate::{signatures, telemetry};
 
 /// If the state of an earlier process is at most this old, DNS is served from it without waiting
 /// for checks.
-const FRESH: Duration = Duration::from_secs(300);
+const STATE_AGE_MAX: Duration = Duration::from_secs(300);
 
 impl Control {
+    /// Opens the store, restores the daemon from it, compiles the first table and starts the
+    /// probes. `running_server` is the DNS server that keeps answering while the loop restarts.
+    ///
+    /// # Errors
+    /// Another daemon owns the store.
     pub(super) async fn new(
         options: DaemonOptions,
-        inbox: &Inbox,
-        serving: watch::Sender<bool>,
-        beacon: Beacon,
-        feed: Feed,
-        updates: UpdateSender,
-        service: Option<Service>,
+        links: &Links,
+        running_server: Option<RunningServer>,
     ) -> Result<(Self, Inputs), StoreError> {
         telemetry::describe();
         let DaemonOptions {
@@ -57,141 +56,87 @@ impl Control {
             succeeds,
         } = options;
         let now = Clock.now();
-        let (stored_sender, stored) = mpsc::unbounded_channel();
-        let directory = setup.config.state_directory().to_owned();
-        let mode = if setup.config.store.etcd.is_some() {
-            StoreMode::Shared
-        } else {
-            StoreMode::Single
-        };
-        let opened = tokio::task::spawn_blocking(move || {
-            // The store's writer thread must never block on this channel, so it is unbounded; it
-            // stays short because there is one write at a time.
-            restore::open(
-                &directory,
-                mode,
-                move |event| drop(stored_sender.send(event)),
-                now,
-            )
-        });
-        let opened = opened
-            .await
-            .unwrap_or_else(|why| Ok(Opened::nothing(Err(why.to_string()), false, false)));
+
+        // The store's writer thread must never block on this channel, so it is unbounded. It stays
+        // short, because there is one write at a time.
+        let (store_event_sender, store_events) = mpsc::unbounded_channel();
         let Opened {
             store,
             restored,
             instance,
-            alive,
-            new,
+            last_alive,
+            is_new,
             is_retryable,
-        } = opened?;
-        let (store, storeless) = match store {
+        } = open_store(&setup.config, store_event_sender, now).await?;
+        let (store, store_error) = match store {
             Ok(store) => (Some(store), None),
-            Err(why) => {
-                let why = if is_retryable {
-                    format!(
-                        "{why}; it is tried again every {}",
-                        show_span(catch_up::EVERY)
-                    )
-                } else {
-                    format!("{why}; fix that, then restart the daemon")
-                };
-
-                error!(
-                    target: LOG_TARGET,
-                    %why,
-                    "no store to write to: DNS will be served, workflows are paused"
-                );
-                (None, Some(why))
-            }
+            Err(why) => (None, Some(report_unwritable_store(&why, is_retryable))),
         };
 
-        let seed = u64::from_ne_bytes(
-            ring::rand::generate::<[u8; 8]>(&ring::rand::SystemRandom::new())
-                .map_or([7; 8], |random| random.expose()),
-        );
-
         // Every process stores at least when it was alive.
-        let is_empty = alive.is_none() && restored.head == 0;
-        let mut daemon = Daemon::new(
-            Arc::clone(&setup),
-            restored,
-            storeless,
-            fastrand::Rng::with_seed(seed),
-        );
-        if is_empty {
+        let is_store_empty = last_alive.is_none() && restored.head == 0;
+        let seed = random_seed();
+        let rng = fastrand::Rng::with_seed(seed);
+        let mut daemon = Daemon::new(Arc::clone(&setup), restored, store_error, rng);
+        if is_store_empty {
             daemon.starts_without_state();
         }
         if succeeds {
             daemon.succeeds();
         }
 
-        let shared = setup.config.store.etcd.clone().map(|etcd| {
-            let instance = instance.unwrap_or_else(|| {
-                let name = format!("{:016x}", fastrand::Rng::with_seed(seed).u64(..));
-                daemon.keep(INSTANCE, &name);
-                name
-            });
-            SharedStore::connect(etcd, ProcessIdentity::of(&setup.config, instance))
-        });
-        daemon.serves(service.is_some());
-        if service.is_some() || (succeeds && sockets.is_some()) {
+        let shared = connect_shared_store(&mut daemon, &setup.config, instance, seed);
+        daemon.serves(running_server.is_some());
+        let predecessor_serves = succeeds && sockets.is_some();
+        if running_server.is_some() || predecessor_serves {
             daemon.continues_to_serve();
         }
 
-        if new && shared.is_none() {
-            let directory = setup.config.state_directory().display();
-            warn!(
-                target: LOG_TARGET,
-                event = "store.new",
-                %directory,
-                "the state directory {directory} is new: earlier dials, overrides and executions \
-                 are unknown"
-            );
+        if is_new && shared.is_none() {
+            warn_of_new_state_directory(&setup.config);
         }
+        daemon.begin_reading_fences(is_new, now);
+        let has_recent_state =
+            daemon.situation().knows_every_region() && was_alive_recently(last_alive, now);
 
-        daemon.begin_reading_fences(new, now);
-        let fresh = daemon.situation().knows_every_region() && is_fresh(alive, now);
         let signed = signatures::with_updates(signed, &setup, daemon.publisher().image()).await;
         let signatures = Signatures::of(signed.as_ref());
         daemon.sign(signed);
+
         let effects = daemon.conclude(now);
-        feed.publish_revocations(&daemon);
-        let compiled = effects
+        links.feed.publish_revocations(&daemon);
+        let first_table = effects
             .publish
             .expect("the first conclusion always compiles a table");
-        let (server, socket_tests, table) = match service {
-            Some(Service {
-                server,
-                socket_tests,
-                table,
-            }) => {
-                publish(&table, compiled);
-                (Some(server), socket_tests, table)
+        let (server, socket_tests, table) = match running_server {
+            Some(running) => {
+                publish_table(&running.table, first_table);
+                (Some(running.server), running.socket_tests, running.table)
             }
-            None => (None, None, Arc::new(ArcSwap::new(compiled))),
+            None => (None, None, Arc::new(ArcSwap::new(first_table))),
         };
 
         let net = Net::new();
-        let guards = shared.as_ref().zip(setup.config.store.etcd.clone());
-        let guards = guards.map_or_else(Guards::default, |(shared, etcd)| {
-            Guards::at(etcd, shared.joined_since())
-        });
+        let guards = match (&shared, &setup.config.store.etcd) {
+            (Some(shared), Some(etcd)) => Guards::at(etcd.clone(), shared.joined_since()),
+            _ => Guards::default(),
+        };
         let durations = Durations::of(&setup.config);
         telemetry::start_counters(&setup);
-        let (probes, reports) = Probes::start_with(&net, inbox, &setup.config);
+        let (probes, reports) = Probes::start_with(&net, &links.inbox, &setup.config);
+
         let control = Self {
             daemon,
             table,
             sockets,
             server,
             socket_tests,
-            process: beacon.process(),
-            beacon,
-            feed,
+            process: links.beacon.process(),
+            beacon: links.beacon.clone(),
+            feed: links.feed.clone(),
             notifier: None,
             counts: Counts::default(),
-            serving,
+            serving: links.serving.clone(),
             probes: Some(probes),
             durations,
             notices: Notices::new(Agents::new(net.clone())),
@@ -202,7 +147,7 @@ impl Control {
             unmeasured: Unmeasured::default(),
             stale_load: StaleLoad::default(),
             amending: JoinSet::new(),
-            updates,
+            updates: links.updates.clone(),
             store,
             shared,
             catch_up: if is_retryable {
@@ -216,30 +161,115 @@ impl Control {
             listener,
             systemd,
             open_at: now.mono + setup.config.dns.open_after,
-            fresh,
-            alive_at: now.mono,
-            wake: None,
+            has_recent_state,
+            record_alive_at: now.mono,
+            wake_at: None,
             stop_at: None,
             succession,
             upgrade: None,
-            is_saving: false,
-            preparing: JoinSet::new(),
-            successor: None,
+            is_saving_reload: false,
+            preparing_successor: JoinSet::new(),
+            handover: None,
         };
-        Ok((control, Inputs { reports, stored }))
+        Ok((
+            control,
+            Inputs {
+                reports,
+                store_events,
+            },
+        ))
     }
 }
 
-fn is_fresh(alive: Option<pointsman_base::Timestamp>, now: Now) -> bool {
-    let age = alive.and_then(|alive| Duration::try_from(now.wall.duration_since(alive)).ok());
-    if let Some(age) = age {
-        info!(
-            target: LOG_TARGET,
-            age = %show_span(age),
-            "the previous process was last alive {} ago",
-            rounded_span(age)
-        );
-    }
+/// Opens the embedded store on a thread that may block.
+async fn open_store(
+    config: &Config,
+    events: mpsc::UnboundedSender<WriterEvent>,
+    now: Now,
+) -> Result<Opened, StoreError> {
+    let directory = config.state_directory().to_owned();
+    let mode = if config.store.etcd.is_some() {
+        StoreMode::Shared
+    } else {
+        StoreMode::Single
+    };
 
-    age.is_some_and(|age| age <= FRESH)
+    let on_event = move |event| drop(events.send(event));
+    tokio::task::spawn_blocking(move || restore::open(&directory, mode, on_event, now))
+        .await
+        .unwrap_or_else(|panic| Ok(Opened::unreadable(panic.to_string())))
+}
+
+/// Logs why the store cannot be written to. Returns that reason, followed by what happens next.
+fn report_unwritable_store(why: &str, is_retryable: bool) -> String {
+    let why = if is_retryable {
+        format!(
+            "{why}; it is tried again every {}",
+            show_span(catch_up::EVERY)
+        )
+    } else {
+        format!("{why}; fix that, then restart the daemon")
+    };
+
+    error!(
+        target: LOG_TARGET,
+        %why,
+        "no store to write to: DNS will be served, workflows are paused"
+    );
+    why
+}
+
+/// A seed from the operating system, or a constant if the system provides none.
+fn random_seed() -> u64 {
+    let random = ring::rand::generate::<[u8; 8]>(&ring::rand::SystemRandom::new());
+    u64::from_ne_bytes(random.map_or([7; 8], |random| random.expose()))
+}
+
+/// Connects to etcd, if it is configured. A state directory without an `instance` name gets a
+/// random name, which is stored for later processes.
+fn connect_shared_store(
+    daemon: &mut Daemon,
+    config: &Config,
+    instance: Option<String>,
+    seed: u64,
+) -> Option<SharedStore> {
+    let etcd = config.store.etcd.clone()?;
+    let instance = instance.unwrap_or_else(|| {
+        let name = format!("{:016x}", fastrand::Rng::with_seed(seed).u64(..));
+        daemon.keep(INSTANCE, &name);
+        name
+    });
+
+    let identity = ProcessIdentity::of(config, instance);
+    Some(SharedStore::connect(etcd, identity))
+}
+
+fn warn_of_new_state_directory(config: &Config) {
+    let directory = config.state_directory().display();
+    warn!(
+        target: LOG_TARGET,
+        event = "store.new",
+        %directory,
+        "the state directory {directory} is new: earlier dials, overrides and executions are \
+         unknown"
+    );
+}
+
+/// Whether the previous process was alive within [`STATE_AGE_MAX`]. Logs how long ago that was.
+fn was_alive_recently(last_alive: Option<Timestamp>, now: Now) -> bool {
+    let Some(last_alive) = last_alive else {
+        return false;
+    };
+    let Ok(age) = Duration::try_from(now.wall.duration_since(last_alive)) else {
+        // The stored time is in the future, so the age is unknown.
+        return false;
+    };
+
+    info!(
+        target: LOG_TARGET,
+        age = %show_span(age),
+        "the previous process was last alive {} ago",
+        rounded_span(age)
+    );
+    age <= STATE_AGE_MAX
 }

@@ -14,25 +14,26 @@ const ANSWERS: &str = "pointsman_service_answers_total";
 const OVERFLOW: &str = "pointsman_service_answers_overflow_services";
 
 /// The metrics in Prometheus's text format; empty if answers are not counted.
-pub fn render_answers(ledger: &AnswerTotals) -> String {
-    let Some(layout) = ledger.layout() else {
+pub fn render_answers(totals: &AnswerTotals) -> String {
+    let Some(layout) = totals.layout() else {
         return String::new();
     };
 
-    let beyond = layout.split_at_series_max().1.len();
+    let overflowing = layout.split_at_series_max().1.len();
     let mut text = format!(
         "# HELP {OVERFLOW} Services beyond dns.count_answers.series_max, which are added up as \
          {OTHERS}.\n\
          # TYPE {OVERFLOW} gauge\n\
-         {OVERFLOW} {beyond}\n\n\
+         {OVERFLOW} {overflowing}\n\n\
          # HELP {ANSWERS} Answers of a service that had records of a region.\n\
          # TYPE {ANSWERS} counter\n"
     );
+
     for Series {
         service,
         region,
         answers,
-    } in ledger.series()
+    } in totals.series()
     {
         // The configuration allows no character in these names that needs escaping.
         let service = service.unwrap_or(OTHERS);

@@ -16,11 +16,11 @@ pub(super) fn describe() {
 }
 
 pub(super) fn refresh(daemon: &Daemon) {
+    let advice = daemon.anycast().announcement().state;
     for state in Advice::ALL {
-        gauge!("pointsman_anycast_state", "state" => state.as_str())
-            .set(u8::from(daemon.anycast().announcement().state == state));
+        gauge!("pointsman_anycast_state", "state" => state.as_str()).set(u8::from(advice == state));
     }
-    gauge!("pointsman_site_drained").set(u8::from(
-        daemon.anycast().own_drain(daemon.setup()).is_some(),
-    ));
+
+    let is_drained = daemon.anycast().own_drain(daemon.setup()).is_some();
+    gauge!("pointsman_site_drained").set(u8::from(is_drained));
 }

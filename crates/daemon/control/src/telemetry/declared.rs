@@ -26,6 +26,7 @@ pub(super) fn refresh(daemon: &Daemon) {
 
     gauge!("pointsman_kubernetes_objects", "state" => "served").set(view.served as f64);
     gauge!("pointsman_kubernetes_objects", "state" => "rejected").set(view.rejected.len() as f64);
+
     for cluster in &view.clusters {
         let labels = [("region", cluster.region.clone())];
         let is_up = cluster.objects.is_some() && cluster.unreadable.is_empty();

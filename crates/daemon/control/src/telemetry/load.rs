@@ -34,10 +34,11 @@ pub(super) fn describe() {
 
 pub(super) fn refresh(daemon: &Daemon, now: Mono) {
     let regions = &daemon.setup().config.regions;
-    for (id, load) in regions
-        .ids()
-        .filter_map(|id| Some((id, daemon.situation().load_view(daemon.drains(), id, now)?)))
-    {
+    for id in regions.ids() {
+        let Some(load) = daemon.situation().load_view(daemon.drains(), id, now) else {
+            continue;
+        };
+
         let labels = [("region", regions.name(id).to_string())];
         gauge!("pointsman_region_load", &labels).set(load.value.unwrap_or(f64::NAN));
         gauge!("pointsman_region_capacity", &labels).set(load.capacity);

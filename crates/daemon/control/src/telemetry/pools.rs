@@ -24,6 +24,8 @@ pub(super) fn refresh(daemon: &Daemon, now: Now) {
     for pool in pointsman_report::pools(daemon, now) {
         let name = pool.name.clone();
         let region = pool.region.clone();
+
+        // The view lists only the addresses that are not simply healthy.
         let notable = AddressState::NOTABLE.map(|state| (state, pool.in_state(state).count()));
         let healthy = (AddressState::Healthy, pool.total - pool.addresses.len());
         for (state, count) in notable.into_iter().chain([healthy]) {
@@ -40,10 +42,11 @@ pub(super) fn refresh(daemon: &Daemon, now: Now) {
     }
 
     let drains = daemon.traffic().drains();
-    let services = drains
+    let service_drains = drains
         .keys()
         .filter(|target| target.place().is_some())
         .count();
-    gauge!("pointsman_part_drains", "kind" => "service").set(services as f64);
-    gauge!("pointsman_part_drains", "kind" => "address").set((drains.len() - services) as f64);
+    gauge!("pointsman_part_drains", "kind" => "service").set(service_drains as f64);
+    gauge!("pointsman_part_drains", "kind" => "address")
+        .set((drains.len() - service_drains) as f64);
 }

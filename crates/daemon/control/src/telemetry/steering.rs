@@ -29,23 +29,26 @@ pub(super) fn describe() {
 }
 
 pub(super) fn refresh(daemon: &Daemon, now: Mono) {
-    for (region, view) in daemon.setup().config.regions.names().zip(
-        daemon
-            .balancer()
-            .steering_views(daemon.setup(), daemon.traffic()),
-    ) {
+    let regions = daemon.setup().config.regions.names();
+    let views = daemon
+        .balancer()
+        .steering_views(daemon.setup(), daemon.traffic());
+    for (region, view) in regions.zip(views) {
         let labels = [("region", region.to_owned())];
         gauge!("pointsman_region_keep_ratio", &labels).set(view.keep);
         gauge!("pointsman_region_ramp_services", &labels).set(view.ramps as f64);
         gauge!("pointsman_region_readmitted_services", &labels).set(view.readmissions as f64);
     }
+
     for forecast in daemon.balancer().loss_forecasts(daemon.situation(), now) {
         let lost = forecast.lost.join(",");
         gauge!("pointsman_forecast_shortfall", "lost" => lost.clone())
             .set(forecast.shortfall.unwrap_or(f64::NAN));
-        for to in forecast.destinations {
-            gauge!("pointsman_forecast_load", "lost" => lost.clone(), "region" => to.region)
-                .set(to.load.map_or(f64::NAN, |load| load.high));
+
+        for destination in forecast.destinations {
+            let worst_load = destination.load.map_or(f64::NAN, |load| load.high);
+            let labels = [("lost", lost.clone()), ("region", destination.region)];
+            gauge!("pointsman_forecast_load", &labels).set(worst_load);
         }
     }
 }

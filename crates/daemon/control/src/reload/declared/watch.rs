@@ -1,8 +1,8 @@
 //! Keeps a copy of one region's cluster up to date.
 //!
-//! A kind that fails is marked as unreadable while the others are followed. When it works again,
-//! all kinds are listed again. Otherwise old objects could be compared with the empty lists of a
-//! server that has lost its data, and would seem to have no endpoints.
+//! A kind of object whose watch fails is marked as unreadable, while the other kinds are followed.
+//! When that kind works again, all kinds are listed again. Otherwise old objects could be compared
+//! with the empty lists of a server that has lost its data, and would seem to have no endpoints.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,21 +21,22 @@ use tokio::time::{sleep, timeout};
 
 const RETRY_MIN: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(15);
-/// After a restore of its etcd, a server may accept a watch from a version that it has not reached,
-/// and send nothing.
+/// How often all kinds are listed again. After a restore of its etcd, a server may accept a watch
+/// from a version that it has not reached, and send nothing.
 const RELIST_EVERY: Duration = Duration::from_secs(900);
 /// How often to test whether an optional kind was installed.
 const OPTIONAL_EVERY: Duration = Duration::from_secs(30);
-/// A kind works again when a watch of it has lasted this long.
-const TRIAL: Duration = Duration::from_secs(1);
-/// Time limit of the request that tells a failed kind from a failed server.
+/// A failed kind has recovered when a watch of it has lasted this long.
+const RECOVERY_TEST: Duration = Duration::from_secs(1);
+/// Time limit of the request that distinguishes a failed kind from a failed server.
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// What is known of a cluster.
 #[derive(Clone, Default)]
-pub(super) struct Seen {
+pub(super) struct ClusterSnapshot {
     /// `None` before the first list, and while the watch fails.
     pub cluster: Option<Arc<ClusterObjects>>,
+    /// Since when the watch fails, and why.
     pub failing: Option<(Timestamp, String)>,
     /// Counts the changes.
     pub revision: u64,
@@ -43,16 +44,17 @@ pub(super) struct Seen {
 
 /// The watch of a cluster. It ends when this is dropped.
 pub(super) struct Watch {
-    shared: Arc<Shared>,
+    watcher: Arc<Watcher>,
     _task: JoinSet<()>,
 }
 
-struct Shared {
+/// What the tasks of a watch share.
+struct Watcher {
     region: String,
     access: Kubernetes,
     net: Net,
-    seen: Mutex<Seen>,
-    wake: Arc<Notify>,
+    snapshot: Mutex<ClusterSnapshot>,
+    changed: Arc<Notify>,
 }
 
 /// Where a watch continues.
@@ -62,81 +64,85 @@ struct Position {
 }
 
 /// Why the task of a kind has ended.
-enum End {
+enum KindEnd {
     Failed(ApiError),
     Recovered,
 }
 
-/// The kinds that are not listed until they work again, so that a request that hangs delays no
-/// other kind.
-type Broken = BTreeMap<ObjectKind, ApiError>;
+/// The kinds whose requests fail, with their errors. They are not listed until they work again, so
+/// that a request that hangs delays no other kind.
+type FailedKinds = BTreeMap<ObjectKind, ApiError>;
 
 impl Watch {
-    /// `wake` is notified of changes that may affect answers.
-    pub fn start(region: &str, access: &Kubernetes, net: &Net, wake: &Arc<Notify>) -> Self {
-        let shared = Arc::new(Shared {
+    /// `changed` is notified of changes that may affect answers.
+    pub fn start(region: &str, access: &Kubernetes, net: &Net, changed: &Arc<Notify>) -> Self {
+        let watcher = Arc::new(Watcher {
             region: region.to_owned(),
             access: access.clone(),
             net: net.clone(),
-            seen: Mutex::default(),
-            wake: Arc::clone(wake),
+            snapshot: Mutex::default(),
+            changed: Arc::clone(changed),
         });
         let mut task = JoinSet::new();
-        task.spawn(Arc::clone(&shared).run());
+        task.spawn(Arc::clone(&watcher).run());
         Self {
-            shared,
+            watcher,
             _task: task,
         }
     }
 
     pub fn access(&self) -> &Kubernetes {
-        &self.shared.access
+        &self.watcher.access
     }
 
-    pub fn seen(&self) -> Seen {
-        self.shared.lock().clone()
+    pub fn snapshot(&self) -> ClusterSnapshot {
+        self.watcher.lock().clone()
     }
 }
 
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Seen> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+impl Watcher {
+    fn lock(&self) -> MutexGuard<'_, ClusterSnapshot> {
+        self.snapshot.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Runs one session after another. The pause after a failure doubles while sessions are short.
     async fn run(self: Arc<Self>) {
         let mut pause = RETRY_MIN;
-        let mut broken = Broken::new();
+        let mut failed_kinds = FailedKinds::new();
         loop {
             let began = Clock.mono();
-            let result = self.session(&mut broken, pause).await;
-            pause = if is_stable(began) {
+            let result = self.run_session(&mut failed_kinds, pause).await;
+            pause = if has_lasted(began) {
                 RETRY_MIN
             } else {
                 (pause * 2).min(RETRY_MAX)
             };
+
             let Err(why) = result else {
                 sleep(jittered(RETRY_MIN)).await;
                 continue;
             };
 
             if why.is(StatusCode::NOT_FOUND) {
-                self.fail(
+                self.mark_failing(
                     "the CustomResourceDefinition globalservices.pointsman.io is not installed",
                 );
             } else {
-                self.fail(&why.to_string());
+                self.mark_failing(&why.to_string());
             }
 
-            broken.clear();
+            failed_kinds.clear();
             sleep(jittered(pause)).await;
         }
     }
 
-    fn fail(&self, why: &str) {
+    /// Marks the whole cluster as unreadable. Only the first failure in a row is logged.
+    fn mark_failing(&self, why: &str) {
         let region = &self.region;
         let why = legible(why).into_owned();
-        let mut seen = self.lock();
-        let since = seen.failing.as_ref().map(|(since, _)| *since);
+
+        let mut snapshot = self.lock();
+        let since = snapshot.failing.as_ref().map(|(since, _)| *since);
         if since.is_none() {
             warn!(
                 event = "kubernetes.watch_failed",
@@ -147,70 +153,79 @@ impl Shared {
         }
 
         let failing = Some((since.unwrap_or_else(|| Clock.now().wall), why));
-        *seen = Seen {
+        *snapshot = ClusterSnapshot {
             cluster: None,
             failing,
-            revision: seen.revision + 1,
+            revision: snapshot.revision + 1,
         };
-        self.wake.notify_one();
+        self.changed.notify_one();
     }
 
-    /// Lists and then watches, until it is time to list again. `pause` grows while sessions are
-    /// short.
+    /// Lists all kinds and then watches them, until it is time to list again. `pause` is the
+    /// current backoff, which grows while sessions are short.
     ///
     /// # Errors
     /// The `GlobalService` objects cannot be read.
-    async fn session(
+    async fn run_session(
         self: &Arc<Self>,
-        broken: &mut Broken,
+        failed_kinds: &mut FailedKinds,
         pause: Duration,
     ) -> Result<(), ApiError> {
         let mut tasks = JoinSet::new();
-        for (kind, position) in self.list_all(broken).await? {
-            tasks.spawn(Arc::clone(self).follow(kind, position));
+        for (kind, position) in self.list_all(failed_kinds).await? {
+            tasks.spawn(Arc::clone(self).follow_kind(kind, position));
         }
 
-        for (kind, why) in &*broken {
-            tasks.spawn(Arc::clone(self).recover(*kind, why.clone(), pause));
+        for (kind, why) in &*failed_kinds {
+            tasks.spawn(Arc::clone(self).await_recovery(*kind, why.clone(), pause));
         }
 
         let began = Clock.mono();
         let deadline = Clock.deadline(RELIST_EVERY);
         let result = loop {
+            // The session ends at its deadline, and if a task has panicked.
             let Ok(Some(Ok((kind, end)))) = deadline.bound(tasks.join_next()).await else {
                 break Ok(());
             };
 
-            let End::Failed(why) = end else {
-                // Kinds are often installed or allowed together, and testing that takes no time.
-                broken.retain(|other, why| *other != kind && !is_absent(*other, why));
+            let KindEnd::Failed(why) = end else {
+                // Optional kinds are often installed or allowed together, and listing a missing
+                // kind fails quickly. The next session therefore lists those again too.
+                failed_kinds
+                    .retain(|other, why| *other != kind && !is_absent_optional(*other, why));
                 break Ok(());
             };
 
-            let pause = if is_stable(began) { RETRY_MIN } else { pause };
+            let pause = if has_lasted(began) { RETRY_MIN } else { pause };
 
-            // An expired version is routine, unless it recurs at once.
+            // An expired resource version is routine, and only needs a new list. It counts as a
+            // failure once it has recurred so often that the backoff is at its maximum.
             if why.is(StatusCode::GONE) && pause < RETRY_MAX {
                 break Ok(());
             }
-            if let Err(why) = self.ensure_alone(kind, &why).await {
+            if let Err(why) = self.ensure_only_kind_failed(kind, &why).await {
                 break Err(why);
             }
 
             self.mark_unreadable(kind, &why);
-            broken.insert(kind, why.clone());
-            tasks.spawn(Arc::clone(self).recover(kind, why, pause));
+            failed_kinds.insert(kind, why.clone());
+            tasks.spawn(Arc::clone(self).await_recovery(kind, why, pause));
         };
 
         tasks.shutdown().await;
         result
     }
 
-    async fn list_all(&self, broken: &mut Broken) -> Result<Vec<(ObjectKind, Position)>, ApiError> {
+    /// Replaces the snapshot with fresh lists of all kinds that work. Returns where their watches
+    /// begin.
+    async fn list_all(
+        &self,
+        failed_kinds: &mut FailedKinds,
+    ) -> Result<Vec<(ObjectKind, Position)>, ApiError> {
         let mut cluster = ClusterObjects::default();
         let mut positions = Vec::new();
         for kind in ObjectKind::ALL {
-            if broken.contains_key(&kind) {
+            if failed_kinds.contains_key(&kind) {
                 continue;
             }
 
@@ -220,16 +235,16 @@ impl Shared {
             match self.list(kind, &mut add).await {
                 Ok(position) => positions.push((kind, position)),
                 Err(why) => {
-                    self.ensure_alone(kind, &why).await?;
-                    broken.insert(kind, why);
+                    self.ensure_only_kind_failed(kind, &why).await?;
+                    failed_kinds.insert(kind, why);
                 }
             }
         }
 
-        broken
-            .iter()
-            .for_each(|(kind, why)| cluster.cannot_read(*kind, describe(why)));
-        self.begin(cluster);
+        for (kind, why) in &*failed_kinds {
+            cluster.cannot_read(*kind, describe_error(why));
+        }
+        self.set_cluster(cluster);
         Ok(positions)
     }
 
@@ -237,56 +252,56 @@ impl Shared {
     async fn list(
         &self,
         kind: ObjectKind,
-        each: &mut (dyn FnMut(&str) + Send),
+        on_object: &mut (dyn FnMut(&str) + Send),
     ) -> Result<Position, ApiError> {
         let mut paths = kind.paths();
         loop {
-            match kubernetes::list(&self.net, &self.access, paths[0], each).await {
-                Err(why) if why.is(StatusCode::NOT_FOUND) && paths.len() > 1 => paths = &paths[1..],
-                result => {
-                    return result.map(|version| Position {
-                        path: paths[0],
-                        version,
-                    });
+            match kubernetes::list(&self.net, &self.access, paths[0], on_object).await {
+                Ok(version) => {
+                    let path = paths[0];
+                    return Ok(Position { path, version });
                 }
+                Err(why) if why.is(StatusCode::NOT_FOUND) && paths.len() > 1 => paths = &paths[1..],
+                Err(why) => return Err(why),
             }
         }
     }
 
-    /// Fails unless the error of a kind leaves the rest of the cluster usable.
-    async fn ensure_alone(&self, kind: ObjectKind, why: &ApiError) -> Result<(), ApiError> {
+    /// Fails if the error of a kind means that the whole cluster is unusable. That is the case when
+    /// the `GlobalService` objects cannot be read either.
+    async fn ensure_only_kind_failed(
+        &self,
+        kind: ObjectKind,
+        why: &ApiError,
+    ) -> Result<(), ApiError> {
         if kind == ObjectKind::GlobalService {
             return Err(why.clone());
         }
 
-        if !is_absent(kind, why) {
-            let path = format!("{}?limit=1", ObjectKind::GlobalService.paths()[0]);
-            kubernetes::read(
-                &self.net,
-                &self.access,
-                &path,
-                &mut Contact::new(RESPONSE_TIME_MAX),
-            )
-            .await?;
+        if is_absent_optional(kind, why) {
+            return Ok(());
         }
 
+        let path = format!("{}?limit=1", ObjectKind::GlobalService.paths()[0]);
+        let mut contact = Contact::new(RESPONSE_TIME_MAX);
+        kubernetes::read(&self.net, &self.access, &path, &mut contact).await?;
         Ok(())
     }
 
     fn mark_unreadable(&self, kind: ObjectKind, why: &ApiError) {
-        let mut seen = self.lock();
-        if let Some(cluster) = &mut seen.cluster {
-            Arc::make_mut(cluster).cannot_read(kind, describe(why));
+        let mut snapshot = self.lock();
+        if let Some(cluster) = &mut snapshot.cluster {
+            Arc::make_mut(cluster).cannot_read(kind, describe_error(why));
         }
-        seen.revision += 1;
-        self.wake.notify_one();
+        snapshot.revision += 1;
+        self.changed.notify_one();
     }
 
-    fn begin(&self, cluster: ClusterObjects) {
+    fn set_cluster(&self, cluster: ClusterObjects) {
         let region = &self.region;
         let objects = cluster.object_count();
-        let mut seen = self.lock();
-        if seen.cluster.is_none() {
+        let mut snapshot = self.lock();
+        if snapshot.cluster.is_none() {
             info!(
                 event = "kubernetes.watching",
                 %region,
@@ -295,88 +310,97 @@ impl Shared {
             );
         }
 
-        *seen = Seen {
+        *snapshot = ClusterSnapshot {
             cluster: Some(Arc::new(cluster)),
             failing: None,
-            revision: seen.revision + 1,
+            revision: snapshot.revision + 1,
         };
-        self.wake.notify_one();
+        self.changed.notify_one();
     }
 
-    async fn follow(
+    /// Applies one event of a watch to the snapshot.
+    fn apply_event(&self, kind: ObjectKind, json: &str, is_deleted: bool) {
+        let mut snapshot = self.lock();
+        let update = snapshot
+            .cluster
+            .as_mut()
+            .map(|cluster| Arc::make_mut(cluster).apply(kind, json, is_deleted));
+
+        if update != Some(Update::Nothing) {
+            snapshot.revision += 1;
+        }
+        if update == Some(Update::Content) {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Watches a kind until a request fails.
+    async fn follow_kind(
         self: Arc<Self>,
         kind: ObjectKind,
         Position { path, mut version }: Position,
-    ) -> (ObjectKind, End) {
-        let mut apply = |json: &str, is_deleted: bool| {
-            let mut seen = self.lock();
-            let update = seen
-                .cluster
-                .as_mut()
-                .map(|it| Arc::make_mut(it).apply(kind, json, is_deleted));
-            seen.revision += u64::from(update != Some(Update::Nothing));
-            if update == Some(Update::Content) {
-                self.wake.notify_one();
-            }
-        };
+    ) -> (ObjectKind, KindEnd) {
+        let mut apply = |json: &str, is_deleted: bool| self.apply_event(kind, json, is_deleted);
         loop {
-            // A proxy may end every watch at once.
+            // Limit the rate of requests, because a proxy may end every watch at once.
             let pace = sleep(RETRY_MIN);
             if let Err(why) =
                 kubernetes::watch(&self.net, &self.access, path, &mut version, &mut apply).await
             {
-                return (kind, End::Failed(why));
+                return (kind, KindEnd::Failed(why));
             }
             pace.await;
         }
     }
 
     /// Ends when a kind can be listed and watched again.
-    async fn recover(
+    async fn await_recovery(
         self: Arc<Self>,
         kind: ObjectKind,
         mut why: ApiError,
         mut pause: Duration,
-    ) -> (ObjectKind, End) {
+    ) -> (ObjectKind, KindEnd) {
         loop {
-            sleep(jittered(if is_absent(kind, &why) {
+            let wait = if is_absent_optional(kind, &why) {
                 OPTIONAL_EVERY
             } else {
                 pause
-            }))
-            .await;
-            pause = (pause * 2).min(RETRY_MAX);
-            let Err(again) = self.try_out(kind).await else {
-                return (kind, End::Recovered);
             };
+            sleep(jittered(wait)).await;
+            pause = (pause * 2).min(RETRY_MAX);
 
-            why = again;
+            match self.test_kind(kind).await {
+                Ok(()) => return (kind, KindEnd::Recovered),
+                Err(error) => why = error,
+            }
         }
     }
 
-    async fn try_out(&self, kind: ObjectKind) -> Result<(), ApiError> {
+    /// Lists a kind and watches it for [`RECOVERY_TEST`], without using the objects.
+    async fn test_kind(&self, kind: ObjectKind) -> Result<(), ApiError> {
         let Position { path, mut version } = self.list(kind, &mut |_| {}).await?;
         let mut ignore = |_: &str, _: bool| {};
         let watch = kubernetes::watch(&self.net, &self.access, path, &mut version, &mut ignore);
-        timeout(TRIAL, watch).await.unwrap_or(Ok(()))
+        timeout(RECOVERY_TEST, watch).await.unwrap_or(Ok(()))
     }
 }
 
-fn is_stable(began: Mono) -> bool {
+/// Whether a session has run for long enough to reset the backoff.
+fn has_lasted(began: Mono) -> bool {
     Clock.mono().since(began) > RETRY_MAX * 4
 }
 
-/// Sites must not all list at the moment when a server returns.
+/// Shortens a pause at random, so that the sites do not all list at once when a server returns.
 fn jittered(pause: Duration) -> Duration {
     pause.mul_f64(0.5 + fastrand::f64() / 2.0)
 }
 
 /// Whether an optional kind is not installed, or not allowed.
-fn is_absent(kind: ObjectKind, why: &ApiError) -> bool {
+fn is_absent_optional(kind: ObjectKind, why: &ApiError) -> bool {
     kind.is_optional() && (why.is(StatusCode::NOT_FOUND) || why.is(StatusCode::FORBIDDEN))
 }
 
-fn describe(why: &ApiError) -> String {
+fn describe_error(why: &ApiError) -> String {
     if why.is(StatusCode::NOT_FOUND) {
         "its CustomResourceDefinition is not installed".to_owned()
     } else {

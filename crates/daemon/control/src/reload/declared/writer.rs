@@ -12,56 +12,75 @@ use pointsman_kube_services::{ObjectKey, StatusWrite};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-/// Most statuses in one batch.
+/// Maximum number of statuses in one batch.
 pub(super) const BATCH_MAX: usize = 40;
-/// Most events in one batch. When a region fails, thousands of objects have the same news.
+/// Maximum number of events in one batch. When a region fails, thousands of objects would get the
+/// same event.
 const EVENTS_MAX: usize = 10;
 /// The pause after each status.
 const PAUSE: Duration = Duration::from_millis(20);
-/// When a status is written again although the object has not changed, as after an error.
+/// Time until a status is written again to an object that has not changed, as after an error.
 pub(super) const RETRY_AFTER: Duration = Duration::from_secs(30);
 
-/// The version of each object that was last written to, and when.
-pub(super) type Attempts = HashMap<ObjectKey, (String, Mono)>;
+/// The last attempt to write the status of an object.
+#[derive(Clone)]
+pub(super) struct Attempt {
+    /// The version of the object that was written to.
+    pub version: String,
+    began: Mono,
+}
 
+pub(super) type Attempts = HashMap<ObjectKey, Attempt>;
+
+/// Writes one batch of statuses at a time.
 #[derive(Default)]
-pub(super) struct Writer {
-    /// Returns its last error.
+pub(super) struct StatusWriter {
+    /// The task that writes the current batch, and returns its last error.
     batch: JoinSet<Option<String>>,
     attempts: Arc<Attempts>,
     /// The error of the last batch.
     pub error: Option<String>,
 }
 
-impl Writer {
-    /// The recent attempts; `None` while a batch is being written.
-    pub fn idle(&mut self) -> Option<Arc<Attempts>> {
+impl StatusWriter {
+    /// Collects the result of a finished batch, and returns the attempts within [`RETRY_AFTER`];
+    /// `None` while a batch is being written.
+    pub fn attempts_if_idle(&mut self) -> Option<Arc<Attempts>> {
         if let Some(ended) = self.batch.try_join_next() {
             self.error = ended.ok().flatten();
         }
+
         let now = Clock.mono();
-        Arc::make_mut(&mut self.attempts).retain(|_, (_, at)| now.since(*at) < RETRY_AFTER);
+        Arc::make_mut(&mut self.attempts)
+            .retain(|_, attempt| now.since(attempt.began) < RETRY_AFTER);
         self.batch.is_empty().then(|| Arc::clone(&self.attempts))
     }
 
-    pub fn begin(&mut self, writes: Vec<StatusWrite>, access: &Kubernetes, net: &Net) {
+    pub fn start_batch(&mut self, writes: Vec<StatusWrite>, access: &Kubernetes, net: &Net) {
         if writes.is_empty() {
+            // Without a recent attempt, no failed write waits for its retry.
             if self.attempts.is_empty() {
                 self.error = None;
             }
             return;
         }
 
-        let attempts = writes
-            .iter()
-            .map(|write| (write.key.clone(), (write.version.clone(), Clock.mono())));
-        Arc::make_mut(&mut self.attempts).extend(attempts);
+        let attempts = Arc::make_mut(&mut self.attempts);
+        for write in &writes {
+            let attempt = Attempt {
+                version: write.version.clone(),
+                began: Clock.mono(),
+            };
+            attempts.insert(write.key.clone(), attempt);
+        }
+
         self.batch
-            .spawn(write_all(writes, access.clone(), net.clone()));
+            .spawn(write_batch(writes, access.clone(), net.clone()));
     }
 }
 
-async fn write_all(writes: Vec<StatusWrite>, access: Kubernetes, net: Net) -> Option<String> {
+/// Writes the statuses one by one, and returns the last error.
+async fn write_batch(writes: Vec<StatusWrite>, access: Kubernetes, net: Net) -> Option<String> {
     let mut events = 0;
     let mut error = None;
     for write in writes {
@@ -71,7 +90,7 @@ async fn write_all(writes: Vec<StatusWrite>, access: Kubernetes, net: Net) -> Op
                     && events < EVENTS_MAX
                 {
                     events += 1;
-                    // Events are optional: the status says the same.
+                    // A failure is ignored, because the status has the same information.
                     let _ = kubernetes::create(&net, &access, &write.event_path(), event).await;
                 }
             }
@@ -79,6 +98,7 @@ async fn write_all(writes: Vec<StatusWrite>, access: Kubernetes, net: Net) -> Op
             Err(why) if why.is(StatusCode::CONFLICT) || why.is(StatusCode::NOT_FOUND) => {}
             Err(why) => error = Some(legible(&why.to_string()).into_owned()),
         }
+
         sleep(PAUSE).await;
     }
 
