@@ -307,8 +307,8 @@ fn finds(check: CheckId, fails: bool) -> Sample {
         check,
         finding,
         took: Duration::ZERO,
-        heard: true,
-        dated: false,
+        responded: true,
+        depends_on_date: false,
         replied: false,
     }
 }

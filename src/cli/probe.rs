@@ -187,8 +187,8 @@ async fn check(net: &Net, config: &Config, id: CheckId) -> (End, String, Value) 
             Sample {
                 check: id,
                 finding,
-                heard: false,
-                dated: false,
+                responded: false,
+                depends_on_date: false,
                 replied: false,
                 took: Duration::ZERO,
             },

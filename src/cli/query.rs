@@ -273,8 +273,8 @@ fn config_table(
         let pass = Sample {
             check,
             finding,
-            heard: true,
-            dated: false,
+            responded: true,
+            depends_on_date: false,
             replied: false,
             took: Duration::ZERO,
         };

@@ -348,7 +348,7 @@ async fn serve(
 }
 
 async fn watch_files(handle: Handle, reloader: Arc<Reloader>) {
-    reloader.settle().await;
+    reloader.save_at_start().await;
     handle.keep_running("reloads", move |_| {
         let reloader = Arc::clone(&reloader);
         async move {

@@ -128,7 +128,7 @@ DAEMON = [
     Rule("crates/daemon/admin/*", "api"),
     Rule("crates/daemon/control/src/telemetry*", "answer_counts manual operations traces"),
     Rule("crates/daemon/control/src/aliases.rs", "aliases"),
-    Rule("crates/daemon/control/src/*keys.rs crates/daemon/control/src/parent.rs", "keys"),
+    Rule("crates/daemon/control/src/*keys* crates/daemon/control/src/parent.rs", "keys"),
     Rule("crates/daemon/control/*", "changes failover follow invalid_start manual operations readiness upgrade_stages"),
     Rule("crates/daemon/decide/src/databases/* crates/daemon/decide/src/triggers*", "cases oversight simulate"),
     Rule("crates/daemon/decide/src/notifications*", "cases incidents questions teams"),

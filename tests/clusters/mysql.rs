@@ -108,7 +108,7 @@ async fn one_writer_and_its_replica_in_every_state_of_a_failover() {
     assert_eq!(behind.evidence.lag_max, Some(2));
 
     // A replica that only receives still proves that a silent writer works.
-    watch.memory.inform(WriterClues {
+    watch.memory.set_writer_clues(WriterClues {
         writer: Some(0),
         followers: vec![1],
         ..WriterClues::default()

@@ -221,7 +221,7 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
                     OneRegionDown | TwoRegionsDown | AllRegionsDown => is_down,
                 };
             let description = String::new();
-            let (heard, finding, took) =
+            let (responded, finding, took) =
                 match (failing && failure == ResolverDead && by_name, silent) {
                     (true, _) => (false, Finding::Unknown(description), TIMEOUT),
                     (_, true) => (false, Finding::Fail(description), TIMEOUT),
@@ -232,14 +232,14 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
                     ),
                 };
 
-            found.insert(number, (heard, finding, took));
+            found.insert(number, (responded, finding, took));
             queue.push(std::cmp::Reverse((at + took, true, number)));
             let interval = check.schedule.interval.mul_f64(1.0 + 0.05 * rng.f64());
             queue.push(std::cmp::Reverse((at + interval, false, number)));
             continue;
         }
 
-        let (heard, finding, took) = found.remove(&number).unwrap();
+        let (responded, finding, took) = found.remove(&number).unwrap();
         let now = Now {
             mono: Mono(at),
             wall,
@@ -248,8 +248,8 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
             &Sample {
                 check: id,
                 finding,
-                heard,
-                dated: false,
+                responded,
+                depends_on_date: false,
                 replied: false,
                 took,
             },
@@ -480,9 +480,9 @@ fn a_blind_site_reports_it_and_freezes_its_answers() {
         mono: Mono(Duration::from_secs(100)),
         wall: Timestamp::UNIX_EPOCH,
     };
-    let mut see = |heard: bool| {
+    let mut see = |responded: bool| {
         for check in config.checks.ids() {
-            let finding = if heard {
+            let finding = if responded {
                 Finding::Pass("connected".to_owned())
             } else {
                 Finding::Fail("no connection".to_owned())
@@ -492,8 +492,8 @@ fn a_blind_site_reports_it_and_freezes_its_answers() {
                     check,
                     finding,
                     took: Duration::ZERO,
-                    heard,
-                    dated: false,
+                    responded,
+                    depends_on_date: false,
                     replied: false,
                 },
                 now,

@@ -252,8 +252,8 @@ fn run(setup: &Arc<Setup>, lost: &[&str]) -> (Arc<Table>, TrafficConditions) {
         let sample = Sample {
             check,
             finding,
-            heard: true,
-            dated: false,
+            responded: true,
+            depends_on_date: false,
             replied: false,
             took: Duration::ZERO,
         };

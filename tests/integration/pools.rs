@@ -115,14 +115,14 @@ fn find(daemon: &mut Daemon, name: &str, finding: fn(String) -> Finding) -> Stri
         .ids()
         .filter(|id| config.checks.name(*id).contains(name))
     {
-        let heard = !["self_check", "eu/reach"].contains(&name);
+        let responded = !["self_check", "eu/reach"].contains(&name);
         let finding = finding(String::new());
         daemon.sample(
             &Sample {
                 check,
                 finding,
-                heard,
-                dated: false,
+                responded,
+                depends_on_date: false,
                 replied: false,
                 took: Duration::ZERO,
             },
@@ -298,11 +298,11 @@ fn no_order_or_reload_moves_a_switched_service_into_a_dead_pool_or_a_drain() {
     let switched = by_health.replace("policy:", "switched_by: workflow, policy:");
     let drain_eu = || drain(DrainTarget::of_place("s0", "eu"));
     let mut daemon = start(&by_health);
-    assert_eq!(daemon.stranded(&setup(&switched)), None);
+    assert_eq!(daemon.reconfigure_refusal(&setup(&switched)), None);
     assert_eq!(order(&mut daemon, drain_eu()), Ok(()));
     assert!(
         daemon
-            .stranded(&setup(&switched))
+            .reconfigure_refusal(&setup(&switched))
             .unwrap()
             .contains("--service s0")
     );

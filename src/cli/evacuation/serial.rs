@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use pointsman_decide::{OrderKind, WayOut};
+use pointsman_decide::{MoveOut, OrderKind};
 use pointsman_workflow::{ExecutionView, State};
 
 use super::POLL_EVERY;
@@ -14,7 +14,7 @@ use crate::cli::{client, order};
 
 /// Returns once nothing is left to move. Reports its progress on standard error.
 pub fn move_out(common: &Common, region: &str, why: &Why) -> Done {
-    let ways: Vec<WayOut> = client::get(common, &format!("/v1/leave/{region}"), &[])?;
+    let ways: Vec<MoveOut> = client::get(common, &format!("/v1/leave/{region}"), &[])?;
     complain(
         "the sites cannot run an evacuation now, so this command makes the moves one by one: keep \
          it running",
@@ -27,7 +27,7 @@ pub fn move_out(common: &Common, region: &str, why: &Why) -> Done {
         )));
     }
 
-    for WayOut { what, order, .. } in ways {
+    for MoveOut { what, order, .. } in ways {
         let Some(order) = order else { continue };
         complain(&format!("moving {} out of {region}", what.join(" and ")));
         let runs = matches!(order, OrderKind::Run { .. });

@@ -4,7 +4,7 @@
 use pointsman_base::Timestamp;
 use pointsman_decide::{Gap, Knowledge};
 use pointsman_wire::Name;
-use pointsman_workflow::{Fence, NodeMemory, Outcome, RetryAdvice, StageState, Token};
+use pointsman_workflow::{Fence, NodeFenceRecord, Outcome, RetryAdvice, StageState, Token};
 use serde_json::json;
 
 use super::sites::{ALICE, Sites, dial, request, run};
@@ -35,10 +35,10 @@ fn an_empty_store_is_a_first_installation_unless_a_database_records_a_promotion(
             sites.daemons[1].storage().knowledge(),
             Some(&Knowledge::None(Gap::Unverified))
         );
-        let found = [NodeMemory {
+        let found = [NodeFenceRecord {
             cluster: "db".to_owned(),
             region: "us".to_owned(),
-            says: Ok(record),
+            last_move: Ok(record),
         }];
         sites.daemons[0].fences_read(&found, sites.now);
         sites.pass(3);

@@ -64,7 +64,11 @@ pub fn answers(daemon: &Daemon, may_doubt_dials: bool) -> Option<String> {
             return None;
         }
 
-        let fit = |region: &&_| traffic.place_of(id, **region).is_some_and(Eligibility::fit);
+        let fit = |region: &&_| {
+            traffic
+                .eligibility_for(id, **region)
+                .is_some_and(Eligibility::fit)
+        };
         let is_wanted = matches!(service.all_down, AllDown::Nodata | AllDown::Servfail);
         let why = match service.regions.iter().find(fit) {
             Some(region) => format!("though {} is fit", config.regions.name(*region)),

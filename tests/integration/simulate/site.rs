@@ -14,7 +14,7 @@ use pointsman_sim::etcd::{Answer, Ask, LEASE, Session};
 use pointsman_sim::{SimulatedStore, World};
 use pointsman_store_protocol::{KeyChange, SharedEvent};
 use pointsman_transfer::ZoneState;
-use pointsman_workflow::{Call, NodeMemory, Op, Outcome};
+use pointsman_workflow::{Call, NodeFenceRecord, Op, Outcome};
 
 use super::keys::Keys;
 use super::rules::{Broken, answers, shows_isolation};
@@ -34,7 +34,7 @@ pub enum News {
     Stored,
     Ended(Box<Call>, Box<Outcome>),
     /// The databases' records of the last writer move.
-    Memories(Vec<NodeMemory>),
+    Memories(Vec<NodeFenceRecord>),
     /// The connection to the store has something to do.
     Poll,
     /// The store has closed that connection.
@@ -241,7 +241,7 @@ impl Site {
         }
 
         if let Some(daemon) = &mut self.daemon {
-            if daemon.stranded(&setup).is_some() {
+            if daemon.reconfigure_refusal(&setup).is_some() {
                 return;
             }
             daemon.reconfigure(Arc::clone(&setup), "another variant".to_owned());
@@ -290,7 +290,7 @@ impl Site {
                 self.probe(target, mono + schedule.interval);
             }
             News::Tick => {
-                daemon.keep_writers(false, now);
+                daemon.store_log_positions(false, now);
                 if session.is_some()
                     && let Some(what) = self.keys.maintain(daemon, now.wall)
                 {

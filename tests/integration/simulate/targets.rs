@@ -7,7 +7,7 @@ use pointsman_base::Timestamp;
 use pointsman_config::Config;
 use pointsman_sim::World;
 use pointsman_workflow::{
-    Act, Call, DatabaseOp, DatabaseRole, Fence, NodeMemory, Op, Outcome, Owed, RetryAdvice,
+    Act, Call, DatabaseOp, DatabaseRole, Fence, NodeFenceRecord, Op, Outcome, Owed, RetryAdvice,
 };
 
 /// The role of a PostgreSQL server.
@@ -170,11 +170,11 @@ impl Targets {
     }
 
     /// The servers' records of the last writer move.
-    pub fn memories(&self, cut: &BTreeSet<String>) -> Vec<NodeMemory> {
-        let memory = |region: &String| NodeMemory {
+    pub fn memories(&self, cut: &BTreeSet<String>) -> Vec<NodeFenceRecord> {
+        let memory = |region: &String| NodeFenceRecord {
             cluster: "base".to_owned(),
             region: region.clone(),
-            says: if self.reaches(region, cut) {
+            last_move: if self.reaches(region, cut) {
                 Ok(self.servers[region].memory.clone())
             } else {
                 Err("no answer".to_owned())

@@ -190,8 +190,8 @@ impl Site {
             let sample = Sample {
                 check,
                 finding,
-                heard: true,
-                dated: false,
+                responded: true,
+                depends_on_date: false,
                 replied,
                 took: Duration::ZERO,
             };

@@ -9,7 +9,7 @@ use pointsman_base::{Mono, Now, SourceText, Timestamp, Token};
 use pointsman_check::{Finding, Sample};
 use pointsman_decide::{Ahead, Daemon, Order, OrderKind, Reply, Restored, Setup};
 use pointsman_table::Image;
-use pointsman_workflow::{Engine, Fence, NodeMemory, Record, State, parse};
+use pointsman_workflow::{Engine, Fence, NodeFenceRecord, Record, State, parse};
 
 use crate::workflow::flows::{EVENTFUL, RIVAL, config, flip, plan};
 use crate::workflow::rules::{perform, settle, view};
@@ -124,8 +124,8 @@ impl Site {
                 let sample = Sample {
                     check,
                     finding,
-                    heard: true,
-                    dated: false,
+                    responded: true,
+                    depends_on_date: false,
                     replied: false,
                     took: Duration::ZERO,
                 };
@@ -137,28 +137,28 @@ impl Site {
         std::mem::take(&mut self.begun)
     }
 
-    fn found(&mut self, says: &[Result<Option<Fence>, String>]) -> Vec<NodeMemory> {
-        let memory = |(region, says): (&str, &Result<_, _>)| NodeMemory {
+    fn found(&mut self, last_move: &[Result<Option<Fence>, String>]) -> Vec<NodeFenceRecord> {
+        let memory = |(region, last_move): (&str, &Result<_, _>)| NodeFenceRecord {
             cluster: "petstore".into(),
             region: region.into(),
-            says: says.clone(),
+            last_move: last_move.clone(),
         };
         ["region-a", "region-b"]
             .into_iter()
-            .zip(says)
+            .zip(last_move)
             .map(memory)
             .collect()
     }
 
-    fn remembered(&mut self, says: &[Result<Option<Fence>, String>]) -> bool {
-        let found = self.found(says);
+    fn remembered(&mut self, last_move: &[Result<Option<Fence>, String>]) -> bool {
+        let found = self.found(last_move);
         self.daemon.fences_read(&found, self.now);
         self.turn();
         self.daemon.arming().disarmed().is_none()
     }
 
-    fn adopt(&mut self, says: &[Result<Option<Fence>, String>]) -> Result<String, String> {
-        let found = self.found(says);
+    fn adopt(&mut self, last_move: &[Result<Option<Fence>, String>]) -> Result<String, String> {
+        let found = self.found(last_move);
         let order = Order {
             owner: "ada".into(),
             reason: "restored".into(),

@@ -370,7 +370,7 @@ impl Auditor {
 
 /// Whether repeating the operation does no harm.
 fn may_redo(op: &Op) -> bool {
-    matches!(recovery(op), Recovery::Redo | Recovery::LookThenRedo)
+    matches!(recovery(op), Recovery::Redo | Recovery::CheckThenRedo)
 }
 
 /// Fills in the execution's id, which the test workflows refer to.

@@ -311,7 +311,10 @@ fn check(directory: &Path, round: u32) {
             .iter()
             .filter(|line| **line == key(&stage.name))
             .count();
-        let redo = matches!(recovery(&stage.op), Recovery::Redo | Recovery::LookThenRedo);
+        let redo = matches!(
+            recovery(&stage.op),
+            Recovery::Redo | Recovery::CheckThenRedo
+        );
         assert!(
             times == 1 || (times > 1 && redo),
             "round {round}: `{}` was done {times} times",

@@ -458,7 +458,7 @@ fn the_only_writer_is_not_fenced_before_another_is_promoted() {
     let mut run = asking();
     run.sleep(3600 * SECOND);
     settle(&mut run);
-    run.engine.nudge("region-b");
+    run.engine.retry_obligations_in("region-b");
     settle(&mut run);
     assert!(run.calls.is_empty(), "{:?}", run.calls);
     assert_eq!(run.engine.obligations(run.now).next().unwrap().attempts, 0);

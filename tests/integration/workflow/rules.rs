@@ -896,7 +896,7 @@ fn an_obligation_is_retried_until_met_and_quarantines_its_region() {
 
     // The region is back.
     settle(&mut run);
-    run.engine.nudge("region-a");
+    run.engine.retry_obligations_in("region-a");
     settle(&mut run);
     let at = run
         .calls

@@ -139,7 +139,7 @@ impl World {
             self.order.push(call.stage.clone());
         }
 
-        let redo = matches!(recovery(&call.op), Recovery::Redo | Recovery::LookThenRedo);
+        let redo = matches!(recovery(&call.op), Recovery::Redo | Recovery::CheckThenRedo);
         assert!(
             *times == 1 || redo,
             "S7: {} was done {times} times",

@@ -99,7 +99,7 @@ pub struct Contact {
     /// The phases completed so far.
     pub phases: Phases,
     /// TLS failed because a certificate is expired or not yet valid by this machine's clock.
-    pub dated: bool,
+    pub depends_on_date: bool,
     /// The application itself has sent a complete reply, and the result is based on it.
     pub replied: bool,
     /// The address that accepted the last connection.
@@ -136,7 +136,7 @@ impl Contact {
             deadline,
             connect_deadline: deadline,
             phases: Phases::default(),
-            dated: false,
+            depends_on_date: false,
             replied: false,
             peer: None,
             identity_expired: None,
@@ -402,7 +402,7 @@ impl Contact {
         let stream = self.bound(connector.connect(name, stream)).await?;
         let stream = stream.map_err(|error| match causes::find::<rustls::Error>(&error) {
             Some(tls) => {
-                self.dated = failure::is_date_error(tls);
+                self.depends_on_date = failure::is_date_error(tls);
                 Failure::of_tls(tls, peer)
             }
             None => Failure::of_talk(&error, format!("{peer} (TLS)"), false),

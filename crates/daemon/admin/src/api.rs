@@ -90,7 +90,7 @@ pub(super) async fn readyz(State(shared): State<Shared>) -> Response {
         .handle
         .query(|daemon, running| match daemon.storage().knowledge() {
             _ if !running.serving => Some("not serving yet\n"),
-            _ if Listeners::serve_no_dns(
+            _ if Listeners::is_dns_down(
                 &daemon.setup().config,
                 daemon.reported().listener_faults(),
             ) =>
@@ -287,6 +287,6 @@ pub(super) async fn leave(
 ) -> Result<impl IntoResponse, Problem> {
     let ways = shared
         .handle
-        .query(move |daemon, running| daemon.situation().ways_out(&region, running.now));
+        .query(move |daemon, running| daemon.situation().moves_out_of(&region, running.now));
     within(ways).await?.map(Json).map_err(Problem::NotFound)
 }

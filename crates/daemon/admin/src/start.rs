@@ -108,7 +108,7 @@ async fn read(shared: &Shared, name: &str, request: Request<Body>) -> Result<Ord
     let changes = setup
         .parameter_changes(name, &parameters)
         .map_err(invalid)?;
-    if let Some(why) = setup.against_token(name, &changes) {
+    if let Some(why) = setup.token_refusal(name, &changes) {
         return Err(Refused::new(StatusCode::FORBIDDEN, "denied", why));
     }
 

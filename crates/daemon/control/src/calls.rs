@@ -96,7 +96,7 @@ impl Calls {
     }
 
     /// Cancels the calls whose results are no longer needed. They end as "not applied".
-    pub(super) fn call_off(&mut self, is_obsolete: impl Fn(&Call) -> bool) {
+    pub(super) fn cancel_obsolete(&mut self, is_obsolete: impl Fn(&Call) -> bool) {
         for in_flight in self.in_flight.values_mut() {
             if is_obsolete(&in_flight.call) {
                 in_flight.cancel_on_drop = None;
@@ -154,7 +154,7 @@ impl Calls {
 
     /// Aborts and forgets the calls that the next leader will repeat. The other calls continue: see
     /// [`Call::outlasts_leadership`].
-    pub(super) fn break_off(&mut self) {
+    pub(super) fn abort_repeatable(&mut self) {
         let repeatable = self
             .in_flight
             .extract_if(|_, in_flight| !in_flight.call.outlasts_leadership());

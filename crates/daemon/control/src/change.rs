@@ -5,7 +5,7 @@ use pointsman_diff::needs_restart;
 
 /// Why the running daemon cannot apply this setup; `None` if it can.
 pub(super) fn refusal(daemon: &Daemon, new: &Setup) -> Option<String> {
-    needs_restart(daemon.setup(), new).or_else(|| daemon.stranded(new))
+    needs_restart(daemon.setup(), new).or_else(|| daemon.reconfigure_refusal(new))
 }
 
 /// Names, kinds and build dates of the geo databases, for log and journal.

@@ -11,7 +11,7 @@ use pointsman_decide::{Daemon, Order, RefusedKind};
 use pointsman_io::Clock;
 use pointsman_log::{error, warn};
 use pointsman_promotion::WriterHistory;
-use pointsman_workflow::{DatabaseOp, NodeMemory, databases};
+use pointsman_workflow::{DatabaseOp, NodeFenceRecord, databases};
 use tokio::task::JoinSet;
 
 use super::handle::ReplySender;
@@ -23,7 +23,7 @@ const ANSWER_WAIT: Duration = Duration::from_secs(2);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// An operator's order to adopt the state that the databases keep, and where its reply goes.
-pub(super) type Asked = (Order, ReplySender);
+pub(super) type AdoptionRequest = (Order, ReplySender);
 
 /// The rounds in flight. A round reads the fencing state from every node of every database.
 pub(super) struct Fences {
@@ -39,9 +39,9 @@ struct Round {
     /// The value of [`Fences::term`] when the round started.
     term: u64,
     /// What the nodes answered, or why the bars could not be rebuilt.
-    result: Result<Vec<NodeMemory>, String>,
+    result: Result<Vec<NodeFenceRecord>, String>,
     /// The order that started the round, if any.
-    request: Option<Asked>,
+    request: Option<AdoptionRequest>,
 }
 
 impl Fences {
@@ -56,7 +56,7 @@ impl Fences {
 
     /// Asks every node of every database that a workflow may move, and rebuilds the bars if role
     /// changes are not armed.
-    pub(super) fn start_round(&mut self, daemon: &Daemon, request: Option<Asked>) {
+    pub(super) fn start_round(&mut self, daemon: &Daemon, request: Option<AdoptionRequest>) {
         let now = Clock.now();
         let setup = daemon.setup();
         let config = &setup.config;
@@ -120,7 +120,9 @@ impl Fences {
     /// Waits for a round to succeed. Returns what the nodes answered, and the order that started
     /// the round, if any. The order of a round that fails is refused here. `None` if no round is in
     /// flight. Cancel-safe.
-    pub(super) async fn found(&mut self) -> Option<(Vec<NodeMemory>, Option<Asked>)> {
+    pub(super) async fn found(
+        &mut self,
+    ) -> Option<(Vec<NodeFenceRecord>, Option<AdoptionRequest>)> {
         loop {
             let round = self.tasks.join_next().await?.ok()?;
             if round.term != self.term {
@@ -144,7 +146,7 @@ impl Fences {
 }
 
 /// Refuses the order that started a failed round, if an order started it.
-fn refuse_adoption(request: Option<Asked>, why: &str) {
+fn refuse_adoption(request: Option<AdoptionRequest>, why: &str) {
     let Some((_, reply)) = request else { return };
     let message = format!("nothing was adopted: {why}. Run the command again");
 
@@ -155,9 +157,9 @@ fn refuse_adoption(request: Option<Asked>, why: &str) {
 /// Waits for the reads of all databases, and sorts the answers by cluster and region. Fails if the
 /// bars of any database may not have been rebuilt.
 async fn join_reads(
-    mut reads: JoinSet<Result<Vec<NodeMemory>, String>>,
+    mut reads: JoinSet<Result<Vec<NodeFenceRecord>, String>>,
     rebuilds_bars: bool,
-) -> Result<Vec<NodeMemory>, String> {
+) -> Result<Vec<NodeFenceRecord>, String> {
     let mut memories = Vec::new();
     let mut failure = None;
     while let Some(joined) = reads.join_next().await {
@@ -186,7 +188,7 @@ async fn read_database(
     op: DatabaseOp,
     history: Option<WriterHistory>,
     site: String,
-) -> Result<Vec<NodeMemory>, String> {
+) -> Result<Vec<NodeFenceRecord>, String> {
     let Some(history) = history else {
         return Ok(agents.remembered(&op, ANSWER_WAIT).await);
     };

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::file_change::{FileAction, FileChange};
 use super::handle::DaemonStopped;
-use super::reload::{Reloader, keep_config};
+use super::reload::{Reloader, save_config};
 
 /// How soon a shorter `check_every` takes effect after a reload.
 const INTERVAL_READ_EVERY: Duration = Duration::from_secs(1);
@@ -29,7 +29,7 @@ impl Reloader {
         self.wait_for_geo_poll().await;
 
         // A reload reads the same files: wait until it is done.
-        let _turn = self.turn.lock().await;
+        let _turn = self.reload_lock.lock().await;
         let base = self
             .handle
             .query(|daemon, _| Arc::clone(daemon.setup()))
@@ -82,7 +82,7 @@ impl Reloader {
             .await?;
         if is_applied {
             // This call logs its own failure.
-            let _ = keep_config(setup).await;
+            let _ = save_config(setup).await;
         }
 
         Ok(())

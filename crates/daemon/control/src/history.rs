@@ -43,7 +43,7 @@ impl HistorySource {
         if let Some(why) = storage.store_trouble() {
             warnings.push(format!("the newest entries may be missing: {why}"));
         }
-        let count = storage.facts_given_up();
+        let count = storage.dropped_journal_events();
         if count > 0 {
             warnings.push(format!(
                 "{count} records were dropped before the store could write them"

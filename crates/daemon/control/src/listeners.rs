@@ -48,7 +48,7 @@ impl Listeners {
     }
 
     /// Whether the site should serve DNS, but all of its DNS listeners are down.
-    pub fn serve_no_dns(config: &Config, faults: &[ListenerFault]) -> bool {
+    pub fn is_dns_down(config: &Config, faults: &[ListenerFault]) -> bool {
         if faults.is_empty() {
             return false;
         }

@@ -131,7 +131,7 @@ impl fmt::Display for UpgradeBlocker {
 
 /// The time limits of an upgrade whose successor is prepared.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Waiting {
+pub(super) struct UpgradeLimits {
     /// When the upgrade is refused.
     pub deadline: Mono,
     /// When the successor reported that it is prepared.
@@ -154,7 +154,7 @@ pub(super) enum Action {
     Refuse,
 }
 
-impl Waiting {
+impl UpgradeLimits {
     /// Decides what to do with the successor now.
     pub(super) fn action(&self, blocker: Option<&UpgradeBlocker>, now: Mono) -> Action {
         let successor_age = now.since(self.prepared_at);
@@ -210,7 +210,7 @@ mod tests {
             (write(), 0, false, 15, Action::Refuse),
         ];
         for (blocker, deadline, outdated, now, action) in table {
-            let waiting = Waiting {
+            let waiting = UpgradeLimits {
                 deadline: at(deadline),
                 prepared_at: at(10),
                 outdated,

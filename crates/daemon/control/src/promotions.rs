@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use pointsman_agent::Agents;
 use pointsman_decide::Daemon;
-use pointsman_workflow::NodeMemory;
+use pointsman_workflow::NodeFenceRecord;
 use tokio::task::JoinSet;
 
 /// Time that one server has to answer, unless the cluster's `timeout` is longer.
@@ -14,7 +14,7 @@ const ANSWER_WAIT: Duration = Duration::from_secs(2);
 /// The reads of fence records in flight, one for each database.
 pub(super) struct Promotions {
     agents: Agents,
-    tasks: JoinSet<Vec<NodeMemory>>,
+    tasks: JoinSet<Vec<NodeFenceRecord>>,
 }
 
 impl Promotions {
@@ -40,7 +40,7 @@ impl Promotions {
     }
 
     /// Waits for the records of one database; `None` if no read is in flight. Cancel-safe.
-    pub(super) async fn found(&mut self) -> Option<Vec<NodeMemory>> {
+    pub(super) async fn found(&mut self) -> Option<Vec<NodeFenceRecord>> {
         self.tasks.join_next().await?.ok()
     }
 }

@@ -325,7 +325,7 @@ impl Control {
                     // The store lacks any order that was given after this write began. Resuming
                     // would lose that order, so the loop waits for the next write, which has it.
                     if let Some(written) = written
-                        && written == *self.daemon.storage().owed_state()
+                        && written == *self.daemon.storage().unwritten_state()
                         && !self.is_stopping()
                     {
                         return self.resume_from_writable_store().await;

@@ -14,7 +14,7 @@
 //!    - [`Daemon::load`]: the load of a region;
 //!    - [`Daemon::outcome`] and [`Daemon::notice_ended`]: how a call to an agent, or a message to a
 //!      channel, has ended;
-//!    - [`Daemon::stored`], [`Daemon::store_failed`] and [`Daemon::store_in_trouble`]: the result
+//!    - [`Daemon::stored`], [`Daemon::store_failed`] and [`Daemon::set_store_trouble`]: the result
 //!      of the last write;
 //!    - [`Daemon::order`], [`Daemon::adopt`] and [`Daemon::fences_read`]: operators' orders, and
 //!      the fencing tokens that the databases remember;
@@ -73,7 +73,7 @@ use pointsman_check::EarlyProbe;
 use pointsman_health_tracker::HealthTracker;
 use pointsman_order::{Off, Reply};
 use pointsman_policy::Duty;
-use pointsman_routing::{Countdowns, MovedServices, Outside, Refusals, Setup, Traffic};
+use pointsman_routing::{ConnectionFailures, Countdowns, MovedServices, Outside, Setup, Traffic};
 use pointsman_store_protocol::{SharedWork, Write};
 use pointsman_table::Table;
 use pointsman_workflow::{Call, Engine, ExecutionView, Replayed};
@@ -177,7 +177,7 @@ pub struct Daemon {
     drains: Drains,
     positions: Positions,
     /// The database servers that keep refusing or ignoring probes.
-    refusals: Refusals,
+    refusals: ConnectionFailures,
     /// See [`Effects::heartbeats`].
     heartbeats: Vec<(GroupId, usize)>,
     nodes: Nodes,

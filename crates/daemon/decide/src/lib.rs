@@ -6,8 +6,8 @@
 //!   as the daemon.
 //! - DNS answers follow health even while the store fails. Workflows act only on what is stored.
 //! - Every start of a workflow that can move something, automatic or manual, passes the same safety
-//!   checks (`against_start`). The exception is a workflow that starts when a former writer returns
-//!   (`triggers::returned_writer`), because it moves nothing.
+//!   checks (`blockers_to_start`). The exception is a workflow that starts when a former writer
+//!   returns (`triggers::returned_writer`), because it moves nothing.
 //! - Among sites that share a store, only the leader runs workflows and writes shared state.
 //!
 //! [`Daemon`] owns the parts and sequences them; the module documentation of `daemon` gives the
@@ -69,12 +69,12 @@ pub use status::recording;
 pub use storage::Storage;
 pub use traffic::anycast;
 pub use triggers::TriggerBlocker;
-pub use workflows::left_in_region::WayOut;
+pub use workflows::left_in_region::MoveOut;
 pub use workflows::planner::Planner;
 pub use workflows::readiness::{Prospect, ReadinessBasis};
 pub use workflows::rehearsals::{Rehearsed, SiteFacts};
 pub use workflows::routine::WEBHOOK;
-pub use workflows::schedule::other_starts;
+pub use workflows::schedule::describe_other_starts;
 pub use zones::aliases::{AliasView, Lookup, Resolved};
 pub use zones::updates::{
     Amended, Amendment, Compiled, INLINE_NAMES_MAX, conflicts, overridden, read_updates,

@@ -62,7 +62,7 @@ impl Situation<'_> {
             });
         }
 
-        if let Some(why) = self.sites.and_then(Sites::passive) {
+        if let Some(why) = self.sites.and_then(Sites::passive_reason) {
             return Gate::Elsewhere(why);
         }
 
@@ -144,8 +144,8 @@ impl Situation<'_> {
     }
 
     /// Whether a call is a wait whose result no longer matters, so that it may be cancelled.
-    pub fn waits_in_vain(&self, call: &Call) -> bool {
-        self.engine.waits_in_vain(call)
+    pub fn is_obsolete_wait(&self, call: &Call) -> bool {
+        self.engine.is_obsolete_wait(call)
     }
 
     /// All open obligations.

@@ -249,12 +249,12 @@ impl Storage {
     }
 
     /// State that still has to be written, while no store could be opened.
-    pub fn owed_state(&self) -> &BTreeMap<String, Option<Value>> {
+    pub fn unwritten_state(&self) -> &BTreeMap<String, Option<Value>> {
         self.outbox.state()
     }
 
     /// How many events never reached the journal, because the store failed for too long.
-    pub fn facts_given_up(&self) -> u64 {
+    pub fn dropped_journal_events(&self) -> u64 {
         self.outbox.given_up()
     }
 
@@ -288,7 +288,7 @@ impl Storage {
     /// Records that a workflow must not start for this occasion.
     pub(crate) fn set_mark(&mut self, engine: &mut Engine, mark: Mark) {
         self.remember(mark.key(), Some(&mark.generation));
-        engine.has_run(mark);
+        engine.record_mark(mark);
     }
 
     /// Stores or removes a value for the next process that runs workflows. The leader writes it to

@@ -468,8 +468,8 @@ impl<'e> Timeline<'e> {
                 let (kind, description) = answer.outcome.kind_and_text();
                 let then = match &answer.then {
                     Then::Done | Then::Ask => String::new(),
-                    Then::Again { after } => format!("; retry in {}", rounded_span(*after)),
-                    Then::Look { .. } => "; its target will be checked".to_owned(),
+                    Then::RetryAttempt { after } => format!("; retry in {}", rounded_span(*after)),
+                    Then::CheckOutcome { .. } => "; its target will be checked".to_owned(),
                     Then::Unresolved | Then::Fenced => "; an operator has to decide".to_owned(),
                     Then::Fail { .. } => "; it will not be retried".to_owned(),
                     Then::Defer(_) => "; it becomes an obligation".to_owned(),

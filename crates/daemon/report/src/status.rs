@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use pointsman_base::{Diagnostics, Now, Prefix, ServiceId, listed, show_span};
 use pointsman_config::{Config, StickyPrefix, SwitchedBy};
-use pointsman_decide::{Daemon, EvacuationView, Setup, moment, other_starts, view};
+use pointsman_decide::{Daemon, EvacuationView, Setup, describe_other_starts, moment, view};
 use pointsman_policy::Duty;
 use pointsman_table::{Answers, Found, Image, Node};
 use pointsman_update::Format;
@@ -159,7 +159,9 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
                     )
                 });
                 let triggers = triggers.chain(situation.awaited_returns(position));
-                let triggers: Vec<_> = triggers.chain(other_starts(use_, now.wall)).collect();
+                let triggers: Vec<_> = triggers
+                    .chain(describe_other_starts(use_, now.wall))
+                    .collect();
                 let trigger = (!triggers.is_empty()).then(|| triggers.join("; "));
                 let rehearsal = pointsman_workflow::Rehearsal::worst(
                     daemon.reported().rehearsals(&workflow.name),

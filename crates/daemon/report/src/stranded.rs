@@ -26,7 +26,7 @@ pub(crate) fn is_stranded(daemon: &Daemon, service: ServiceId, region: RegionId)
     daemon.setup().config.services[service].switched_by == SwitchedBy::Workflow
         && daemon
             .traffic()
-            .place_of(service, region)
+            .eligibility_for(service, region)
             .is_some_and(|place| !place.fit())
         && daemon
             .traffic()
@@ -138,7 +138,7 @@ fn outlook(daemon: &Daemon, position: usize, region: RegionId, now: Now) -> Opti
     }
 
     let situation = situation.for_triggers_of(&workflow);
-    let health = situation.seen_here(region).known_health()?;
+    let health = situation.local_region_state(region).known_health()?;
     let trigger = config.workflows[position]
         .when
         .iter()
@@ -196,13 +196,13 @@ pub(crate) fn way_out(
 
     let by_workflow = moving
         .iter()
-        .find_map(|(_, workflow)| situation.way_by(workflow, region, now).ok());
+        .find_map(|(_, workflow)| situation.order_to_run_out_of(workflow, region, now).ok());
     let by_workflow = if situation.automation().enabled {
         by_workflow
     } else {
         None
     };
-    by_workflow.or_else(|| situation.way_by_dial(service, region, now).ok())
+    by_workflow.or_else(|| situation.order_to_dial_out_of(service, region, now).ok())
 }
 
 /// Regions that are healthy again, and that some service uses only after `region release`.

@@ -23,7 +23,7 @@ impl Sites {
     }
 
     /// A connected site whose release would count heartbeats as lost commits.
-    pub fn unaware_of_heartbeats(&self) -> Option<&str> {
+    pub fn site_without_heartbeats(&self) -> Option<&str> {
         self.sites_without(|report| report.knows_heartbeats).next()
     }
 

@@ -47,7 +47,7 @@ impl Sites {
     }
 
     /// Why this site runs no workflows; `None` if it leads.
-    pub fn passive(&self) -> Option<String> {
+    pub fn passive_reason(&self) -> Option<String> {
         if self.leads() {
             return None;
         }
@@ -188,7 +188,7 @@ impl Sites {
 
     /// Splits changes of the store into those for this site's copy, and those for
     /// [`Self::apply_site_key`]. During a recovery, the copy gets no changes.
-    pub fn sort_changes(&mut self, changes: Changes, now: Now) -> SplitChanges {
+    pub fn split_store_changes(&mut self, changes: Changes, now: Now) -> SplitChanges {
         let (mut durable, site_keys): (Changes, Changes) = changes
             .into_iter()
             .partition(|(key, _)| Key::parse(key).is_durable());

@@ -7,7 +7,7 @@ use pointsman_region::RegionState;
 use pointsman_store_protocol::{
     Ahead, COPY, Changes, EVACUATIONS, Head, Key, LOSSES, PROMOTIONS, REWINDS, STATE, StateKey,
 };
-use pointsman_workflow::{Engine, Implausible, Mark, Replayed};
+use pointsman_workflow::{Engine, JournalContradiction, Mark, Replayed};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -218,7 +218,8 @@ impl Content {
         });
         let records = replay(&self.0, parsed)?;
 
-        Engine::restore(epoch, marks, records, now.mono).map_err(|why: Implausible| why.to_string())
+        Engine::restore(epoch, marks, records, now.mono)
+            .map_err(|why: JournalContradiction| why.to_string())
     }
 }
 

@@ -44,7 +44,7 @@ impl Sites {
     }
 
     /// The other sites that see a database in a region in a role that `is_match` accepts.
-    pub fn others_seeing(
+    pub fn other_sites_seeing(
         &self,
         cluster: &str,
         region: &str,

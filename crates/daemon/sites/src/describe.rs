@@ -11,7 +11,7 @@ use crate::{SiteReport, SiteView, Sites};
 impl Sites {
     /// The state and description of a workflow's triggers, as the leader reports them; `None` if
     /// this site leads, or none does.
-    pub fn trigger_elsewhere(&self, workflow: &str) -> Option<(String, String)> {
+    pub fn leader_trigger_state(&self, workflow: &str) -> Option<(String, String)> {
         let (_, report) = self.other_leader()?;
         Some(match report.triggers.get(workflow) {
             Some(reported) => reported.clone(),
@@ -47,7 +47,7 @@ impl Sites {
     pub fn blocker(&self, setup: &Setup, workflow: &str, trigger: &Trigger) -> Option<String> {
         let has_leader = self.leads() || self.other_leader().is_some();
         if !has_leader {
-            return self.passive();
+            return self.passive_reason();
         }
 
         let region = setup.config.regions.name(trigger.region);
@@ -108,7 +108,7 @@ impl Sites {
 
     /// Why the sites that are connected now could not agree on the loss of a region; `None` if they
     /// could.
-    pub fn lacks_voters(&self, config: &Config, region: RegionId) -> Option<String> {
+    pub fn voter_shortage(&self, config: &Config, region: RegionId) -> Option<String> {
         let spare = spare_sites(config, region)?;
         if self.cut_off().is_some() {
             return None;

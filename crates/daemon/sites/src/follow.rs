@@ -74,7 +74,7 @@ impl Sites {
 
     /// Whether a stored value must not replace the one that is in force here. That is so if this
     /// site has applied an order on the key that the leader lacks, or if the value is unreadable.
-    pub fn holds_back(&self, key: StateKey<'_>) -> bool {
+    pub fn must_ignore_stored(&self, key: StateKey<'_>) -> bool {
         self.orders.owes(key)
             || (!self.unreadable.is_empty() && self.unreadable.contains_key(&key.shared()))
     }
@@ -141,7 +141,7 @@ impl Sites {
     /// records, for this site's report, which of the dial's regions the configuration lacks.
     pub fn follow_dial(&mut self, config: &Config, service: ServiceId) -> Option<StoredDial> {
         let name = config.services.name(service);
-        if self.holds_back(StateKey::Dial(name)) {
+        if self.must_ignore_stored(StateKey::Dial(name)) {
             return None;
         }
 

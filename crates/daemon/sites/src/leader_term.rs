@@ -11,7 +11,7 @@ use crate::change::LocalWrite;
 use crate::connection::Link;
 use crate::content::Content;
 use crate::journal::Journal;
-use crate::{Handed, Sites};
+use crate::{ForwardedOrder, Sites};
 
 /// The share of one write for values of the state. Etcd takes 128 operations and 1.5 MiB in one
 /// request.
@@ -47,7 +47,7 @@ impl Sites {
 
     /// Checks that this site can begin to lead; `None` if it cannot. Takes the orders that the site
     /// has applied alone, which stay in force only if the caller admits them again as the leader.
-    pub fn prepare_to_lead(&mut self) -> Option<Vec<Handed>> {
+    pub fn prepare_to_lead(&mut self) -> Option<Vec<ForwardedOrder>> {
         let can_use_store =
             self.link == Link::Follows && self.recovery.is_none() && self.cut_off().is_none();
         if !can_use_store || !self.has_term() || self.copy.version().is_none() {
@@ -109,8 +109,8 @@ impl Sites {
     ) -> Result<Engine, String> {
         let mut engine = self.copy.restore_engine(epoch, BTreeMap::new(), now)?;
         engine.limit_batches(RECORDS_MAX.values, RECORDS_MAX.octets);
-        engine.run_by(&self.name);
-        engine.inherits(now.mono, ended_epoch);
+        engine.set_site_name(&self.name);
+        engine.note_takeover(now.mono, ended_epoch);
         Ok(engine)
     }
 
@@ -125,7 +125,7 @@ impl Sites {
         self.pending_head = None;
 
         self.orders.end_term(epoch, outbox, why);
-        self.ask_for_owed(now);
+        self.forward_owed_orders(now);
         self.store_owed_orders()
     }
 

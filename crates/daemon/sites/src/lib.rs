@@ -115,7 +115,7 @@ pub use self::knowledge::{Gap, Knowledge};
 pub use self::leader_term::Term;
 pub use self::lineage::Lineage;
 pub use self::order_replies::tied_subject;
-pub use self::orders::{Handed, LEADER_WAIT, Ticket, UNCONFIRMED, clock_of, expiry_mut};
+pub use self::orders::{ForwardedOrder, LEADER_WAIT, Ticket, UNCONFIRMED, clock_of, expiry_mut};
 pub use self::readiness_results::PeerTests;
 pub use self::recovery::StoreReview;
 pub use self::region_votes::{Consensus, spare_sites};

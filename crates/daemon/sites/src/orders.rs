@@ -23,7 +23,7 @@ use pointsman_store_protocol::{Changes, Outbox, StateKey};
 use crate::clocks::shifted;
 use crate::isolated_orders::subject;
 
-pub use self::messages::Handed;
+pub use self::messages::ForwardedOrder;
 pub use self::origin::{LEADER_WAIT, UNCONFIRMED, clock_of};
 pub use self::ticket::Ticket;
 
@@ -40,7 +40,7 @@ pub(super) struct Orders {
     /// No other leader will reply to them.
     taken_by_epoch: BTreeMap<String, u64>,
     /// The orders that this site has applied alone, and that no leader has answered yet.
-    owed: Vec<Handed>,
+    owed: Vec<ForwardedOrder>,
     /// This site's orders that it has carried out as the leader, and may not have written yet.
     unwritten: Vec<UnwrittenOrder>,
     /// The list of owed orders on disk must be written again once `unwritten` is empty.
@@ -53,7 +53,7 @@ pub(super) struct Orders {
 /// An order that waits for the leader's reply.
 #[derive(Debug)]
 struct PendingOrder {
-    forwarded: Handed,
+    forwarded: ForwardedOrder,
     sent_at: Mono,
 }
 
@@ -62,7 +62,7 @@ struct PendingOrder {
 struct UnwrittenOrder {
     /// The round of the outbox that writes the effect.
     round: u64,
-    forwarded: Handed,
+    forwarded: ForwardedOrder,
 }
 
 /// The leader delays a reply until the other sites have applied a write, or until a deadline.
@@ -84,7 +84,7 @@ struct EndedTerm {
 }
 
 impl Orders {
-    pub(super) fn new(owed: Vec<Handed>) -> Self {
+    pub(super) fn new(owed: Vec<ForwardedOrder>) -> Self {
         Self {
             owed,
             ..Self::default()
@@ -110,7 +110,7 @@ impl Orders {
     }
 
     /// Keeps an order for the next leader, in place of an older one with the same subject.
-    fn add_owed(&mut self, forwarded: Handed) {
+    fn add_owed(&mut self, forwarded: ForwardedOrder) {
         let new_subject = subject(&forwarded.order.what);
         self.owed
             .retain(|owed| subject(&owed.order.what) != new_subject);
@@ -119,7 +119,7 @@ impl Orders {
 
     /// Takes the owed orders, because this site is about to lead and will carry them out itself.
     /// Those that were already forwarded are removed from the store, through `site_writes`.
-    pub(super) fn take_owed(&mut self, site_writes: &mut Changes) -> Vec<Handed> {
+    pub(super) fn take_owed(&mut self, site_writes: &mut Changes) -> Vec<ForwardedOrder> {
         let already_forwarded =
             remove_where(&mut self.pending, |_, pending| pending.forwarded.is_late());
         for key in already_forwarded.into_keys() {

@@ -246,7 +246,7 @@ impl Sites {
 
     /// At the leader: counts the votes on each region, including this site's current `report`, and
     /// shares the result. Returns the flips.
-    pub fn judge_together(&mut self, setup: &Setup, report: SiteReport, now: Now) -> Vec<Flip> {
+    pub fn judge_regions(&mut self, setup: &Setup, report: SiteReport, now: Now) -> Vec<Flip> {
         let config = &setup.config;
         self.peers.reports.insert(self.name.clone(), report);
         self.peers.disconnected_since.remove(&self.name);
@@ -268,7 +268,7 @@ impl Sites {
 
         let key = StateKey::Health(config.regions.name(region));
         let stored: Option<Known> = self.leader_state.get(key);
-        if stored.is_none_or(|stored| stored.essence() != agreed.essence()) {
+        if stored.is_none_or(|stored| stored.change_key() != agreed.change_key()) {
             let agreed = agreed.clone();
             self.share(key, Some(&agreed));
         }

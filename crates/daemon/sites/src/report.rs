@@ -146,7 +146,12 @@ impl Sites {
 
     /// Takes the changes of this site's own keys that must be written now. `served` is the newest
     /// write whose dynamic updates this site serves.
-    pub fn take_own(&mut self, report: SiteReport, served: Option<Head>, now: Now) -> Changes {
+    pub fn take_site_writes(
+        &mut self,
+        report: SiteReport,
+        served: Option<Head>,
+        now: Now,
+    ) -> Changes {
         if self.alone().is_some() {
             return Changes::new();
         }

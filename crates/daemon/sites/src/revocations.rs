@@ -48,7 +48,7 @@ impl Sites {
     }
 
     /// The records in the store and in the sites' reports that `known` lacks.
-    pub fn records_beyond(&self, known: &Revocations) -> BTreeMap<String, AccessRecord> {
+    pub fn unknown_access_records(&self, known: &Revocations) -> BTreeMap<String, AccessRecord> {
         let mut unknown = BTreeMap::new();
         for report in self.peers.reports.values() {
             for (id, record) in &report.unshared_access {

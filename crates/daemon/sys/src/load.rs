@@ -12,7 +12,7 @@ use pointsman_config::{
 };
 use pointsman_decide::Setup;
 use pointsman_io::{Clock, PemFiles, TlsIdentity, Unusable, is_open_to_everybody};
-use pointsman_policy::{idle_fastest, idle_rules};
+use pointsman_policy::{fastest_warnings, unmatched_rule_warnings};
 use pointsman_region::late_domains;
 use pointsman_table::{CookieSecret, DnsRuntime, Image};
 use pointsman_wire::Name;
@@ -270,8 +270,8 @@ pub(super) fn load_with(
             }
 
             let dns_runtime = DnsRuntime::new(&config, cookie_secrets);
-            diagnostics.extend(idle_rules(&config, &world));
-            diagnostics.extend(idle_fastest(&config, &world));
+            diagnostics.extend(unmatched_rule_warnings(&config, &world));
+            diagnostics.extend(fastest_warnings(&config, &world));
             diagnostics.extend(late_domains(&config));
             let setup = Setup::new(
                 Arc::new(config),

@@ -45,7 +45,7 @@ use futures_util::future::BoxFuture;
 use pointsman_config::{Config, DatabaseHost, OutboundProxy};
 use pointsman_io::{Clock, Net};
 use pointsman_promotion::ObservedServer;
-use pointsman_workflow::{Call, DatabaseOp, NodeMemory, Op, Outcome, Provider, RetryAdvice};
+use pointsman_workflow::{Call, DatabaseOp, NodeFenceRecord, Op, Outcome, Provider, RetryAdvice};
 
 /// All agents of this process.
 #[derive(Clone, Debug)]
@@ -160,7 +160,7 @@ impl Agents {
         &'a self,
         op: &'a DatabaseOp,
         patience: Duration,
-    ) -> BoxFuture<'a, Vec<NodeMemory>> {
+    ) -> BoxFuture<'a, Vec<NodeFenceRecord>> {
         Box::pin(database::remembered(self, op, patience))
     }
 

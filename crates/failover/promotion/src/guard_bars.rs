@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use pointsman_workflow::{ExecutionId, NodeMemory, Promotion};
+use pointsman_workflow::{ExecutionId, NodeFenceRecord, Promotion};
 
 use crate::{WriteRole, execution_of};
 
@@ -83,7 +83,7 @@ impl WriterHistory {
     pub fn plan_bars(
         &self,
         servers: &[ObservedServer],
-        memories: &[NodeMemory],
+        memories: &[NodeFenceRecord],
         spares_read_only: bool,
     ) -> Option<BarPlan> {
         let has = |region: &str, role| {
@@ -149,11 +149,11 @@ impl WriterHistory {
     fn last_writer(
         &self,
         servers: &[ObservedServer],
-        memories: &[NodeMemory],
+        memories: &[NodeFenceRecord],
     ) -> Option<(String, String, Lift)> {
         let records = memories
             .iter()
-            .filter_map(|memory| memory.says.as_ref().ok()?.as_ref());
+            .filter_map(|memory| memory.last_move.as_ref().ok()?.as_ref());
         let newest = records
             .filter_map(|it| Some((it.token, it.writer.as_ref()?, &it.by)))
             .max();
@@ -307,10 +307,10 @@ mod tests {
                 writer,
                 since: Timestamp::UNIX_EPOCH,
             };
-            let memory = NodeMemory {
+            let memory = NodeFenceRecord {
                 cluster: "db".to_owned(),
                 region: "a".to_owned(),
-                says: Ok(Some(fence)),
+                last_move: Ok(Some(fence)),
             };
             barred(history.plan_bars(&servers("s - -"), &[memory], false))
         };

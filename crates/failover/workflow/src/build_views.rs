@@ -9,7 +9,7 @@ use super::obligation::Obligation;
 use super::seen::Seen;
 use super::stage::{Part, Phase, Stage};
 use super::view::{Decision, ExecutionView, ObligationView, QuestionId, StageView, State};
-use crate::command_lines::{command, command_on};
+use crate::command_lines::{command, command_for_question};
 
 impl Execution {
     /// The view of an open execution. `blocker` says why the engine allows it no new work.
@@ -240,7 +240,7 @@ impl Execution {
                 .is_ok_and(|implied| implied == self.stage_subject(stage));
 
         if is_unambiguous {
-            command_on(verb, &self.id.0, None, self.answered_question(verb, stage))
+            command_for_question(verb, &self.id.0, None, self.answered_question(verb, stage))
         } else {
             self.command_with_stage_name(verb, stage)
         }
@@ -249,7 +249,7 @@ impl Execution {
     /// Like [`Self::command`], but always names the stage.
     pub fn command_with_stage_name(&self, verb: OrderVerb, stage: &Stage) -> String {
         let question = self.answered_question(verb, stage);
-        command_on(verb, &self.id.0, Some(&stage.plan.name), question)
+        command_for_question(verb, &self.id.0, Some(&stage.plan.name), question)
     }
 
     /// The question that this order to a stage would answer.

@@ -9,11 +9,11 @@ const REASON: &str = "--reason \"…\"";
 
 /// The command that gives an order. `subject` is the id of an execution or of an obligation.
 pub(super) fn command(order: OrderVerb, subject: &str, stage: Option<&str>) -> String {
-    command_on(order, subject, stage, None)
+    command_for_question(order, subject, stage, None)
 }
 
 /// Like [`command`], for an order that answers a question.
-pub(super) fn command_on(
+pub(super) fn command_for_question(
     order: OrderVerb,
     subject: &str,
     stage: Option<&str>,

@@ -34,7 +34,7 @@ impl Plan {
 
         // Every stage needs the confirmation directly. It is not enough that the first stages do,
         // because those can be skipped.
-        self.make_room(0);
+        self.shift_stage_positions(0);
         for stage in &mut self.stages {
             stage.needs.push(0);
         }

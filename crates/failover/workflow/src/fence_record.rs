@@ -5,14 +5,14 @@ use pointsman_base::{Timestamp, Token};
 
 /// The fence record of one node.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct NodeMemory {
+pub struct NodeFenceRecord {
     /// The cluster's name.
     pub cluster: String,
     /// The region of the node.
     pub region: String,
     /// The last move, `None` if the writer was never moved, or the reason why the node could not be
     /// read.
-    pub says: Result<Option<Fence>, String>,
+    pub last_move: Result<Option<Fence>, String>,
 }
 
 /// The last move of the writer role.

@@ -94,10 +94,10 @@ pub use departures::Departures;
 pub use direction::{Direction, RequestedDirection, Side};
 pub use engine::{
     Approach, Claimed, DialStep, Done, EXECUTIONS_MAX, Engine, EngineAction, Entry, Gate, Holder,
-    Implausible, LateOutcome, OpenExecution, OutcomeReceipt, QuarantiningFence, Receipt, Refusal,
-    SETTLED_MAX, WaitId,
+    JournalContradiction, LateOutcome, OpenExecution, OutcomeReceipt, QuarantiningFence, Receipt,
+    Refusal, SETTLED_MAX, WaitId,
 };
-pub use fence_record::{Fence, NodeMemory};
+pub use fence_record::{Fence, NodeFenceRecord};
 pub use file::{parse, schema};
 pub use hazard::text::with_phrases;
 pub use hazard::{Approval, Hazard};

@@ -53,7 +53,7 @@ impl Workflow {
 
     /// Whether each stage names the same services and databases as in `other`, which is the same
     /// file with other parameters.
-    pub fn selects_like(&self, other: &Self) -> bool {
+    pub fn selects_same_targets(&self, other: &Self) -> bool {
         let mut pairs = self.all_specs().zip(other.all_specs());
         pairs.all(|(spec, other_spec)| {
             spec.services() == other_spec.services() && spec.cluster() == other_spec.cluster()

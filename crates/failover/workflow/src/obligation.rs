@@ -320,11 +320,11 @@ impl Obligation {
 
         self.phase = match answer.then {
             Then::Done => return Ok(ObligationStatus::Met),
-            Then::Again { after } => Phase::Idle {
+            Then::RetryAttempt { after } => Phase::Idle {
                 act: Act::Apply,
                 until: now + after,
             },
-            Then::Look { after } => Phase::Idle {
+            Then::CheckOutcome { after } => Phase::Idle {
                 act: Act::Observe,
                 until: now + after,
             },

@@ -161,7 +161,7 @@ impl Plan {
     }
 
     /// Updates all references to stages, so that a new stage can be inserted at this position.
-    pub(super) fn make_room(&mut self, inserted: usize) {
+    pub(super) fn shift_stage_positions(&mut self, inserted: usize) {
         let shift = |position: &mut usize| {
             if *position >= inserted {
                 *position += 1;
@@ -189,7 +189,7 @@ impl Plan {
     }
 
     /// Skips the stages whose condition excludes this health of the source region.
-    pub fn note_health(&mut self, health: Health) {
+    pub fn skip_stages_for_health(&mut self, health: Health) {
         let source = self.deactivate.clone();
         for stage in self.all_stages_mut() {
             if stage.left_out.is_none() {

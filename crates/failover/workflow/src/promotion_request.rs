@@ -90,7 +90,7 @@ impl RequestProgress {
 
         // Once a new announcement is journaled, the next attempt may send the request at once.
         if request.state == RequestState::Announced {
-            let retry_at_once = Then::Again {
+            let retry_at_once = Then::RetryAttempt {
                 after: Duration::ZERO,
             };
             return self.is_announced_by(outcome).then_some(retry_at_once);
@@ -101,12 +101,17 @@ impl RequestProgress {
             Outcome::Unknown { .. } => Duration::ZERO,
             _ => CHECK_AGAIN_AFTER,
         };
-        Some(Then::Look { after })
+        Some(Then::CheckOutcome { after })
     }
 
     /// Retries until the stage's timeout while the provider is busy, for example with a backup. A
     /// provider can stay busy for longer than a stage's usual attempts take.
-    pub fn outwait(&self, outcome: &Outcome, tries: u32, timeout: Duration) -> Option<Then> {
+    pub fn retry_while_provider_is_busy(
+        &self,
+        outcome: &Outcome,
+        tries: u32,
+        timeout: Duration,
+    ) -> Option<Then> {
         let is_retryable = matches!(
             outcome,
             Outcome::NotApplied {
@@ -119,7 +124,7 @@ impl RequestProgress {
             return None;
         }
 
-        Some(Then::Again {
+        Some(Then::RetryAttempt {
             after: REQUEST_AGAIN_AFTER,
         })
     }

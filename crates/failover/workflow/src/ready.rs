@@ -214,7 +214,7 @@ impl ReadinessFinding {
     }
 
     /// The advice about a kept copy.
-    pub fn of_copy(copy: KeptCopy) -> Self {
+    pub fn for_kept_copy(copy: KeptCopy) -> Self {
         let KeptCopy {
             server,
             path,

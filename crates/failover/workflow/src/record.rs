@@ -100,13 +100,13 @@ pub enum Then {
     Done,
     /// Retry the operation.
     #[serde(rename = "again")]
-    Again {
+    RetryAttempt {
         /// The delay, counted from the time at which the record is applied or replayed.
         after: Duration,
     },
     /// Check whether the operation took effect.
     #[serde(rename = "look")]
-    Look {
+    CheckOutcome {
         /// The delay, counted from the time at which the record is applied or replayed.
         after: Duration,
     },

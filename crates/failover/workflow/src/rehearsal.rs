@@ -258,5 +258,5 @@ pub struct StageBlocker {
     pub what: String,
     /// The test has also reported [`Takeovers`]. A rehearsal then follows those and ignores this
     /// blocker, which may stop only a planned move.
-    pub is_ruled: bool,
+    pub has_takeovers: bool,
 }

@@ -81,7 +81,7 @@ fn judge_attempt(stage: &Circumstances<'_>, outcome: &Outcome, rng: &mut fastran
                 let reason = format!("outcome unknown: {reason}");
                 retry_or_fail(stage, &reason, Duration::ZERO, rng)
             }
-            Recovery::LookThenRedo | Recovery::LookThenAsk => Then::Look {
+            Recovery::CheckThenRedo | Recovery::CheckThenAsk => Then::CheckOutcome {
                 after: Duration::ZERO,
             },
             Recovery::Ask => Then::Unresolved,
@@ -117,16 +117,16 @@ fn judge_inconclusive_check(
 ) -> Then {
     // A restart of the daemon interrupted the check, so the check does not count.
     if stage.lost {
-        return Then::Look {
+        return Then::CheckOutcome {
             after: Duration::ZERO,
         };
     }
     if stage.inconclusive_checks + 1 < CHECKS_MIN {
-        return Then::Look { after: backoff };
+        return Then::CheckOutcome { after: backoff };
     }
 
     // An operation that is safe to repeat needs no certainty about the last attempt.
-    if recovery(stage.op) == Recovery::LookThenRedo {
+    if recovery(stage.op) == Recovery::CheckThenRedo {
         let reason = format!("outcome unknown: {}", outcome_text(outcome));
         return retry_or_fail(stage, &reason, Duration::ZERO, rng);
     }
@@ -139,7 +139,7 @@ fn judge_inconclusive_check(
 
     // Keep checking while there is time, because the alternative is to page an operator.
     if backoff < stage.time_left {
-        Then::Look { after: backoff }
+        Then::CheckOutcome { after: backoff }
     } else {
         Then::Unresolved
     }
@@ -155,7 +155,7 @@ fn retry_or_fail(
 ) -> Then {
     // A restart of the daemon interrupted the attempt, so the attempt does not count.
     if stage.lost {
-        return Then::Again {
+        return Then::RetryAttempt {
             after: Duration::ZERO,
         };
     }
@@ -175,7 +175,7 @@ fn retry_or_fail(
         };
     }
 
-    Then::Again { after }
+    Then::RetryAttempt { after }
 }
 
 /// Retries an unreachable target until [`DEFER_AFTER`] or the stage's timeout has passed, and then
@@ -185,7 +185,7 @@ fn retry_or_defer(stage: &Circumstances<'_>, reason: &str, rng: &mut fastrand::R
     let until_deferral = DEFER_AFTER.min(timeout).saturating_sub(stage.elapsed);
     if !until_deferral.is_zero() {
         let backoff = stage.retry.wait(stage.counted_attempts, rng);
-        return Then::Again {
+        return Then::RetryAttempt {
             after: backoff.min(until_deferral),
         };
     }
@@ -239,15 +239,15 @@ pub(super) fn judge_obligation(
         (Outcome::Applied { .. }, _) => Then::Done,
         // The backoff has already passed before the check. Retry at once, because an old writer may
         // be committing meanwhile.
-        (Outcome::NotApplied { .. }, _) if act == Act::Observe => Then::Again {
+        (Outcome::NotApplied { .. }, _) if act == Act::Observe => Then::RetryAttempt {
             after: Duration::ZERO,
         },
-        (Outcome::NotApplied { .. }, _) | (_, Recovery::Redo) => Then::Again { after },
+        (Outcome::NotApplied { .. }, _) | (_, Recovery::Redo) => Then::RetryAttempt { after },
         (Outcome::Unknown { .. }, Recovery::Ask) => Then::Unresolved,
-        (Outcome::Unknown { .. }, _) => Then::Look { after },
+        (Outcome::Unknown { .. }, _) => Then::CheckOutcome { after },
         // A check without an answer leaves the outcome as unknown as before.
-        _ if act == Act::Observe => Then::Look { after },
-        _ => Then::Again { after },
+        _ if act == Act::Observe => Then::CheckOutcome { after },
+        _ => Then::RetryAttempt { after },
     }
 }
 
@@ -365,15 +365,15 @@ mod tests {
             (Op::Wait(wait), Recovery::Redo),
             (Op::Notify(notify), Recovery::Redo),
             (capacity(), Recovery::Redo),
-            (database(DatabaseRole::Reader), Recovery::LookThenRedo),
-            (database(DatabaseRole::Writer), Recovery::LookThenAsk),
-            (Op::Dial(dial), Recovery::LookThenAsk),
-            (exec(true, true), Recovery::LookThenRedo),
-            (exec(true, false), Recovery::LookThenAsk),
+            (database(DatabaseRole::Reader), Recovery::CheckThenRedo),
+            (database(DatabaseRole::Writer), Recovery::CheckThenAsk),
+            (Op::Dial(dial), Recovery::CheckThenAsk),
+            (exec(true, true), Recovery::CheckThenRedo),
+            (exec(true, false), Recovery::CheckThenAsk),
             (exec(false, true), Recovery::Redo),
             (exec(false, false), Recovery::Ask),
-            (http(true, true), Recovery::LookThenRedo),
-            (http(true, false), Recovery::LookThenAsk),
+            (http(true, true), Recovery::CheckThenRedo),
+            (http(true, false), Recovery::CheckThenAsk),
             (http(false, true), Recovery::Redo),
             (http(false, false), Recovery::Ask),
         ];
@@ -406,8 +406,8 @@ mod tests {
             owed: None,
             also_owed: Vec::new(),
         };
-        let again = |after| Then::Again { after };
-        let judge_check = |after| Then::Look { after };
+        let again = |after| Then::RetryAttempt { after };
+        let judge_check = |after| Then::CheckOutcome { after };
         let fail = |why: &str| Then::Fail {
             why: why.to_owned(),
         };
@@ -699,7 +699,7 @@ mod tests {
         let unfenced = Outcome::not_applied(reason(), RetryAdvice::Backoff);
         assert_eq!(
             then(&database(DatabaseRole::Reader), Act::Observe, &unfenced),
-            Then::Again {
+            Then::RetryAttempt {
                 after: Duration::ZERO
             }
         );
@@ -729,7 +729,7 @@ mod tests {
             for act in [Act::Apply, Act::Observe] {
                 for outcome in &outcomes {
                     match then(&op, act, outcome) {
-                        Then::Again { after } | Then::Look { after } => {
+                        Then::RetryAttempt { after } | Then::CheckOutcome { after } => {
                             assert!(after <= OBLIGATION_RETRY.max_interval, "{op:?} {outcome:?}");
                         }
                         Then::Unresolved => assert_eq!(recovery(&op), Recovery::Ask),

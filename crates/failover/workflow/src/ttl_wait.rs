@@ -86,7 +86,7 @@ impl Plan {
 
     /// Inserts a wait before the stage at this position, which then needs that wait.
     fn insert_ttl_wait(&mut self, position: usize) {
-        self.make_room(position);
+        self.shift_stage_positions(position);
 
         let name = self.unused_name(&self.stages[position].name, ".ttl");
         let policy = StagePolicy {

@@ -13,9 +13,9 @@ pub struct Sample {
     pub finding: Finding,
     /// The target sent something back, even if only a refusal. If it did not, our own network may
     /// be at fault.
-    pub heard: bool,
+    pub responded: bool,
     /// The failure depends on the validity dates of a certificate, and thus on our own clock.
-    pub dated: bool,
+    pub depends_on_date: bool,
     /// The finding is based on a complete reply of the application itself, such as an HTTP status.
     pub replied: bool,
     /// How long the probe took. For a `push` target that stopped reporting: its `ttl`.

@@ -135,7 +135,7 @@ fn describe_failure(case: &Case<'_>, past: &Past, position: usize) -> Option<Str
             )),
         },
         // If the group has never worked, the address may be wrong.
-        NodeView::Refused(error) if past.seen_well => Some(error.clone()),
+        NodeView::Refused(error) if past.was_seen_working => Some(error.clone()),
         _ => None,
     }
 }

@@ -280,7 +280,7 @@ pub struct RaftFacts {
     pub server: String,
     /// Number of messages received from each other server, for systems where a follower may keep
     /// naming a leader that it has lost.
-    pub heard: BTreeMap<String, u64>,
+    pub messages_received: BTreeMap<String, u64>,
     /// The probe that needs a quorum works only at the leader, and this member is not the leader.
     pub cannot_prove: bool,
     /// The number of members in this member's configuration, apart from hidden ones; 0 where the

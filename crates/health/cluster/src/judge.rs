@@ -79,7 +79,7 @@ pub fn judge(
 
     member_report::record_round(&Case { now, ..configured }, &mut past.members);
     if judgement.verdict.serves() {
-        past.seen_well = true;
+        past.was_seen_working = true;
     } else if judgement.verdict.is_lost() {
         past.catching_up = Some(CatchUp::Undetermined);
     }

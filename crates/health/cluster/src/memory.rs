@@ -52,7 +52,7 @@ impl Memory {
     pub fn well() -> Self {
         Self {
             past: Past {
-                seen_well: true,
+                was_seen_working: true,
                 ..Past::default()
             },
             ..Self::default()
@@ -60,8 +60,8 @@ impl Memory {
     }
 
     /// Whether the group was ever seen with a quorum.
-    pub fn seen_well(&self) -> bool {
-        self.past.seen_well
+    pub fn was_seen_working(&self) -> bool {
+        self.past.was_seen_working
     }
 
     /// The proofs of a region's loss that have not been refuted yet.
@@ -75,7 +75,7 @@ impl Memory {
     }
 
     /// Sets what is known about the writer, for the next round.
-    pub fn inform(&mut self, clues: WriterClues) {
+    pub fn set_writer_clues(&mut self, clues: WriterClues) {
         self.clues = clues;
     }
 

@@ -16,7 +16,7 @@ use super::member_report::MemberHistory;
 pub(super) struct Past {
     /// The group has been seen with a quorum. If it never was, a wrong address is more likely than
     /// a lost group.
-    pub(super) seen_well: bool,
+    pub(super) was_seen_working: bool,
     /// Since when the group has had no working leader or writer.
     pub(super) leaderless_since: Option<Mono>,
     /// Set when the group is found unable to commit. The group must then catch up before it counts
@@ -89,7 +89,7 @@ impl Past {
     /// The standing of a group in which too many members refuse connections for a quorum. The group
     /// is lost, unless it was never seen with a quorum: its address may then be wrong.
     pub(super) fn standing_with_refusals(&self, description: String) -> (Standing, String) {
-        if self.seen_well {
+        if self.was_seen_working {
             return (Standing::NoQuorum, description);
         }
 

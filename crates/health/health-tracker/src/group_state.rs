@@ -50,7 +50,7 @@ impl GroupState {
 
     /// Whether this or an earlier process has seen the group work under its present endpoints.
     pub fn has_worked(&self) -> bool {
-        self.memory.seen_well()
+        self.memory.was_seen_working()
     }
 
     /// Whether the group is a database whose writer could not commit, and has not been seen to

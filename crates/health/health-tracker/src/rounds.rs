@@ -33,7 +33,7 @@ impl HealthTracker {
         };
 
         let state = &mut self.groups[round.group];
-        state.memory.inform(WriterClues {
+        state.memory.set_writer_clues(WriterClues {
             is_doubtful: clues.is_doubtful || doubt.has_unconfirmed_silence,
             ..clues
         });

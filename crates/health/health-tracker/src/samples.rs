@@ -51,7 +51,7 @@ impl HealthTracker {
     /// Turns a failure that depends on the date into an unknown result, if this machine's clock has
     /// been stepped recently. `None` if the result counts as it is.
     fn excuse_by_clock_step(&self, sample: &Sample) -> Option<Sample> {
-        let fails_by_date = sample.dated && matches!(sample.finding, Finding::Fail(_));
+        let fails_by_date = sample.depends_on_date && matches!(sample.finding, Finding::Fail(_));
         if !fails_by_date {
             return None;
         }

@@ -42,11 +42,11 @@ impl ScopeStates {
         now: Now,
     ) -> Option<Known> {
         let state = &mut self.0[scope][region];
-        let before = state.known().map(Known::essence);
+        let before = state.known().map(Known::change_key);
         state.take(region, assessment, now);
 
         let known = state.known()?;
-        let has_changed = Some(known.essence()) != before;
+        let has_changed = Some(known.change_key()) != before;
         has_changed.then(|| known.clone())
     }
 

@@ -55,7 +55,7 @@ fn skipped_assessments_change_nothing() {
                 _ => Finding::Pass(description),
             };
             now = now.after(Duration::from_millis(rng.u64(1..500)));
-            let heard = rng.u32(0..10) > 0;
+            let responded = rng.u32(0..10) > 0;
             let took = Duration::from_millis(1);
 
             // What time alone decides is decided at the next tick.
@@ -64,8 +64,8 @@ fn skipped_assessments_change_nothing() {
                 &Sample {
                     check,
                     finding,
-                    heard,
-                    dated: false,
+                    responded,
+                    depends_on_date: false,
                     replied: false,
                     took,
                 },
@@ -117,7 +117,7 @@ fn a_clock_step_withdraws_no_region() {
             .expect("a date")
     };
     let mut second = 0;
-    let mut see = |finding: Finding, dated: bool, days: i64| {
+    let mut see = |finding: Finding, depends_on_date: bool, days: i64| {
         second += 5;
         let now = Now {
             mono: Mono(Duration::from_secs(second)),
@@ -126,8 +126,8 @@ fn a_clock_step_withdraws_no_region() {
         let sample = Sample {
             check: CheckId(0),
             finding,
-            heard: true,
-            dated,
+            responded: true,
+            depends_on_date,
             replied: false,
             took: Duration::ZERO,
         };
@@ -288,7 +288,7 @@ fn a_failed_canary_program_counts_only_while_another_region_responds() {
                 wall: pointsman_base::Timestamp::UNIX_EPOCH,
             };
             let well = second < 130;
-            let (heard, finding) = if well || answers(second) {
+            let (responded, finding) = if well || answers(second) {
                 (true, Finding::Pass("connected".to_owned()))
             } else {
                 (false, Finding::Fail("no answer".to_owned()))
@@ -297,8 +297,8 @@ fn a_failed_canary_program_counts_only_while_another_region_responds() {
                 &Sample {
                     check: tcp,
                     finding,
-                    heard,
-                    dated: false,
+                    responded,
+                    depends_on_date: false,
                     replied: false,
                     took: Duration::ZERO,
                 },
@@ -386,8 +386,8 @@ fn a_reporter_without_data_does_not_end_blindness() {
                     &Sample {
                         check,
                         finding,
-                        heard: true,
-                        dated: false,
+                        responded: true,
+                        depends_on_date: false,
                         replied: false,
                         took: Duration::ZERO,
                     },
@@ -480,8 +480,8 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
         };
         for step in 0..ENDS {
             now = now.after(STEP);
-            let mut hear = |check: CheckId, heard: bool| {
-                let (finding, took) = if heard {
+            let mut hear = |check: CheckId, responded: bool| {
+                let (finding, took) = if responded {
                     (Finding::Pass("connected".to_owned()), Duration::ZERO)
                 } else {
                     (Finding::Fail("no answer".to_owned()), STEP * TIMEOUT as u32)
@@ -490,8 +490,8 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
                     &Sample {
                         check,
                         finding,
-                        heard,
-                        dated: false,
+                        responded,
+                        depends_on_date: false,
                         replied: false,
                         took,
                     },
@@ -679,8 +679,8 @@ fn a_retry_waits_for_a_recovering_alternative_within_the_detection_bound() {
             let sample = Sample {
                 check,
                 finding,
-                heard: true,
-                dated: false,
+                responded: true,
+                depends_on_date: false,
                 replied: false,
                 took: Duration::ZERO,
             };

@@ -32,13 +32,13 @@ impl Outcome for Option<Sample> {
 }
 
 fn sample(check: CheckId, finding: Finding, contact: &Contact) -> Sample {
-    let heard =
+    let responded =
         matches!(finding, Finding::Pass(_) | Finding::Hold(_)) || contact.phases.is_answered();
     Sample {
         check,
         finding,
-        heard,
-        dated: contact.dated,
+        responded,
+        depends_on_date: contact.depends_on_date,
         replied: contact.replied,
         took: contact.took(),
     }

@@ -444,8 +444,8 @@ impl Running {
                 let sample = Sample {
                     check,
                     finding,
-                    heard: false,
-                    dated: false,
+                    responded: false,
+                    depends_on_date: false,
                     replied: false,
                     took: Duration::ZERO,
                 };
@@ -491,7 +491,7 @@ fn unless_paused(mut sample: Sample, stopwatch: &Stopwatch, timeout: Duration) -
 
 /// Sends a sample, and returns how long its target took to answer, if it did.
 async fn deliver_sample(reports: &mpsc::Sender<ProbeReport>, sample: Sample) -> Option<Duration> {
-    let answered = sample.heard.then_some(sample.took);
+    let answered = sample.responded.then_some(sample.took);
     deliver(reports, ProbeReport::Sample(sample)).await;
     answered
 }

@@ -63,7 +63,7 @@ async fn judge(net: &Net, check: &TlsCheck, contact: &mut Contact) -> Result<Fin
     let left = Duration::try_from(end.duration_since(now)).unwrap_or_default();
     if left < check.min_validity {
         let wanted = coarse(check.min_validity);
-        contact.dated = true;
+        contact.depends_on_date = true;
         return Ok(Finding::Fail(format!(
             "certificate expires in {}, wanted {wanted}",
             coarse(left)
@@ -78,7 +78,7 @@ async fn judge(net: &Net, check: &TlsCheck, contact: &mut Contact) -> Result<Fin
         trust.valid_at(chain, &name, then)
     {
         let wanted = coarse(check.min_validity);
-        contact.dated = true;
+        contact.depends_on_date = true;
         return Ok(Finding::Fail(format!(
             "a CA certificate in its chain expires within {wanted}"
         )));

@@ -350,8 +350,8 @@ mod tests {
                     &Sample {
                         check: id,
                         finding,
-                        heard: true,
-                        dated: false,
+                        responded: true,
+                        depends_on_date: false,
                         replied: false,
                         took: SECOND,
                     },

@@ -207,13 +207,13 @@ fn targets_within_retry_limit(schedule: &Schedule) -> u32 {
 }
 
 /// How long a silence in each region may wait until another failure domain confirms it.
-pub struct Waits {
+pub struct ConfirmationWaits {
     by_region: Named<RegionId, Duration>,
     /// With anchors, answered failures wait for confirmation too.
     has_anchors: bool,
 }
 
-impl Waits {
+impl ConfirmationWaits {
     /// Computes the waiting times for a configuration.
     pub fn of(config: &Config) -> Self {
         let targets = ProbeTargets::of(config);
@@ -242,7 +242,7 @@ impl Waits {
 /// `replication` layer. If a layer needs only some of its checks, all of them may have to fail.
 pub fn place_detection(
     config: &Config,
-    waits: &Waits,
+    waits: &ConfirmationWaits,
     service: &Service,
     scope: Option<ScopeId>,
     region: RegionId,
@@ -265,7 +265,7 @@ pub fn place_detection(
 /// of this site's own network.
 fn confirmed_detection(
     config: &Config,
-    waits: &Waits,
+    waits: &ConfirmationWaits,
     check: CheckId,
     region: RegionId,
 ) -> Detection {
@@ -310,7 +310,7 @@ fn slower(first: Detection, second: Detection) -> Detection {
 /// The time bounds of one service. `hold` is the longest hold-down of the workflows that move it.
 pub fn guarantee(
     config: &Config,
-    waits: &Waits,
+    waits: &ConfirmationWaits,
     name: &str,
     service: &Service,
     hold: Option<Duration>,

@@ -63,7 +63,7 @@ pub struct KnownChangeKey {
 
 impl Known {
     /// The value to compare in order to find out whether this state must be stored again.
-    pub fn essence(&self) -> KnownChangeKey {
+    pub fn change_key(&self) -> KnownChangeKey {
         KnownChangeKey {
             health: self.health,
             generation: self.generation,

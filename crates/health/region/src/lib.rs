@@ -19,7 +19,7 @@ mod self_check;
 pub use agreed::Agreed;
 pub use assess::{Assessment, Why, assess};
 pub use bounds::{
-    CheckDetection, Detection, Guarantee, Waits, detection, guarantee, place_detection,
+    CheckDetection, ConfirmationWaits, Detection, Guarantee, detection, guarantee, place_detection,
     together_max,
 };
 pub use check_state::{CheckState, Loss, StandingReport};

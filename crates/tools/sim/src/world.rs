@@ -56,15 +56,15 @@ impl World {
             "unknown" => Finding::Unknown(description),
             _ => Finding::Pass(description),
         };
-        let heard = !matches!(kind, "silent" | "unknown");
+        let responded = !matches!(kind, "silent" | "unknown");
         let timeout = config.checks[check].schedule.timeout;
         Sample {
             check,
             finding,
-            heard,
-            dated: false,
+            responded,
+            depends_on_date: false,
             replied: kind == "error",
-            took: if heard {
+            took: if responded {
                 Duration::from_millis(1)
             } else {
                 timeout
@@ -307,7 +307,7 @@ fn replica_view(
 
     // The newest heartbeat that has arrived; of a node that is not heard, the first one.
     let beat = |other: usize| {
-        let heard = match (letter, letter_of(other)) {
+        let responded = match (letter, letter_of(other)) {
             _ if other == member => true,
             ('n', _) | (_, 'n') => false,
             (_, other_letter) if !"Lfp".contains(other_letter) => false,
@@ -318,7 +318,7 @@ fn replica_view(
         };
         (
             1,
-            if heard {
+            if responded {
                 i64::try_from(at.0.as_secs()).unwrap_or(i64::MAX)
             } else {
                 0

@@ -233,7 +233,7 @@ impl Run<'_> {
             self.line("world", "the process is killed and started again");
             self.simulation.restart(SITE, &setup);
         } else if let (Some(setup), Some(path)) = (offered, &act.reload) {
-            match self.daemon().stranded(&setup) {
+            match self.daemon().reconfigure_refusal(&setup) {
                 Some(why) => self.line("refused", &why),
                 None => self.reload(setup, path),
             }

@@ -108,7 +108,7 @@ fn describe_order(
 
 /// Warns about each service with `fastest` that has no map to follow, or no locations to fall back
 /// on.
-pub fn idle_fastest(config: &Config, world: &GeoWorld) -> Diagnostics {
+pub fn fastest_warnings(config: &Config, world: &GeoWorld) -> Diagnostics {
     let mut diagnostics = Diagnostics::default();
     let mut has_locations = None;
 

@@ -92,7 +92,7 @@ impl<'w> KnownValues<'w> {
 
 /// Warns about each policy rule and view that can never match because no client network has its
 /// value, and about each `nearest` policy if there is no location data.
-pub fn idle_rules(config: &Config, world: &GeoWorld) -> Diagnostics {
+pub fn unmatched_rule_warnings(config: &Config, world: &GeoWorld) -> Diagnostics {
     let mut diagnostics = Diagnostics::default();
     let services = &config.services;
     let view_rules: Vec<_> = config

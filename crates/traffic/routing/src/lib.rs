@@ -18,7 +18,7 @@ pub use countdown::Countdowns;
 pub use dial_book::{DialBook, StoredDial, displaced, is_unusable, missing_regions, names_of};
 pub use fleet::{Fleet, FleetMember};
 pub use parameters::{DatabaseServices, ParameterChanges};
-pub use refusals::Refusals;
+pub use refusals::ConnectionFailures;
 pub use setup::returns::return_triggers;
 pub use setup::zone_changes::digest;
 pub use setup::{Declared, Setup, Sources, Unguarded, in_place_of_refused};

@@ -65,7 +65,7 @@ impl Setup {
         let selects_the_same = replaced.is_empty()
             || configured
                 .with(&others, entry, &self.config)
-                .is_ok_and(|unreplaced| unreplaced.selects_like(&changed));
+                .is_ok_and(|unreplaced| unreplaced.selects_same_targets(&changed));
         let replaced = if selects_the_same {
             Vec::new()
         } else {
@@ -79,7 +79,7 @@ impl Setup {
     }
 
     /// Why the holder of a workflow's token may not give these parameters; `None` if it may.
-    pub fn against_token(&self, workflow: &str, changes: &ParameterChanges) -> Option<String> {
+    pub fn token_refusal(&self, workflow: &str, changes: &ParameterChanges) -> Option<String> {
         if !changes.replaced.is_empty() {
             let names: Vec<String> = changes
                 .replaced

@@ -17,7 +17,7 @@ const INTERVALS_MAX: u32 = 2;
 
 /// The current series of each server, by the name of its cluster.
 #[derive(Clone, Debug, Default)]
-pub struct Refusals(BTreeMap<String, BTreeMap<HostPort, Series>>);
+pub struct ConnectionFailures(BTreeMap<String, BTreeMap<HostPort, Series>>);
 
 /// Consecutive rounds in which a server has failed.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +29,7 @@ struct Series {
     is_lasting: bool,
 }
 
-impl Refusals {
+impl ConnectionFailures {
     /// Processes one round of a group.
     pub fn round(&mut self, config: &Config, round: &Round, now: Mono) {
         let group = &config.groups[round.group];
@@ -109,7 +109,7 @@ mod tests {
         let config = parse(&SourceText::new("c.yaml", text), &around)
             .expect("it is valid")
             .0;
-        let mut refusals = Refusals::default();
+        let mut refusals = ConnectionFailures::default();
         let denied = || NodeView::Denied(String::new());
         let marks = views.chars().zip(100..).map(|(letter, second)| {
             let now = Mono(Duration::from_secs(second));

@@ -66,7 +66,7 @@ pub struct Traffic {
     /// An input other than `eligibility` has changed, so the next step must decide every service
     /// again.
     needs_full_step: bool,
-    /// Dials or operators' orders may have changed since [`Self::take_ordered`].
+    /// Dials or operators' orders may have changed since [`Self::take_orders_changed`].
     have_orders_changed: bool,
     /// Counts the steps that may have changed something, under this configuration.
     revision: u64,
@@ -231,17 +231,17 @@ impl Traffic {
     }
 
     /// The regions that were withdrawn from a service and have not returned.
-    pub fn out_of(&self, service: ServiceId) -> impl Iterator<Item = RegionId> {
+    pub fn withdrawn_regions(&self, service: ServiceId) -> impl Iterator<Item = RegionId> {
         self.services[service].withdrawn_regions()
     }
 
-    /// Makes [`Self::take_ordered`] report that everything may have changed.
-    pub fn mark_all_ordered(&mut self) {
+    /// Makes [`Self::take_orders_changed`] report that everything may have changed.
+    pub fn mark_orders_changed(&mut self) {
         self.have_orders_changed = true;
     }
 
     /// Whether dials or operators' orders may have changed since the last call.
-    pub fn take_ordered(&mut self) -> bool {
+    pub fn take_orders_changed(&mut self) -> bool {
         std::mem::take(&mut self.have_orders_changed)
     }
 

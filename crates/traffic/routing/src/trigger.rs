@@ -79,7 +79,7 @@ impl TriggerState {
 
     /// Whether the trigger waits for a region that was already bad when it was first measured. Such
     /// a trigger never becomes due.
-    pub fn is_of_turn_0(&self) -> bool {
+    pub fn was_bad_from_start(&self) -> bool {
         matches!(
             self,
             Self::Holding { occasion: 0, .. } | Self::Blocked { occasion: 0, .. }
@@ -529,8 +529,8 @@ store: {embedded: {path: state}}
                         &Sample {
                             check: CheckId(0),
                             finding,
-                            heard: true,
-                            dated: false,
+                            responded: true,
+                            depends_on_date: false,
                             replied: false,
                             took: SECOND,
                         },

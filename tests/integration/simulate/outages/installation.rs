@@ -9,7 +9,7 @@ use std::time::Duration;
 use pointsman_base::Mono;
 use pointsman_decide::{Daemon, Order, OrderKind, Reply};
 use pointsman_sim::etcd::{LEASE, Store};
-use pointsman_workflow::{ExecutionView, NodeMemory, OrderVerb, Subject};
+use pointsman_workflow::{ExecutionView, NodeFenceRecord, OrderVerb, Subject};
 
 use super::scripted::Scripted;
 use crate::simulate::layout::load;
@@ -327,10 +327,10 @@ impl<W: World> Installation<W> {
             .into_iter()
             .for_each(|(at, news)| self.plan(site, at, news));
         if out.wants_memories {
-            let memory = |region: &str| NodeMemory {
+            let memory = |region: &str| NodeFenceRecord {
                 cluster: "db".to_owned(),
                 region: region.to_owned(),
-                says: Ok(None),
+                last_move: Ok(None),
             };
             self.plan(site, later, News::Memories(REGIONS.map(memory).into()));
         }

@@ -281,7 +281,8 @@ impl World for Modelled {
                 let op = pointsman_workflow::databases(&site.setup.config, &site.setup.workflows)
                     .remove(0);
                 let found = self.database.memories(&op, self.unreached(number));
-                site.has_read_promotion |= found.iter().any(|it| matches!(it.says, Ok(Some(_))));
+                site.has_read_promotion |=
+                    found.iter().any(|it| matches!(it.last_move, Ok(Some(_))));
                 daemon.promotions_read(&found);
             }
         }

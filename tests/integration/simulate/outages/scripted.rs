@@ -130,10 +130,10 @@ impl Scripted {
         let promotes = op.role == DatabaseRole::Writer;
         let now = caller.now(now);
         let Site { eyes, setup, .. } = caller;
-        let is_ruled = promotes && (!answers[1 - own] || op.lost_writer.is_some());
+        let has_takeovers = promotes && (!answers[1 - own] || op.lost_writer.is_some());
         eyes.agent(
             "promote",
-            &[if is_ruled { "rules" } else { "applied" }.to_owned()],
+            &[if has_takeovers { "rules" } else { "applied" }.to_owned()],
         );
         let (_, outcome) = eyes
             .ruled(&setup.config, call, now)

@@ -82,7 +82,7 @@ async fn test_workflow(
                     to: plan.activate.clone(),
                     stage: stage.name.clone(),
                     what: finding.what.clone(),
-                    is_ruled: takeovers.is_some(),
+                    has_takeovers: takeovers.is_some(),
                 });
             }
 

@@ -14,7 +14,7 @@ impl Reloader {
     /// # Errors
     /// The site has no state to back up, or a file cannot be read.
     pub async fn backup(&self) -> Result<Vec<u8>, String> {
-        let _guard = self.turn.lock().await;
+        let _guard = self.reload_lock.lock().await;
         let query = self.handle.query(|daemon, running| {
             let config = Arc::clone(&daemon.setup().config);
             let gap = daemon.storage().knowledge().and_then(Knowledge::gap);

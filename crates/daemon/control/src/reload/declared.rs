@@ -192,7 +192,7 @@ impl Reloader {
 
     /// Compiles the objects of a ledger into services, and serves them.
     async fn redeclare(&self, ledger: Arc<AcceptedObjects>) -> Result<Redeclaration, String> {
-        let Ok(_guard) = timeout(RELOAD_WAIT, self.turn.lock()).await else {
+        let Ok(_guard) = timeout(RELOAD_WAIT, self.reload_lock.lock()).await else {
             return Ok(Redeclaration::Postponed);
         };
         let describe = |stopped: DaemonStopped| stopped.to_string();

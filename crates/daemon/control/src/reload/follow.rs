@@ -140,7 +140,7 @@ impl Reloader {
         let mut polling = std::mem::take(follower);
         let path = self.path.clone();
         let last_read = self.last_read.borrow().clone();
-        let is_paused = self.turn.lock().await.is_rolled_back() || self.is_leaving().await?;
+        let is_paused = self.reload_lock.lock().await.is_rolled_back() || self.is_leaving().await?;
 
         // Poll on another thread, because the files may be on a slow network mount.
         let polled = blocking(move || {
@@ -165,7 +165,7 @@ impl Reloader {
     async fn reload_new_version(&self, version: NewVersion) -> Result<(), DaemonStopped> {
         let NewVersion { files, stamps } = version;
         self.fetch_missing_keys().await;
-        let mut trial = self.turn.lock().await;
+        let mut trial = self.reload_lock.lock().await;
 
         // A rollback or an operator's reload may have taken the lock first.
         if trial.is_rolled_back() || *self.last_read.borrow() == stamps {

@@ -35,7 +35,7 @@ use super::run::report_upgrade_failure;
 use super::shared_keys::fetch_keys;
 
 pub use self::request::{ReloadRequest, Reloaded, Served};
-pub(super) use self::save::keep_config;
+pub(super) use self::save::save_config;
 pub use self::trial::TRIAL_MAX;
 
 /// Log target of this module, which the events in `apply` and `errors` have too.
@@ -83,7 +83,7 @@ pub struct Reloader {
     pub(super) handle: Handle,
     /// The reload lock, which lets one reload run at a time. Two reloads that read the files at
     /// once could be applied in the wrong order.
-    pub(super) turn: Mutex<TrialState>,
+    pub(super) reload_lock: Mutex<TrialState>,
     /// The hashes of held deletions of Kubernetes objects that were accepted and are not applied
     /// yet.
     accepted_deletions: std::sync::Mutex<Vec<String>>,
@@ -98,7 +98,7 @@ impl Reloader {
         Self {
             path,
             handle,
-            turn: Mutex::default(),
+            reload_lock: Mutex::default(),
             accepted_deletions: std::sync::Mutex::default(),
             last_read: watch::Sender::default(),
         }
@@ -125,7 +125,7 @@ impl Reloader {
             }
         }
 
-        let mut trial = self.turn.lock().await;
+        let mut trial = self.reload_lock.lock().await;
         if zone.is_none() {
             self.record_file_stamps().await?;
         }
@@ -217,7 +217,7 @@ impl Reloader {
     /// # Errors
     /// Why the reload would be refused.
     pub async fn preview(&self, request: ReloadRequest) -> Result<Reloaded, ReloadRefused> {
-        let trial = self.turn.lock().await;
+        let trial = self.reload_lock.lock().await;
         let Prepared {
             before,
             setup,
@@ -265,8 +265,8 @@ impl Reloader {
     }
 
     /// Saves what a daemon has started with, and logs the zones whose files were refused.
-    pub async fn settle(&self) {
-        let _guard = self.turn.lock().await;
+    pub async fn save_at_start(&self) {
+        let _guard = self.reload_lock.lock().await;
         // An error means that the daemon has ended.
         if let Ok(saved) = self.save_served(None).await {
             log_refused_zones(&saved.setup);
@@ -283,7 +283,7 @@ impl Reloader {
     pub async fn upgrade(&self, wait: Duration) -> Result<Result<String, String>, DaemonStopped> {
         self.save_signatures().await?;
         let saved = {
-            let _guard = self.turn.lock().await;
+            let _guard = self.reload_lock.lock().await;
             self.save_served(None).await?
         };
 

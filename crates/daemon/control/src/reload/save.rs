@@ -52,7 +52,7 @@ impl Reloader {
         }
 
         let config_result = if saves_everything {
-            keep_config(Arc::clone(&setup)).await
+            save_config(Arc::clone(&setup)).await
         } else {
             Ok(())
         };
@@ -118,7 +118,7 @@ impl Reloader {
 }
 
 /// Saves the configuration without its zones, and logs a failure.
-pub(crate) async fn keep_config(setup: Arc<Setup>) -> Result<(), String> {
+pub(crate) async fn save_config(setup: Arc<Setup>) -> Result<(), String> {
     let result = blocking(move || Kept::of(&setup.config).keep_served(&setup))
         .await
         .flatten();

@@ -84,7 +84,7 @@ impl Reloader {
             change,
             refusal,
         } = start;
-        let mut state = self.turn.lock().await;
+        let mut state = self.reload_lock.lock().await;
 
         if let Some(change) = change {
             let reason = match &origin {
@@ -170,7 +170,7 @@ impl Reloader {
     /// # Errors
     /// No change is on trial, or the confirmation cannot be written.
     pub async fn confirm(&self, by: By) -> Result<String, ReloadRefused> {
-        let mut state = self.turn.lock().await;
+        let mut state = self.reload_lock.lock().await;
         let message = format!("the reload by {} is confirmed", state.pending()?.owner);
         self.write_trial(None).await?;
         if state.overdue(Clock.now()).is_some() {
@@ -189,7 +189,7 @@ impl Reloader {
     /// # Errors
     /// No change is on trial, or the previous configuration cannot be applied.
     pub async fn roll_back(&self, by: By) -> Result<Reloaded, ReloadRefused> {
-        let mut state = self.turn.lock().await;
+        let mut state = self.reload_lock.lock().await;
         self.roll_back_trial(&mut state, by).await
     }
 
@@ -276,7 +276,7 @@ impl Reloader {
         &self,
         last_failure: &mut Option<String>,
     ) -> Result<Duration, DaemonStopped> {
-        let mut state = self.turn.lock().await;
+        let mut state = self.reload_lock.lock().await;
         if state.is_unsaved {
             self.save_trial(&mut state).await?;
         }

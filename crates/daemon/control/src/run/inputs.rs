@@ -11,10 +11,10 @@ use pointsman_probe::ProbeReport;
 use pointsman_serve::DnsServer;
 use pointsman_store::{SharedStore, WriterEvent};
 use pointsman_store_protocol::SharedEvent;
-use pointsman_workflow::{Call, NodeMemory, Outcome};
+use pointsman_workflow::{Call, NodeFenceRecord, Outcome};
 
 use super::{ALIVE_EVERY, Control, Inputs, LOG_TARGET};
-use crate::fences::Asked;
+use crate::fences::AdoptionRequest;
 use crate::handle::TraceEvent;
 use crate::restore::ALIVE;
 use crate::telemetry;
@@ -99,7 +99,7 @@ impl Control {
 
         if was_leader && !self.daemon.decides() {
             // The new leader site resumes the running stages, and checks whether they took effect.
-            self.calls.break_off();
+            self.calls.abort_repeatable();
             self.fences.leadership_lost();
         }
     }
@@ -117,8 +117,8 @@ impl Control {
                     error!(target: LOG_TARGET, %why, "the store cannot be resumed");
                 }
             }
-            WriterEvent::Trouble { why } => self.daemon.store_in_trouble(Some(why)),
-            WriterEvent::Recovered => self.daemon.store_in_trouble(None),
+            WriterEvent::Trouble { why } => self.daemon.set_store_trouble(Some(why)),
+            WriterEvent::Recovered => self.daemon.set_store_trouble(None),
         }
     }
 
@@ -130,7 +130,11 @@ impl Control {
 
     /// Receives the fencing state that databases keep, and adopts it if an operator's order asked
     /// for that.
-    pub(super) fn handle_fences(&mut self, found: &[NodeMemory], asked: Option<Asked>) {
+    pub(super) fn handle_fences(
+        &mut self,
+        found: &[NodeFenceRecord],
+        asked: Option<AdoptionRequest>,
+    ) {
         match asked {
             Some((order, reply)) => {
                 let result = self.daemon.adopt(found, &order, Clock.now());
@@ -168,10 +172,10 @@ impl Control {
 
         self.catch_up.try_if_due(
             setup.config.state_directory(),
-            || self.daemon.storage().owed_state().clone(),
+            || self.daemon.storage().unwritten_state().clone(),
             now.mono,
         );
-        self.daemon.keep_writers(false, now);
+        self.daemon.store_log_positions(false, now);
 
         self.promotions.ask(&self.daemon);
         if self.daemon.wants_fences() {

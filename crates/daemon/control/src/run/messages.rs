@@ -81,7 +81,7 @@ impl Control {
                          {why}"
                     );
                 }
-                self.daemon.geo_in_trouble(why);
+                self.daemon.set_geo_trouble(why);
             }
             ControlMessage::Upgrade(wait, reply) => self.request_upgrade(wait, reply),
             ControlMessage::UpgradeBlocker(reply) => {
@@ -219,7 +219,7 @@ impl Control {
             return;
         }
 
-        self.daemon.show_keys(zones);
+        self.daemon.set_zone_keys(zones);
         if let Some(keys) = new_keys {
             self.signatures
                 .set_keys(keys, setup, self.daemon.publisher().image());

@@ -42,7 +42,7 @@ impl Control {
             }
         }
         self.calls
-            .call_off(|call| self.daemon.situation().waits_in_vain(call));
+            .cancel_obsolete(|call| self.daemon.situation().is_obsolete_wait(call));
         self.calls
             .withdraw(|call| self.daemon.engine().is_withdrawn(call));
 

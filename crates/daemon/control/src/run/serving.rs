@@ -64,8 +64,8 @@ impl Control {
     /// must apply from the first answer on.
     fn has_data_for_answers(&self) -> bool {
         self.daemon.storage().has_joined()
-            && self.daemon.aliases().has_asked_for_aliases()
-            && self.daemon.has_asked_for_objects()
+            && self.daemon.aliases().has_looked_up_aliases()
+            && self.daemon.has_looked_up_objects()
             && self.daemon.amendment().is_none()
     }
 

@@ -40,9 +40,9 @@ impl Control {
     pub(super) fn begin_to_stop(&mut self) {
         self.stop_at.get_or_insert(Clock.mono() + STOP_WAIT);
         self.daemon.stop();
-        self.daemon.keep_writers(true, Clock.now());
+        self.daemon.store_log_positions(true, Clock.now());
         self.daemon.keep(ALIVE, &Clock.now().wall);
-        self.daemon.keep_announcement();
+        self.daemon.store_anycast_state();
     }
 
     pub(super) async fn stop_probes(&mut self) {

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinError;
 
 use super::{Control, LOG_TARGET};
-use crate::pending_upgrade::{Action, UPGRADE_WAIT_MAX, UpgradeBlocker, Waiting};
+use crate::pending_upgrade::{Action, UPGRADE_WAIT_MAX, UpgradeBlocker, UpgradeLimits};
 
 /// Time that a successor has to read and compile everything, signatures included.
 const PREPARE_WAIT: Duration = Duration::from_secs(120);
@@ -27,7 +27,7 @@ pub(super) struct PendingUpgrade {
     reply: UpgradeReply,
     /// How long the upgrade may wait for running stages.
     wait: Duration,
-    waiting: Waiting,
+    waiting: UpgradeLimits,
     /// `None` while the successor is preparing.
     successor: Option<Successor>,
     /// Whether the upgrade has had to wait for a stage. That is logged once.
@@ -56,7 +56,7 @@ impl Control {
         self.upgrade = Some(PendingUpgrade {
             reply,
             wait,
-            waiting: Waiting {
+            waiting: UpgradeLimits {
                 deadline: now + wait,
                 prepared_at: now,
                 outdated: false,

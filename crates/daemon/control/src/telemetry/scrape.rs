@@ -126,7 +126,7 @@ fn refresh_stores(daemon: &Daemon) {
     let storage = daemon.storage();
     gauge!("pointsman_state_directory_writable").set(f64::from(storage.disk_trouble().is_none()));
     gauge!("pointsman_store_healthy").set(f64::from(storage.store_trouble().is_none()));
-    counter!("pointsman_journal_facts_lost_total").absolute(storage.facts_given_up());
+    counter!("pointsman_journal_facts_lost_total").absolute(storage.dropped_journal_events());
 
     if let Some(knowledge) = storage.knowledge() {
         for name in Knowledge::NAMES {

@@ -7,7 +7,7 @@ use crate::daemon::{Daemon, Effects};
 use crate::steering;
 use crate::traffic::quarantine::update_quarantines;
 use crate::triggers::sharers_ahead;
-use crate::zones::publisher::Decided;
+use crate::zones::publisher::TableInputs;
 
 /// Maximum number of rounds within one conclusion, in which traffic, triggers and the engine react
 /// to each other.
@@ -25,7 +25,7 @@ impl Daemon {
 
         self.update_facts(now);
         edit_traffic!(self, expire(now));
-        edit_traffic!(self, follow_forgotten(&mut self.arming, &self.nodes, now));
+        edit_traffic!(self, restore_lost_dials(&mut self.arming, &self.nodes, now));
 
         // A trigger that begins to wait changes TTLs, and a dial changes answers. Traffic is
         // decided again after each of them, so that one table has all the consequences.
@@ -57,7 +57,7 @@ impl Daemon {
         moved.answers.extend(&self.aliases.take_changed());
         self.recorder.note_moved(&moved);
 
-        let decided = Decided {
+        let decided = TableInputs {
             setup: &self.setup,
             traffic: &self.traffic,
             aliases: &self.aliases,

@@ -15,7 +15,7 @@ impl Daemon {
             self.oversight.end_protection(&cluster, now);
         }
 
-        for cluster in self.oversight.take_probed(now) {
+        for cluster in self.oversight.take_new_rounds(now) {
             self.review_database(&cluster, now);
             self.oversight
                 .update_protection(&self.positions, &cluster, now);
@@ -38,7 +38,7 @@ impl Daemon {
 
         let enforcement = if self.storage.decides() {
             self.oversight
-                .act_on(&mut self.engine, cluster, &review, now)
+                .enforce_promotion(&mut self.engine, cluster, &review, now)
         } else {
             Enforcement::default()
         };

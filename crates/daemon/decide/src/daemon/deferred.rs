@@ -85,7 +85,7 @@ impl Daemon {
     fn store_and_report_moved_services(&mut self, now: Now) {
         let moved = std::mem::take(&mut self.moved);
         for id in moved.places.iter() {
-            edit_traffic!(self, keep_service(id));
+            edit_traffic!(self, store_service(id));
         }
 
         let event = situation!(self).report_answers(&self.aliases, &self.publisher, &moved, now);

@@ -31,7 +31,7 @@ impl Daemon {
                 EngineAction::Perform(mut call) => {
                     // A dial has no agent, because it changes only the daemon's own state.
                     if let Op::Dial(op) = &call.op {
-                        let harm = self.situation().worsens(op);
+                        let harm = self.situation().harm_of_dial(op);
                         let outcome = edit_traffic!(self, perform_dial(&call, op, harm, now));
                         self.outcome(&call, outcome);
                         has_dialled = true;
@@ -69,7 +69,7 @@ impl Daemon {
 
         match call.op.inner_mut() {
             Op::Database(op) => {
-                self.oversight.readdress(op);
+                self.oversight.update_restoration_address(op);
                 self.positions.inform(op);
                 self.positions.add_context(&self.setup.config, op);
                 op.context.closed_regions = self.planner().closed_regions(&call.execution, op, now);
@@ -104,7 +104,7 @@ impl Daemon {
         let endings: Vec<_> = self
             .engine
             .steps()
-            .filter_map(|step| Some((step.intent, self.situation().step_ends(&step)?)))
+            .filter_map(|step| Some((step.intent, self.situation().early_step_outcome(&step)?)))
             .collect();
         for (intent, outcome) in &endings {
             self.engine.end_wait(*intent, outcome);

@@ -111,7 +111,7 @@ impl Daemon {
     pub(super) fn pass_flip_to_engine(&mut self, flip: &Flip) {
         let region = self.setup.config.regions.name(flip.region);
         if flip.from.is_bad() && flip.to.serves() {
-            self.engine.nudge(region);
+            self.engine.retry_obligations_in(region);
         }
 
         if flip.to.is_bad() {
@@ -172,5 +172,5 @@ impl StoredHealth {
 }
 
 fn must_store(known: &Known, stored: Option<&Known>) -> bool {
-    stored.is_none_or(|stored| stored.essence() != known.essence())
+    stored.is_none_or(|stored| stored.change_key() != known.change_key())
 }

@@ -7,7 +7,7 @@ use pointsman_check::{Hint, LoadSample, Sample};
 use pointsman_cluster::{Round, WriterClues};
 use pointsman_store_protocol::StateKey;
 use pointsman_workflow::{
-    Call, DatabaseRole, LateOutcome, NodeMemory, Op, Outcome, OutcomeReceipt,
+    Call, DatabaseRole, LateOutcome, NodeFenceRecord, Op, Outcome, OutcomeReceipt,
 };
 
 use crate::daemon::Daemon;
@@ -161,14 +161,14 @@ impl Daemon {
     }
 
     /// Compares the fencing tokens that were read from the databases with the state.
-    pub fn fences_read(&mut self, found: &[NodeMemory], now: Now) {
+    pub fn fences_read(&mut self, found: &[NodeFenceRecord], now: Now) {
         self.arming
             .fences_read(&mut self.engine, &mut self.storage, found, now);
         self.notices.stale = true;
     }
 
     /// Takes the fence records of the [doubted databases](crate::Situation::doubted_databases).
-    pub fn promotions_read(&mut self, found: &[NodeMemory]) {
+    pub fn promotions_read(&mut self, found: &[NodeFenceRecord]) {
         let missed = self.missed_promotions.with(self.situation(), found);
         self.missed_promotions.replace(missed, &mut self.storage);
     }

@@ -24,7 +24,7 @@ impl Daemon {
         let Some(sites) = self.storage.sites_mut() else {
             return;
         };
-        let changes = sites.tend_recovery(&self.setup, now);
+        let changes = sites.advance_recovery(&self.setup, now);
         self.apply_sites_changes(changes, now);
 
         self.review_leadership(now);
@@ -61,7 +61,7 @@ impl Daemon {
             return;
         };
 
-        let flips = sites.judge_together(&self.setup, report, now);
+        let flips = sites.judge_regions(&self.setup, report, now);
         sites.judge_scopes(&self.setup.config, &self.health_tracker, now);
         for flip in flips {
             self.pass_flip_to_engine(&flip);
@@ -112,7 +112,7 @@ impl Daemon {
             self.begin_reading_fences(false, now);
         }
 
-        self.traffic.mark_all_ordered();
+        self.traffic.mark_orders_changed();
         self.carry_out_backlog(owed, now);
     }
 
@@ -182,7 +182,7 @@ impl Daemon {
         self.assignments.share(&mut self.storage);
 
         if let Some(sites) = self.storage.leader_mut()
-            && self.traffic.take_ordered()
+            && self.traffic.take_orders_changed()
         {
             sites.share_traffic(&self.setup, &self.traffic, now);
         }

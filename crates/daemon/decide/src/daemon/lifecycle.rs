@@ -80,13 +80,13 @@ impl Daemon {
 
     /// Stores the log positions of database writers that are due. With `all`, stores all of them
     /// now.
-    pub fn keep_writers(&mut self, all: bool, now: Now) {
+    pub fn store_log_positions(&mut self, all: bool, now: Now) {
         self.positions.keep(all, now, &mut self.storage);
     }
 
     /// Stores the advice to BGP speakers, for the process that continues to serve.
-    pub fn keep_announcement(&mut self) {
-        self.anycast.keep_announcement(&mut self.storage);
+    pub fn store_anycast_state(&mut self) {
+        self.anycast.store_anycast_state(&mut self.storage);
     }
 
     /// Records that the last recorded answers are still valid. This limits the time for which the

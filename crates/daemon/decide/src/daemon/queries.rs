@@ -64,7 +64,7 @@ impl Daemon {
 
     /// Whether the daemon has tried every source of the names of Kubernetes objects. DNS must wait
     /// until then, or resolvers would cache NXDOMAIN for these names.
-    pub fn has_asked_for_objects(&self) -> bool {
+    pub fn has_looked_up_objects(&self) -> bool {
         if self.setup.config.global_services.is_none() || self.has_inherited_objects {
             return true;
         }

@@ -23,18 +23,18 @@ impl Daemon {
     /// A reload must not move clients that an order or a workflow has placed. For example, a
     /// service that lost its dial would return to the first region of its policy, whose database
     /// may no longer be the writer.
-    pub fn stranded(&self, new: &Setup) -> Option<String> {
+    pub fn reconfigure_refusal(&self, new: &Setup) -> Option<String> {
         let old = &self.setup.config;
         if let Some(why) = displaced(old, &new.config, |service| self.traffic.dial(service)) {
             return Some(why);
         }
-        if let Some(why) = self.traffic.against_voiding_drains(old, &new.config) {
+        if let Some(why) = self.traffic.voided_drain_refusal(old, &new.config) {
             return Some(why);
         }
 
         self.situation()
             .home_conditions(&self.assignments)
-            .homeless(new)
+            .stranded_service_refusal(new)
     }
 
     /// Applies a new configuration. Regions, services, checks and triggers of the same name keep
@@ -93,7 +93,7 @@ impl Daemon {
         self.setup = setup;
         edit_traffic!(self, inherit_dials(&dials));
         apply_readiness(&self.setup, &mut self.traffic, &self.objects);
-        self.reported.geo_in_trouble(None);
+        self.reported.set_geo_trouble(None);
         self.notices.stale = true;
 
         let (owner, reason) = owner_and_reason(by);
@@ -204,7 +204,7 @@ impl Daemon {
         self.setup = setup;
         self.traffic.relocated(&self.setup.config);
         self.assignments.reconfigured();
-        self.reported.geo_in_trouble(None);
+        self.reported.set_geo_trouble(None);
         self.publisher.forget_answers();
         self.events.push(Event::Relocated { description });
     }

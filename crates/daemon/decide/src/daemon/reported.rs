@@ -39,8 +39,8 @@ impl Daemon {
     }
 
     /// Records the state of the keys of signed zones.
-    pub fn show_keys(&mut self, zones: Vec<ZoneKeysView>) {
-        self.reported.show_keys(zones);
+    pub fn set_zone_keys(&mut self, zones: Vec<ZoneKeysView>) {
+        self.reported.set_zone_keys(zones);
     }
 
     /// Records which keys this site serves, for the other sites. They must be keys from the shared
@@ -95,7 +95,7 @@ impl Daemon {
     }
 
     /// Records why newer geolocation data cannot be loaded; `None`: the newest is in use.
-    pub fn geo_in_trouble(&mut self, why: Option<String>) {
-        self.reported.geo_in_trouble(why);
+    pub fn set_geo_trouble(&mut self, why: Option<String>) {
+        self.reported.set_geo_trouble(why);
     }
 }

@@ -7,7 +7,7 @@ use pointsman_base::{Mono, Now, Timestamp};
 use pointsman_config::Config;
 use pointsman_health_tracker::{HealthTracker, Probation};
 use pointsman_policy::{DrainTarget, Duty, Override};
-use pointsman_routing::{Countdowns, MovedServices, Outside, Refusals, Setup, Traffic};
+use pointsman_routing::{ConnectionFailures, Countdowns, MovedServices, Outside, Setup, Traffic};
 use pointsman_sites::Sites;
 use pointsman_store_protocol::{StateKey, is_copy_key};
 use serde::Deserialize as _;
@@ -109,7 +109,7 @@ impl Daemon {
             readings: Readings::default(),
             drains: Drains::restored(&state),
             positions: Positions::restored(&setup, &state),
-            refusals: Refusals::default(),
+            refusals: ConnectionFailures::default(),
             heartbeats: Vec::new(),
             nodes: Nodes::new(&state),
             oversight: Oversight::new(&setup, &shared_state, &state),

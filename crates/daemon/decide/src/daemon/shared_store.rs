@@ -61,7 +61,7 @@ impl Daemon {
             return;
         };
 
-        let changes = sites.sort_changes(changes, now);
+        let changes = sites.split_store_changes(changes, now);
         self.apply_durable_keys(&changes.durable, now);
         self.apply_leased_keys(&changes.site_keys, now);
         self.review_store(false, now);
@@ -140,7 +140,7 @@ impl Daemon {
     fn apply_shared_value(&mut self, key: StateKey<'_>, now: Now) {
         edit_traffic!(
             self,
-            take_over(&mut self.oversight, &mut self.publisher, key, now)
+            apply_shared_value(&mut self.oversight, &mut self.publisher, key, now)
         );
     }
 
@@ -244,17 +244,17 @@ impl Daemon {
             return;
         };
 
-        if review.is_taken {
+        if review.replaces_copy {
             self.replace_copy_with_store(now);
         }
 
         let Some(sites) = self.storage.sites_mut() else {
             return;
         };
-        if review.is_taken && review.is_over {
+        if review.replaces_copy && review.is_over {
             let changes = sites.end_recovery(now);
             self.apply_sites_changes(changes, now);
-        } else if review.is_alarming && sites.raise_alarm(&self.setup, review.is_taken, now) {
+        } else if review.is_alarming && sites.raise_alarm(&self.setup, review.replaces_copy, now) {
             self.cease_to_lead("the store has lost shared state", now);
             self.withdraw_all_orders(now);
         }

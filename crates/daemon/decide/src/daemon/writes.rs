@@ -40,7 +40,7 @@ impl Daemon {
         self.notices
             .note_ends(&self.setup, &mut self.storage, &settled);
         edit_traffic!(self, release_drills(&settled, now));
-        edit_traffic!(self, forget_drills(&settled, now));
+        edit_traffic!(self, end_drill_cooldowns(&settled, now));
         self.settled.extend(settled);
 
         let requests = match self.engine.stored(first_index, now.mono) {
@@ -89,7 +89,7 @@ impl Daemon {
 
     /// Records that the store's file cannot be reopened, so it is unknown whether the last write is
     /// durable. `None` clears the error.
-    pub fn store_in_trouble(&mut self, why: Option<String>) {
+    pub fn set_store_trouble(&mut self, why: Option<String>) {
         self.storage.note_disk_trouble(why);
     }
 }

@@ -16,7 +16,7 @@ impl Oversight {
 
     /// Directs the restoration of synchronous replication to the writer, if its address has
     /// changed. A fence keeps its address, because the replaced server may still run there.
-    pub(crate) fn readdress(&self, op: &mut DatabaseOp) {
+    pub(crate) fn update_restoration_address(&self, op: &mut DatabaseOp) {
         let Some((address, _)) = op.owed.as_mut().and_then(|owed| owed.restores.as_mut()) else {
             return;
         };

@@ -63,8 +63,9 @@ fn find_hidden_regions(
 
         // A region in which a standby answers this site is hidden only if another site sees a
         // writer there.
-        let seen_by = sites.others_seeing(cluster, region, NodeRole::answers);
-        let writer_seen_by = sites.others_seeing(cluster, region, |role| role == NodeRole::Writer);
+        let seen_by = sites.other_sites_seeing(cluster, region, NodeRole::answers);
+        let writer_seen_by =
+            sites.other_sites_seeing(cluster, region, |role| role == NodeRole::Writer);
         let has_standby = database.has_role_in(region, NodeRole::Standby);
         let is_hidden = !seen_by.is_empty() && (!has_standby || !writer_seen_by.is_empty());
 
@@ -92,7 +93,7 @@ fn find_hidden_regions(
 }
 
 fn refuses_other_sites(sites: &Sites, cluster: &str, region: &str) -> bool {
-    let refused = sites.others_seeing(cluster, region, |role| role == NodeRole::Refuses);
+    let refused = sites.other_sites_seeing(cluster, region, |role| role == NodeRole::Refuses);
     !refused.is_empty()
 }
 

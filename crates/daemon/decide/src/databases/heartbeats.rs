@@ -43,7 +43,7 @@ impl Situation<'_> {
         }
 
         sites
-            .unaware_of_heartbeats()
+            .site_without_heartbeats()
             .map(|site| format!("the site {site} must be upgraded first"))
     }
 }

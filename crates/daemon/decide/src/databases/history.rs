@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use pointsman_store_protocol::PROMOTIONS;
-use pointsman_workflow::{Engine, NodeMemory, Promotion};
+use pointsman_workflow::{Engine, NodeFenceRecord, Promotion};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -88,9 +88,9 @@ impl History {
 
     /// Keeps the last promotion of a cluster only if all servers answer and it is the newest record
     /// that they have.
-    pub(super) fn adopt(&mut self, engine: &Engine, cluster: &str, found: &[NodeMemory]) {
+    pub(super) fn adopt(&mut self, engine: &Engine, cluster: &str, found: &[NodeFenceRecord]) {
         let own = found.iter().filter(|memory| memory.cluster == cluster);
-        let records: Option<Vec<_>> = own.map(|memory| memory.says.as_ref().ok()).collect();
+        let records: Option<Vec<_>> = own.map(|memory| memory.last_move.as_ref().ok()).collect();
         let newest = records
             .into_iter()
             .flatten()
@@ -145,10 +145,10 @@ mod tests {
             (record(3, "us"), false),
             (Err("no answer".to_owned()), false),
         ] {
-            let found = [record(2, "us"), other].map(|says| NodeMemory {
+            let found = [record(2, "us"), other].map(|last_move| NodeFenceRecord {
                 cluster: "db".to_owned(),
                 region: String::new(),
-                says,
+                last_move,
             });
             let engine = Engine::new(1);
             let mut state = BTreeMap::from([(format!("{PROMOTIONS}db"), stored.clone())]);

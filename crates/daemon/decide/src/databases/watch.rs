@@ -7,7 +7,7 @@ use pointsman_cluster::Round;
 use pointsman_health_tracker::HealthTracker;
 use pointsman_routing::Setup;
 use pointsman_sites::Sites;
-use pointsman_workflow::{Engine, NodeMemory, Subject};
+use pointsman_workflow::{Engine, NodeFenceRecord, Subject};
 
 use super::review::Review;
 use crate::Event;
@@ -78,14 +78,14 @@ impl Oversight {
     }
 
     /// Drops the recorded promotions that the databases do not confirm.
-    pub(crate) fn adopt_promotions(&mut self, engine: &Engine, found: &[NodeMemory]) {
+    pub(crate) fn adopt_promotions(&mut self, engine: &Engine, found: &[NodeFenceRecord]) {
         for cluster in self.databases.keys() {
             self.history.adopt(engine, cluster, found);
         }
     }
 
     /// The databases that have a new round which no call has outdated.
-    pub(crate) fn take_probed(&mut self, now: Now) -> BTreeSet<String> {
+    pub(crate) fn take_new_rounds(&mut self, now: Now) -> BTreeSet<String> {
         for cluster in std::mem::take(&mut self.with_ended_call) {
             self.with_new_round.remove(&cluster);
             if let Some(database) = self.databases.get_mut(&cluster) {
@@ -98,7 +98,7 @@ impl Oversight {
 
     /// Keeps the recorded promotion current, and restores fences that were undone.
     #[must_use]
-    pub(crate) fn act_on(
+    pub(crate) fn enforce_promotion(
         &mut self,
         engine: &mut Engine,
         cluster: &str,

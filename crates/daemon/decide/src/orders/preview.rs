@@ -143,11 +143,13 @@ impl Planner<'_> {
     ) -> Result<(), Refused> {
         let situation = self.situation;
         let blockers = match plan {
-            Some(plan) => situation.against_start(plan, Initiator::Inquiry, now),
-            None => situation.against_order(&order.what, now),
+            Some(plan) => situation.blockers_to_start(plan, Initiator::Inquiry, now),
+            None => situation.blockers_to_order(&order.what, now),
         };
         let check = |order: &Order| match plan {
-            Some(_) => situation.pass(&order.what, blockers.clone(), &order.reason, now),
+            Some(_) => {
+                situation.enforce_blockers(&order.what, blockers.clone(), &order.reason, now)
+            }
             None => situation.validate_order(order, now),
         };
 

@@ -10,21 +10,21 @@ use pointsman_order::{Order, OrderGuard, OrderKind, Refused};
 use pointsman_policy::{DrainTarget, OverrideKind, UNKNOWN};
 use pointsman_workflow::Plan;
 
-pub(crate) use crate::safety::harmful_plans::Stages;
+pub(crate) use crate::safety::harmful_plans::PlanProgress;
 use crate::safety::refusal::OrderBlocker;
 use crate::situation::Situation;
 
 impl Situation<'_> {
     /// All blockers to an operator's order.
-    pub(crate) fn against_order(&self, order: &OrderKind, now: Now) -> Vec<OrderBlocker> {
-        let mut blockers = self.against(order, now);
-        blockers.extend(self.against_bypass(order));
+    pub(crate) fn blockers_to_order(&self, order: &OrderKind, now: Now) -> Vec<OrderBlocker> {
+        let mut blockers = self.blockers_to_effect(order, now);
+        blockers.extend(self.approval_bypass_blocker(order));
         blockers
     }
 
     /// The blockers to what an order does to clients and databases. Unlike
-    /// [`Self::against_order`], this does not check whether the order bypasses an approval.
-    pub(crate) fn against(&self, order: &OrderKind, now: Now) -> Vec<OrderBlocker> {
+    /// [`Self::blockers_to_order`], this does not check whether the order bypasses an approval.
+    pub(crate) fn blockers_to_effect(&self, order: &OrderKind, now: Now) -> Vec<OrderBlocker> {
         let mut blockers = match order {
             OrderKind::Override {
                 region,
@@ -88,13 +88,13 @@ impl Situation<'_> {
             blockers.push(OrderBlocker::guard(OrderGuard::Empty, why));
         }
 
-        blockers.extend(self.against_overload_by_drain(region, now.mono));
+        blockers.extend(self.drain_overload_blocker(region, now.mono));
         blockers
     }
 
     /// The blocker to draining an address, or a region for one service.
     fn part_drain_blocker(&self, target: &DrainTarget) -> Option<OrderBlocker> {
-        let why = self.traffic.against_drain(
+        let why = self.traffic.drain_blocker(
             &self.setup.config,
             &self.setup.audiences,
             self.health_tracker,
@@ -123,7 +123,7 @@ impl Situation<'_> {
 
         self.gaining(service, shares)
             .into_iter()
-            .flat_map(|region| self.against_gain(service, region, now))
+            .flat_map(|region| self.blockers_to_gain(service, region, now))
             .collect()
     }
 
@@ -166,7 +166,7 @@ impl Situation<'_> {
 
     /// A blocker if the order is a dial that makes a move for which an execution still needs an
     /// approval.
-    pub(crate) fn against_bypass(&self, order: &OrderKind) -> Option<OrderBlocker> {
+    pub(crate) fn approval_bypass_blocker(&self, order: &OrderKind) -> Option<OrderBlocker> {
         let OrderKind::Dial {
             service: name,
             shares,
@@ -218,8 +218,8 @@ impl Situation<'_> {
     /// Applies only the guard against bypassing an approval. A site does this before it forwards an
     /// order to a leader whose release lacks that guard.
     pub(crate) fn check_bypass(&self, order: &Order, now: Now) -> Result<(), Refused> {
-        let blockers = Vec::from_iter(self.against_bypass(&order.what));
-        self.pass(&order.with_implied_flags(), blockers, &order.reason, now)?;
+        let blockers = Vec::from_iter(self.approval_bypass_blocker(&order.what));
+        self.enforce_blockers(&order.with_implied_flags(), blockers, &order.reason, now)?;
         Ok(())
     }
 }

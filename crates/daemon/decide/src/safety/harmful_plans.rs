@@ -16,7 +16,7 @@ use crate::safety::refusal::OrderBlocker;
 use crate::situation::Situation;
 
 /// A plan, and which of its stages are still to come.
-pub(crate) struct Stages<'a> {
+pub(crate) struct PlanProgress<'a> {
     plan: &'a Plan,
     /// The names of the stages that are skipped.
     skipped: BTreeSet<String>,
@@ -24,7 +24,7 @@ pub(crate) struct Stages<'a> {
     ended: BTreeSet<String>,
 }
 
-impl<'a> Stages<'a> {
+impl<'a> PlanProgress<'a> {
     /// A plan of which no stage has begun.
     pub(crate) fn of(plan: &'a Plan) -> Self {
         Self {
@@ -82,7 +82,11 @@ impl<'a> Stages<'a> {
 impl Situation<'_> {
     /// The blockers to a plan: it moves to a region that is not fit, it dials a service to a
     /// standby that it does not promote, or a stage contradicts its direction.
-    pub(crate) fn against_plan(&self, progress: &Stages<'_>, now: Now) -> Vec<OrderBlocker> {
+    pub(crate) fn blockers_to_plan(
+        &self,
+        progress: &PlanProgress<'_>,
+        now: Now,
+    ) -> Vec<OrderBlocker> {
         let plan = progress.plan;
 
         // These plans repair a region that has returned, and move nothing there. The region is
@@ -110,7 +114,7 @@ impl Situation<'_> {
     }
 
     /// One blocker for each unfit region that the plan activates, promotes or dials clients to.
-    fn unfit_target_blockers(&self, progress: &Stages<'_>, now: Now) -> Vec<OrderBlocker> {
+    fn unfit_target_blockers(&self, progress: &PlanProgress<'_>, now: Now) -> Vec<OrderBlocker> {
         let config = &self.setup.config;
         let plan = progress.plan;
         let new_writers: Vec<(ClusterId, &str)> = config
@@ -153,7 +157,7 @@ impl Situation<'_> {
     /// checks do not count while a remaining stage may still start the services there.
     fn failing_service_blocker(
         &self,
-        progress: &Stages<'_>,
+        progress: &PlanProgress<'_>,
         target: RegionId,
         promotions: &[NeededPromotion],
     ) -> Option<OrderBlocker> {
@@ -190,7 +194,7 @@ impl Situation<'_> {
     /// The services that the remaining stages dial, each with a region other than the source that
     /// gets its clients. Services that follow health are left out, because their dials send no
     /// clients to an unfit region.
-    fn remaining_dials<'a>(&self, progress: &Stages<'a>) -> Vec<(ServiceId, &'a str)> {
+    fn remaining_dials<'a>(&self, progress: &PlanProgress<'a>) -> Vec<(ServiceId, &'a str)> {
         let config = &self.setup.config;
         let mut dials = Vec::new();
         for stage in progress.remaining() {
@@ -216,7 +220,7 @@ impl Situation<'_> {
 
     /// One blocker for each database that would accept no writes in a region to which the plan
     /// dials its clients, because the plan does not promote the database there.
-    fn dial_to_standby_blockers(&self, progress: &Stages<'_>) -> Vec<OrderBlocker> {
+    fn dial_to_standby_blockers(&self, progress: &PlanProgress<'_>) -> Vec<OrderBlocker> {
         let config = &self.setup.config;
         let mut blockers = Vec::new();
         for (service, name) in self.remaining_dials(progress) {
@@ -254,10 +258,12 @@ impl Situation<'_> {
             return Vec::new();
         };
 
-        let progress = Stages::of_execution(plan, &execution);
+        let progress = PlanProgress::of_execution(plan, &execution);
         match verb {
             // The engine itself refuses an approval that it has not asked for.
-            OrderVerb::Approve if awaits_approval(&execution) => self.against_plan(&progress, now),
+            OrderVerb::Approve if awaits_approval(&execution) => {
+                self.blockers_to_plan(&progress, now)
+            }
             OrderVerb::Skip => match stage_to_skip(subject, &execution) {
                 Some(stage) => self.blockers_to_skip(progress, stage),
                 None => Vec::new(),
@@ -268,7 +274,7 @@ impl Situation<'_> {
 
     /// The blockers that skipping a stage would add. Those that exist without the skip are no
     /// reason to refuse it.
-    fn blockers_to_skip(&self, mut progress: Stages<'_>, stage: &str) -> Vec<OrderBlocker> {
+    fn blockers_to_skip(&self, mut progress: PlanProgress<'_>, stage: &str) -> Vec<OrderBlocker> {
         let existing = self.dial_to_standby_blockers(&progress);
         progress.skip(stage);
 

@@ -15,7 +15,7 @@ use crate::steering::flows::{Departure, Routes};
 impl Situation<'_> {
     /// A blocker if draining a region would overload the regions that get its clients, or if a load
     /// that is needed to rule that out is unknown.
-    pub(crate) fn against_overload_by_drain(
+    pub(crate) fn drain_overload_blocker(
         &self,
         region: RegionId,
         now: Mono,
@@ -71,7 +71,7 @@ impl Situation<'_> {
     /// A blocker if a drill could bring its target region above its capacity, or if the load of its
     /// source or target is unknown. `percent` is the percentage of all clients that the drill
     /// moves, or `None` for a whole drill.
-    pub(crate) fn against_overload_by_drill(
+    pub(crate) fn drill_overload_blocker(
         &self,
         plan: &Plan,
         percent: Option<u32>,

@@ -45,7 +45,7 @@ impl Situation<'_> {
     ///
     /// # Errors
     /// The blockers, and the command that overrides them if there is one.
-    pub(crate) fn pass(
+    pub(crate) fn enforce_blockers(
         &self,
         order: &OrderKind,
         blockers: Vec<OrderBlocker>,

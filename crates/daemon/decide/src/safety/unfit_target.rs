@@ -10,7 +10,7 @@ use crate::situation::Situation;
 
 impl Situation<'_> {
     /// The blockers to sending a region more clients of a service that a workflow switches.
-    pub(crate) fn against_gain(
+    pub(crate) fn blockers_to_gain(
         &self,
         service: ServiceId,
         region: RegionId,
@@ -28,8 +28,8 @@ impl Situation<'_> {
         blockers
     }
 
-    /// Whether this process has measured everything that [`Self::against_gain`] reads: the region,
-    /// the service's own checks there, and the service's databases.
+    /// Whether this process has measured everything that [`Self::blockers_to_gain`] reads: the
+    /// region, the service's own checks there, and the service's databases.
     pub(crate) fn has_measured(&self, service: ServiceId, region: RegionId) -> bool {
         let health = self.health_tracker;
         let has_no_checks = self.setup.config.regions[region].layers.is_empty();

@@ -1,11 +1,11 @@
 //! Decides whether a workflow may start. Triggers, schedules, webhooks, operators, drills,
-//! `workflow plan` and `workflow ready` all call [`Situation::against_start`], so the same guards
-//! apply to automation and people.
+//! `workflow plan` and `workflow ready` all call [`Situation::blockers_to_start`], so the same
+//! guards apply to automation and people.
 
 use pointsman_base::Now;
 use pointsman_workflow::{Gate, Plan, Refusal};
 
-use crate::safety::harmful_plans::Stages;
+use crate::safety::harmful_plans::PlanProgress;
 use crate::safety::refusal::{BlockerKind, OrderBlocker};
 use crate::situation::Situation;
 
@@ -20,13 +20,13 @@ pub(crate) enum Initiator {
 
 impl Situation<'_> {
     /// All blockers to starting a plan now. Changes nothing.
-    pub(crate) fn against_start(
+    pub(crate) fn blockers_to_start(
         &self,
         plan: &Plan,
         initiator: Initiator,
         now: Now,
     ) -> Vec<OrderBlocker> {
-        let mut blockers = self.against_plan(&Stages::of(plan), now);
+        let mut blockers = self.blockers_to_plan(&PlanProgress::of(plan), now);
         blockers.extend(self.outdated_site_blocker(plan));
 
         if let Some(blocker) = self.engine_blocker(plan, initiator)

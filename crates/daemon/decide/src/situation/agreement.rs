@@ -67,7 +67,7 @@ impl<'a> Situation<'a> {
     }
 
     /// The health of a region by this site's own checks.
-    pub fn seen_here(&self, region: RegionId) -> &'a RegionState {
+    pub fn local_region_state(&self, region: RegionId) -> &'a RegionState {
         self.health_tracker.state_in(self.scope, region)
     }
 
@@ -86,7 +86,7 @@ impl<'a> Situation<'a> {
         let wavers = self
             .health_tracker
             .wavers(&self.setup.config, self.scope, region);
-        Agreed::by_only_site(self.seen_here(region), wavers)
+        Agreed::by_only_site(self.local_region_state(region), wavers)
     }
 
     /// Why the configured sites can never agree on the loss of a region; `None` if they can.
@@ -205,7 +205,7 @@ impl<'a> Agreement<'a> {
     /// What decides whether a region may take over one service. Its health is the worse of the
     /// sites' consensus on the region and this site's results for the service's own checks.
     pub fn fitness_for(self, service: ServiceId, region: RegionId) -> Option<Eligibility> {
-        let local = *self.traffic.place_of(service, region)?;
+        let local = *self.traffic.eligibility_for(service, region)?;
         let Some(consensus) = self.consensus(region) else {
             return Some(local);
         };

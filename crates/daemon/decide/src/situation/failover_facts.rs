@@ -25,7 +25,7 @@ const CERTAIN_REPAIR: Repair = Repair::Application(None);
 impl<'a> Situation<'a> {
     /// Whether a trigger that leaves its region has seen that region in one of its `turns` states
     /// for the whole hold-down, and the newest results still confirm that state.
-    pub(crate) fn has_outlasted(&self, trigger: &Trigger, now: Now) -> bool {
+    pub(crate) fn has_outlasted_hold_down(&self, trigger: &Trigger, now: Now) -> bool {
         let agreed = self.agreed(trigger.region);
         if !trigger.leaves() || !agreed.is_current() || agreed.wavers() {
             return false;
@@ -232,7 +232,7 @@ impl<'a> Situation<'a> {
             .filter(|consensus| consensus.health.is_bad())
             .map(|consensus| consensus.why);
         let layers = config.layers_in(self.scope, target);
-        let failure = self.target_failure(layers, self.seen_here(target), agreed_reason);
+        let failure = self.target_failure(layers, self.local_region_state(target), agreed_reason);
         failure.repair(config, promotions)
     }
 

@@ -149,14 +149,14 @@ impl Positions {
             None => (None, Rewinds::default(), Durability::default()),
         };
 
-        let Some(mut log) = WriterLog::hear(previous_log, round, now) else {
+        let Some(mut log) = WriterLog::record_round(previous_log, round, now) else {
             return;
         };
         log.arrange(&servers);
 
         if group.inside.is_none() && reuses_positions(config, cluster) {
-            rewinds.hear(&servers, round, now.wall);
-            durability.hear(round);
+            rewinds.record_round(&servers, round, now.wall);
+            durability.record_round(round);
         }
 
         let known = Known {

@@ -59,7 +59,7 @@ impl Situation<'_> {
 
         // The service with the addresses to which the names of its load balancers resolve.
         let resolved = match choice {
-            Some(_) => aliases.given(self.setup, self.traffic, id).service,
+            Some(_) => aliases.answer_source(self.setup, self.traffic, id).service,
             None => service,
         };
         let offer = |region: RegionId| Offer::of(resolved, region);
@@ -102,7 +102,7 @@ impl Situation<'_> {
         region: RegionId,
         has_address: bool,
     ) -> Option<String> {
-        let place = self.traffic.place_of(service, region)?;
+        let place = self.traffic.eligibility_for(service, region)?;
         let region_health = self.traffic.eligibility_of(region)?.known;
 
         if place.quarantined {
@@ -121,7 +121,7 @@ impl Situation<'_> {
         // and each interrupted watch would otherwise change the status of all objects.
         let is_withdrawn = self
             .traffic
-            .out_of(service)
+            .withdrawn_regions(service)
             .any(|withdrawn| withdrawn == region);
         if let Some(shortcoming) = self.traffic.shortcoming(service, region)
             && (is_withdrawn || !matches!(shortcoming, Shortcoming::Remembered(_)))

@@ -70,7 +70,7 @@ fn run_for_move(
 
     for workflow in situation.setup.workflows.iter() {
         if workflow.services().contains(&service)
-            && let Ok(run) = situation.way_by(workflow, source, now)
+            && let Ok(run) = situation.order_to_run_out_of(workflow, source, now)
             && let OrderKind::Run {
                 activate: Some(target),
                 ..

@@ -107,7 +107,7 @@ impl Storage {
     ) -> Option<SharedWork> {
         let sites = self.sites.as_mut()?;
         let write = if sites.leads() {
-            self.outbox.extend(sites.tidy_orders());
+            self.outbox.extend(sites.prune_orders());
             let has_updates = updates.waiting() > 0;
             sites.next_write(
                 self.epoch,
@@ -123,7 +123,7 @@ impl Storage {
 
         Some(SharedWork {
             write,
-            own: sites.take_own(report, updates.served.head, now),
+            own: sites.take_site_writes(report, updates.served.head, now),
             stands: wants_to_lead,
         })
     }

@@ -107,7 +107,7 @@ impl Storage {
 
         // The records are sorted only for readers of the log. The result does not depend on their
         // order.
-        let mut found = Vec::from_iter(sites.records_beyond(&self.revocations));
+        let mut found = Vec::from_iter(sites.unknown_access_records(&self.revocations));
         found.sort_by_key(|(_, record)| record.at);
         let events = found
             .into_iter()

@@ -15,7 +15,7 @@ use crate::traffic::editor::TrafficEditor;
 impl TrafficEditor<'_> {
     /// Restores the dials that were lost with the state directory. This happens once, as soon as
     /// every node of the services' databases has been probed.
-    pub(crate) fn follow_forgotten(&mut self, arming: &mut Arming, nodes: &Nodes, now: Now) {
+    pub(crate) fn restore_lost_dials(&mut self, arming: &mut Arming, nodes: &Nodes, now: Now) {
         if !arming.forgot_dials {
             return;
         }

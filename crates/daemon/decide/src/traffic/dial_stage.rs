@@ -19,8 +19,8 @@ use crate::situation::Situation;
 use crate::traffic::editor::{DialRefused, TrafficEditor};
 
 impl TrafficEditor<'_> {
-    /// Performs a `dial` stage, or its undo. `harm` is the result of [`Situation::worsens`] for
-    /// `op`.
+    /// Performs a `dial` stage, or its undo. `harm` is the result of [`Situation::harm_of_dial`]
+    /// for `op`.
     pub(crate) fn perform_dial(
         &mut self,
         call: &Call,
@@ -93,7 +93,7 @@ impl TrafficEditor<'_> {
 impl Situation<'_> {
     /// Finds a service whose clients the dial would move from a working region to an unfit one.
     /// Returns the service's name, and why that region is unfit.
-    pub(crate) fn worsens<'a>(&self, op: &'a DialOp) -> Option<(&'a str, String)> {
+    pub(crate) fn harm_of_dial<'a>(&self, op: &'a DialOp) -> Option<(&'a str, String)> {
         op.services().find_map(|name| {
             let service = self.setup.config.services.id(name)?;
             let why = self.harm_to_service(service, &op.shares)?;
@@ -157,7 +157,7 @@ impl Situation<'_> {
     ///
     /// If only the source region is lost, the wait succeeds, so that the remaining clients move at
     /// once. If only a target region is unfit, the wait fails.
-    pub(crate) fn step_ends(&self, step: &DialStep<'_>) -> Option<Outcome> {
+    pub(crate) fn early_step_outcome(&self, step: &DialStep<'_>) -> Option<Outcome> {
         let config = &self.setup.config;
         let source = config.regions.id(step.from)?;
         let services = || {

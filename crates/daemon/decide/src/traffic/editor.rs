@@ -52,7 +52,7 @@ impl TrafficEditor<'_> {
 
         let name = self.setup.config.regions.name(region).clone();
         for service in self.traffic.end_cooldown(&name) {
-            self.keep_service(service);
+            self.store_service(service);
         }
         self.writers.end_cooldown(self.storage, &name);
 
@@ -60,7 +60,7 @@ impl TrafficEditor<'_> {
     }
 
     /// Stores the state of a service, such as its dial, for the next process.
-    pub(crate) fn keep_service(&mut self, id: ServiceId) {
+    pub(crate) fn store_service(&mut self, id: ServiceId) {
         let config = &self.setup.config;
         let key = StateKey::Service(config.services.name(id));
         let memory = self.traffic.memory(config, id);

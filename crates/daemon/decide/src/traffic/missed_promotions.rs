@@ -13,7 +13,7 @@ use pointsman_config::SwitchedBy;
 use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_policy::Rule;
 use pointsman_sites::Knowledge;
-use pointsman_workflow::{DatabaseOp, Fence, NodeMemory, databases};
+use pointsman_workflow::{DatabaseOp, Fence, NodeFenceRecord, databases};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -48,10 +48,10 @@ impl MissedPromotions {
     }
 
     /// A copy that also has the missed promotions which these fence records show.
-    pub(crate) fn with(&self, situation: Situation<'_>, found: &[NodeMemory]) -> Self {
+    pub(crate) fn with(&self, situation: Situation<'_>, found: &[NodeFenceRecord]) -> Self {
         let mut promotions = self.0.clone();
         for node in found {
-            let Ok(Some(fence)) = &node.says else {
+            let Ok(Some(fence)) = &node.last_move else {
                 continue;
             };
             let Some(writer) = &fence.writer else {
@@ -281,7 +281,7 @@ impl Situation<'_> {
             even_if: EvenIf::default(),
         };
 
-        let dial_with_flags = overriding_all(dial.clone(), self.against_order(&dial, now));
+        let dial_with_flags = overriding_all(dial.clone(), self.blockers_to_order(&dial, now));
         command(&dial_with_flags.unwrap_or(dial), "promoted", now.wall)
     }
 

@@ -358,7 +358,7 @@ impl Move {
 
         let first_blocker = gaining_regions
             .iter()
-            .flat_map(|region| situation.against_gain(id, *region, now))
+            .flat_map(|region| situation.blockers_to_gain(id, *region, now))
             .next();
         let Some(blocker) = first_blocker else {
             return Some(StoredAssignment::accepted(self.to.clone()));
@@ -404,7 +404,7 @@ impl MoveLimits {
 
         for region in regions.ids() {
             let name = regions.name(region);
-            if situation.against_gain(service, region, now).is_empty() {
+            if situation.blockers_to_gain(service, region, now).is_empty() {
                 allowed.push(name.to_string());
             }
 

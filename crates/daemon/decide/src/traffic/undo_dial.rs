@@ -26,7 +26,7 @@ struct StageDial<'a> {
 
 impl Situation<'_> {
     /// Captures how a service is dialled now, so that a plan can restore that later.
-    pub(crate) fn dialled_at_present(&self, service: &str) -> Option<Dialled> {
+    pub(crate) fn snapshot_dial(&self, service: &str) -> Option<Dialled> {
         let config = &self.setup.config;
         let id = config.services.id(service)?;
         let dial = self.traffic.dial(id).filter(|dial| !dial.shares.is_empty());
@@ -39,7 +39,7 @@ impl Situation<'_> {
             expires: dial.and_then(|dial| dial.expires).map(|expires| expires.at),
             out: self
                 .traffic
-                .out_of(id)
+                .withdrawn_regions(id)
                 .map(|region| config.regions.name(region).to_string())
                 .collect(),
             left: self.traffic.memory(config, id).left,
@@ -181,7 +181,7 @@ impl TrafficEditor<'_> {
             .iter()
             .filter_map(|name| config.regions.id(name));
         self.traffic.restore(id, awaiting_failback, previous.left);
-        self.keep_service(id);
+        self.store_service(id);
 
         Ok(())
     }

@@ -13,7 +13,7 @@ use crate::traffic::editor::may_dial;
 
 impl Situation<'_> {
     /// Checks an order without changing anything. Returns the order's reason, extended by the
-    /// safety checks that it overrides. The start of a workflow is checked by `against_start`
+    /// safety checks that it overrides. The start of a workflow is checked by `blockers_to_start`
     /// instead.
     ///
     /// # Errors
@@ -27,7 +27,7 @@ impl Situation<'_> {
                 ..
             } => {
                 let id = self.region(region)?;
-                expiry(*expires, now)?;
+                check_expiry(*expires, now)?;
 
                 // A region has at most one override. If the new override replaced one of another
                 // kind, the old one would not return when the new one expires.
@@ -50,7 +50,7 @@ impl Situation<'_> {
                 target, expires, ..
             } => {
                 self.check_drain_target(target)?;
-                expiry(*expires, now)?;
+                check_expiry(*expires, now)?;
                 self.apply_safety_checks(order, now)
             }
             OrderKind::ReleasePart { target } => {
@@ -70,7 +70,7 @@ impl Situation<'_> {
             } => {
                 let switched_by = self.switched_by(service)?;
                 if let Some(expires) = expires {
-                    expiry(*expires, now)?;
+                    check_expiry(*expires, now)?;
                     if switched_by == SwitchedBy::Workflow {
                         return Err(permanent_dial_refusal(service));
                     }
@@ -114,7 +114,7 @@ impl Situation<'_> {
                 Ok(checked.by.why)
             }
             OrderKind::AutomationOff { expires } => {
-                expiry(*expires, now)?;
+                check_expiry(*expires, now)?;
                 self.apply_safety_checks(order, now)
             }
             OrderKind::AutomationOn if self.off.is_none() => {
@@ -145,14 +145,14 @@ impl Situation<'_> {
     /// reason, extended by the safety checks that it overrides.
     fn apply_safety_checks(&self, order: &Order, now: Now) -> Result<String, Refused> {
         // The implied flag is added only if the order needs it, because a refusal prints the order.
-        let effective_order = if self.against_bypass(&order.what).is_some() {
+        let effective_order = if self.approval_bypass_blocker(&order.what).is_some() {
             order.with_implied_flags()
         } else {
             order.what.clone()
         };
 
-        let blockers = self.against_order(&order.what, now);
-        self.pass(&effective_order, blockers, &order.reason, now)
+        let blockers = self.blockers_to_order(&order.what, now);
+        self.enforce_blockers(&effective_order, blockers, &order.reason, now)
     }
 
     /// Refuses the release of a region if the release is known to have no effect.
@@ -213,7 +213,7 @@ fn permanent_dial_refusal(service: &str) -> Refused {
 }
 
 /// Refuses an `--expires` that is not in the future, or is more than [`OVERRIDE_SPAN_MAX`] away.
-pub(crate) fn expiry(expires: Timestamp, now: Now) -> Result<(), Refused> {
+pub(crate) fn check_expiry(expires: Timestamp, now: Now) -> Result<(), Refused> {
     let span = Duration::try_from(expires.duration_since(now.wall)).unwrap_or(Duration::ZERO);
     if span.is_zero() {
         return Err(RefusedKind::Invalid.because("`--expires` must be in the future"));

@@ -128,8 +128,9 @@ impl Triggers {
         } else {
             None
         };
-        let elsewhere = sites
-            .and_then(|sites| sites.trigger_elsewhere(&situation.setup.workflows[workflow].name));
+        let elsewhere = sites.and_then(|sites| {
+            sites.leader_trigger_state(&situation.setup.workflows[workflow].name)
+        });
         match elsewhere {
             Some((label, description)) => TriggerSummary {
                 phase: TriggerPhase::from_label(label),

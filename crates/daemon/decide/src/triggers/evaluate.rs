@@ -15,7 +15,7 @@ use pointsman_workflow::{
 use super::{NOTIFY_BLOCKED_AFTER, Watch};
 use crate::Event;
 use crate::events::notice::{Notice, Output};
-use crate::safety::harmful_orders::Stages;
+use crate::safety::harmful_orders::PlanProgress;
 use crate::safety::refusal::BlockerKind;
 use crate::safety::workflow_start::Initiator;
 use crate::situation::Situation;
@@ -280,7 +280,7 @@ impl Triggers {
         }
 
         // This turn is never due, so its blocker is shown at once.
-        if self.watches[position].state.is_of_turn_0() {
+        if self.watches[position].state.was_bad_from_start() {
             let region = setup.config.regions.name(trigger.region);
             self.watches[position]
                 .state
@@ -305,7 +305,7 @@ impl Triggers {
             .iter()
             .filter(|watch| watch.state.waits())
             .flat_map(move |watch| {
-                let may_start = watch.not_before.is_none() && !watch.state.is_of_turn_0();
+                let may_start = watch.not_before.is_none() && !watch.state.was_bad_from_start();
                 let due = if may_start {
                     watch.state.due_in(watch.trigger(setup), now)
                 } else {
@@ -414,7 +414,7 @@ impl Triggers {
         let mut plan = planner.informed(plan.map_err(|why| Refusal::Unfit(why.to_string()))?);
         let blockers = planner
             .situation
-            .against_start(&plan, Initiator::Order, now);
+            .blockers_to_start(&plan, Initiator::Order, now);
         let is_busy = blockers
             .first()
             .is_some_and(|first| first.kind == BlockerKind::Busy);
@@ -495,7 +495,7 @@ impl Situation<'_> {
         };
         let against = workflow
             .plan(config, direction)
-            .map(|plan| self.against_plan(&Stages::of(&plan), now));
+            .map(|plan| self.blockers_to_plan(&PlanProgress::of(&plan), now));
         let against = against
             .unwrap_or_default()
             .into_iter()

@@ -57,7 +57,9 @@ impl Triggers {
         let awaited = || Some(Awaited(format!("the workflow starts after {name}")));
         let stuck = |how: &str| Some(Stuck(format!("it comes after {name}, which {how}")));
         if engine.runs(name) {
-            let plan = engine.open_of(name).and_then(|open| engine.plan(open.id));
+            let plan = engine
+                .open_execution_of(name)
+                .and_then(|open| engine.plan(open.id));
             return if plan.is_none_or(|it| situation.is_source(from, &it.deactivate)) {
                 awaited()
             } else {
@@ -97,7 +99,7 @@ impl Triggers {
                 it.episode.is_some() && watch.trigger(setup).turns.contains(&it.health)
             });
             match watch.state {
-                _ if watch.state.is_of_turn_0() => None,
+                _ if watch.state.was_bad_from_start() => None,
                 TriggerState::Holding { .. } => awaited(),
                 TriggerState::Idle if is_lost => awaited(),
                 TriggerState::Blocked { .. } => stuck("cannot start"),

@@ -279,7 +279,7 @@ impl Planner<'_> {
         // promotion.
         let mut blockers = self
             .situation
-            .against_start(&plan, Initiator::Order, now)
+            .blockers_to_start(&plan, Initiator::Order, now)
             .into_iter();
         if let Some(blocker) = blockers.find(|it| it.kind != BlockerKind::Guard(OrderGuard::Unfit))
         {
@@ -300,7 +300,7 @@ impl Situation<'_> {
     fn asking_dependency(&self, workflow: usize) -> Option<String> {
         let asking = |other: usize| {
             self.engine
-                .open_of(&self.setup.workflows[other].name)
+                .open_execution_of(&self.setup.workflows[other].name)
                 .filter(|open| open.needs_operator)
                 .map(|open| open.id)
         };
@@ -323,8 +323,8 @@ impl Situation<'_> {
         let mut sources = requested_directions
             .filter(|it| it.activate.is_none_or(|it| it == writer))
             .filter_map(|it| it.deactivate);
-        let deactivate =
-            sources.find(|from| *from != writer && self.is_left_in(workflow, promotion, *from))?;
+        let deactivate = sources
+            .find(|from| *from != writer && self.has_clients_left_in(workflow, promotion, *from))?;
         Some(Direction {
             activate: writer,
             deactivate,

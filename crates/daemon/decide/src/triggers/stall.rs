@@ -43,7 +43,7 @@ impl Triggers {
             let watch = &self.all()[position];
             let trigger = watch.trigger(situation.setup);
             let situation = watch.narrow(situation);
-            let health = situation.seen_here(trigger.region).known_health();
+            let health = situation.local_region_state(trigger.region).known_health();
             let is_lost = health
                 .is_some_and(|health| health.is_bad() && trigger.turns.contains(&health))
                 && trigger.leaves()
@@ -378,7 +378,7 @@ impl Situation<'_> {
     fn run_for_outage(&self, workflow: &Workflow, region: RegionId) -> Option<&ExecutionView> {
         let newest = self.engine.last_ended(&workflow.name)?;
         let is_since = self
-            .seen_here(region)
+            .local_region_state(region)
             .known()
             .is_some_and(|known| newest.started >= known.since);
         let is_from_there = newest.deactivate == **self.setup.config.regions.name(region);
@@ -399,7 +399,7 @@ impl Situation<'_> {
         let plan = direction.and_then(|direction| workflow.plan(config, direction).ok());
         let blockers = plan
             .as_ref()
-            .map(|plan| self.against_start(plan, Initiator::Inquiry, now))
+            .map(|plan| self.blockers_to_start(plan, Initiator::Inquiry, now))
             .unwrap_or_default();
         let is_closed = blockers
             .iter()
@@ -416,7 +416,7 @@ impl Situation<'_> {
         let dial = || {
             switched
                 .into_iter()
-                .find_map(|service| self.way_by_dial(service, from, now).ok())
+                .find_map(|service| self.order_to_dial_out_of(service, from, now).ok())
         };
         let first = match () {
             () if self.storage.is_recovering() => Some(OrderKind::AdoptCopy {

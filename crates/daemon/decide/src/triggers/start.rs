@@ -28,7 +28,7 @@ impl<'a> Situation<'a> {
             (
                 MoveDecision::Wait(Wait::Blocked(Blocker::UnfitTarget(_) | Blocker::NoTarget(_))),
                 _,
-            ) if wider.scope != own.scope && wider.has_outlasted(trigger, now) => {
+            ) if wider.scope != own.scope && wider.has_outlasted_hold_down(trigger, now) => {
                 wider.decide_in_scope(workflow, trigger, precedent, recovered, now)
             }
             decided => decided,

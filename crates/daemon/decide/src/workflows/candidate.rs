@@ -7,7 +7,7 @@ use pointsman_base::Now;
 use pointsman_cluster::{DatabaseFacts, NodeView, Round};
 use pointsman_workflow::{DatabaseOp, DatabaseRole, ExecutionId, Plan};
 
-use crate::safety::harmful_orders::Stages;
+use crate::safety::harmful_orders::PlanProgress;
 use crate::situation::Situation;
 use crate::situation::nodes::facts;
 use crate::workflows::planner::Planner;
@@ -85,7 +85,7 @@ impl Planner<'_> {
         plan.writer_target() == region
             && self
                 .situation
-                .against_plan(&Stages::of(&plan), now)
+                .blockers_to_plan(&PlanProgress::of(&plan), now)
                 .is_empty()
     }
 }

@@ -20,7 +20,7 @@ use crate::situation::Situation;
 
 /// Services and writers that stay in a region, and the order that moves them out.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct WayOut {
+pub struct MoveOut {
     /// Names of services with clients there, and of clusters with their writer there.
     pub what: Vec<String>,
     /// The order that moves them; `None` if that is impossible now.
@@ -30,7 +30,7 @@ pub struct WayOut {
     pub why: String,
 }
 
-impl WayOut {
+impl MoveOut {
     fn new(names: Vec<String>, order: Result<OrderKind, String>) -> Self {
         match order {
             Ok(order) => Self {
@@ -87,7 +87,7 @@ impl Situation<'_> {
     }
 
     /// The orders that move what a drain leaves in a region, or why none can.
-    pub fn ways_out(&self, region: &str, now: Now) -> Result<Vec<WayOut>, String> {
+    pub fn moves_out_of(&self, region: &str, now: Now) -> Result<Vec<MoveOut>, String> {
         let region = self.region(region)?;
         Ok(self.plan_moves_out(self.staying(region), region, None, now))
     }
@@ -100,7 +100,7 @@ impl Situation<'_> {
         region: RegionId,
         home: Option<RegionId>,
         now: Now,
-    ) -> Vec<WayOut> {
+    ) -> Vec<MoveOut> {
         let mut moves = Vec::new();
         let mut blocked_workflows = Vec::new();
         let mut database_targets = BTreeMap::new();
@@ -128,7 +128,7 @@ impl Situation<'_> {
                     for &cluster in shared_databases() {
                         database_targets.insert(cluster, run.target);
                     }
-                    moves.push(WayOut::new(self.names_of(&moved), Ok(run.order)));
+                    moves.push(MoveOut::new(self.names_of(&moved), Ok(run.order)));
                 }
                 Err(why) => {
                     // Another workflow may be able to move the same services and writers.
@@ -140,15 +140,15 @@ impl Situation<'_> {
 
         for (workflow, why) in blocked_workflows {
             if let Some(unmoved) = staying.take_moved_by(workflow) {
-                moves.push(WayOut::new(self.names_of(&unmoved), Err(why)));
+                moves.push(MoveOut::new(self.names_of(&unmoved), Err(why)));
             }
         }
 
         for service in staying.services {
             let name = self.setup.config.services.name(service).to_string();
-            moves.push(WayOut::new(
+            moves.push(MoveOut::new(
                 vec![name],
-                self.way_by_dial(service, region, now),
+                self.order_to_dial_out_of(service, region, now),
             ));
         }
 
@@ -177,9 +177,9 @@ impl Situation<'_> {
     }
 
     /// The message for an operator who drains a region: what stays there, and how to move it.
-    pub(crate) fn describe_ways_out(&self, region: &str, reason: &str, now: Now) -> String {
+    pub(crate) fn describe_moves_out_of(&self, region: &str, reason: &str, now: Now) -> String {
         let mut message = String::new();
-        for WayOut { what, order, why } in self.ways_out(region, now).unwrap_or_default() {
+        for MoveOut { what, order, why } in self.moves_out_of(region, now).unwrap_or_default() {
             let names = what.join(" and ");
             message += &match order {
                 Some(order) => {
@@ -229,7 +229,7 @@ impl Situation<'_> {
     }
 
     /// The order that runs a workflow out of a region, or why the guards would refuse it.
-    pub fn way_by(
+    pub fn order_to_run_out_of(
         &self,
         workflow: &Workflow,
         region: RegionId,
@@ -267,7 +267,7 @@ impl Situation<'_> {
                 .serves();
 
         let mut reasons = Vec::new();
-        for blocker in self.against_start(&plan, Initiator::Inquiry, now) {
+        for blocker in self.blockers_to_start(&plan, Initiator::Inquiry, now) {
             match blocker.kind {
                 // The order is for later, so an open execution or a closed gate is no reason to
                 // omit it.
@@ -307,7 +307,7 @@ impl Situation<'_> {
         let plan = workflow.plan(config, direction).ok()?;
 
         let can_be_overridden = self
-            .against_start(&plan, Initiator::Inquiry, now)
+            .blockers_to_start(&plan, Initiator::Inquiry, now)
             .iter()
             .all(|blocker| matches!(blocker.kind, BlockerKind::Guard(_)));
         can_be_overridden.then(|| run_order(plan))
@@ -315,7 +315,7 @@ impl Situation<'_> {
 
     /// A dial that moves a service out of a region: to where its other clients are, or else to the
     /// first region of its policy that no guard objects to.
-    pub fn way_by_dial(
+    pub fn order_to_dial_out_of(
         &self,
         service: ServiceId,
         region: RegionId,
@@ -349,7 +349,7 @@ impl Situation<'_> {
                 expires: None,
                 even_if: EvenIf::default(),
             };
-            match self.against(&dial, now).into_iter().next() {
+            match self.blockers_to_effect(&dial, now).into_iter().next() {
                 None => return Ok(dial),
                 Some(blocker) => why = blocker.why,
             }

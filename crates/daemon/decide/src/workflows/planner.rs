@@ -30,7 +30,7 @@ impl Planner<'_> {
                 region,
                 kind: OverrideKind::Drain,
                 ..
-            } => situation.against_overload_by_drain(situation.region(region)?, now.mono),
+            } => situation.drain_overload_blocker(situation.region(region)?, now.mono),
             OrderKind::Drill {
                 workflow,
                 activate,
@@ -42,19 +42,19 @@ impl Planner<'_> {
                 let plan =
                     self.plan(workflow, activate.as_deref(), deactivate, &BTreeMap::new())?;
                 if *whole {
-                    situation.against_overload_by_drill(&plan, None, now.mono)
+                    situation.drill_overload_blocker(&plan, None, now.mono)
                 } else {
                     let drill = situation
                         .drill(&plan, *percent, Duration::ZERO)
                         .map_err(Refused::conflict)?;
-                    situation.against_overload_by_drill(&drill, Some(*percent), now.mono)
+                    situation.drill_overload_blocker(&drill, Some(*percent), now.mono)
                 }
             }
             _ => None,
         };
 
         let blockers = blocker.into_iter().collect();
-        situation.pass(&order.what, blockers, &order.reason, now)?;
+        situation.enforce_blockers(&order.what, blockers, &order.reason, now)?;
         Ok(())
     }
 
@@ -122,13 +122,13 @@ impl Planner<'_> {
             Some(source) => scoped.agreement().health(source),
             None => Health::Unknown,
         };
-        plan.note_health(source_health);
+        plan.skip_stages_for_health(source_health);
 
         // An execution that starts despite a blocker was overridden by an operator, so its dials
         // may proceed too.
         for stage in &mut plan.stages {
             if let Op::Dial(dial) = &mut stage.op {
-                dial.even_if_unfit = situation.worsens(dial).is_some();
+                dial.even_if_unfit = situation.harm_of_dial(dial).is_some();
             }
         }
 
@@ -150,7 +150,7 @@ impl Planner<'_> {
             undone.before = services
                 .into_iter()
                 .filter_map(|service| {
-                    let current = self.situation.dialled_at_present(&service)?;
+                    let current = self.situation.snapshot_dial(&service)?;
                     Some((service, current))
                 })
                 .collect();

@@ -109,7 +109,10 @@ fn scheduled_order(
 }
 
 /// Describes the schedules and the webhook that start a workflow.
-pub fn other_starts(settings: &WorkflowUse, now: Timestamp) -> impl Iterator<Item = String> {
+pub fn describe_other_starts(
+    settings: &WorkflowUse,
+    now: Timestamp,
+) -> impl Iterator<Item = String> {
     let webhook = settings.token.is_some().then(|| "a webhook".to_owned());
     settings
         .schedules

@@ -44,7 +44,7 @@ impl<'a> Planner<'a> {
         clusters.iter().filter_map(move |&cluster| {
             let (promotion, writer) = self.finished_promotion(cluster)?;
             let has_left_clients = writer == direction.activate
-                && situation.is_left_in(workflow, promotion, direction.deactivate);
+                && situation.has_clients_left_in(workflow, promotion, direction.deactivate);
             has_left_clients.then_some((cluster, promotion))
         })
     }
@@ -78,7 +78,7 @@ pub(super) fn direction_between(config: &Config, from: &str, to: &str) -> Option
 impl Situation<'_> {
     /// Whether a workflow has clients in a region that the execution of a promotion was not meant
     /// to move.
-    pub(crate) fn is_left_in(
+    pub(crate) fn has_clients_left_in(
         &self,
         workflow: usize,
         promotion: &Promotion,

@@ -35,7 +35,7 @@ use pointsman_wire::Name;
 use serde::Deserialize;
 use serde_json::Value;
 
-pub(crate) use self::answers::Given;
+pub(crate) use self::answers::AnswerSource;
 pub use self::lookup::{Lookup, Resolved};
 use self::target::Target;
 pub use self::view::AliasView;
@@ -370,7 +370,7 @@ impl Aliases {
     }
 
     /// Whether each alias target has been looked up, or has addresses from an earlier process.
-    pub fn has_asked_for_aliases(&self) -> bool {
+    pub fn has_looked_up_aliases(&self) -> bool {
         self.targets
             .values()
             .all(|target| target.was_looked_up || target.has_addresses())

@@ -17,7 +17,7 @@ use pointsman_table::{Answers, Compiler, Image, PoolSigner, Signed, SignedPart, 
 use serde_json::Value;
 
 use self::generations::restored_ceiling;
-use super::aliases::{Aliases, Given};
+use super::aliases::{Aliases, AnswerSource};
 use super::updates::{Compiled, conflicts};
 use crate::Event;
 use crate::storage::Storage;
@@ -25,7 +25,7 @@ use crate::zones::serials::ZoneKeeper;
 
 /// The inputs from which a table is compiled.
 #[derive(Clone, Copy)]
-pub(crate) struct Decided<'a> {
+pub(crate) struct TableInputs<'a> {
     pub(crate) setup: &'a Setup,
     pub(crate) traffic: &'a Traffic,
     pub(crate) aliases: &'a Aliases,
@@ -37,9 +37,9 @@ pub(crate) struct Decided<'a> {
     pub(crate) is_outdated: bool,
 }
 
-impl<'a> Decided<'a> {
-    fn answer_source(&self, id: ServiceId) -> Given<'a> {
-        self.aliases.given(self.setup, self.traffic, id)
+impl<'a> TableInputs<'a> {
+    fn answer_source(&self, id: ServiceId) -> AnswerSource<'a> {
+        self.aliases.answer_source(self.setup, self.traffic, id)
     }
 
     /// What secondary servers get for a service, and its TTL in seconds. `compiled` has the answers
@@ -50,7 +50,7 @@ impl<'a> Decided<'a> {
     /// resort instead. Their TTL is constant, so that probes do not create new versions of the
     /// zone.
     fn secondary_answers(&self, compiled: &[Answers], id: ServiceId) -> Option<(Answers, u32)> {
-        let Given {
+        let AnswerSource {
             service,
             audience,
             choice,
@@ -206,7 +206,7 @@ impl Publisher {
     #[must_use]
     pub(crate) fn compile(
         &mut self,
-        decided: &Decided<'_>,
+        decided: &TableInputs<'_>,
         now: Now,
         storage: &mut Storage,
     ) -> Option<(Arc<Table>, Vec<Event>)> {
@@ -258,7 +258,7 @@ impl Publisher {
 
     /// The zones that this site cannot answer correctly, because it lacks their dynamic updates or
     /// their keys. It answers SERVFAIL for them, so that resolvers ask another site.
-    fn zones_to_withhold(&self, decided: &Decided<'_>) -> BTreeSet<u16> {
+    fn zones_to_withhold(&self, decided: &TableInputs<'_>) -> BTreeSet<u16> {
         let mut withheld = BTreeSet::new();
 
         if decided.lacks_orders {
@@ -279,7 +279,7 @@ impl Publisher {
     /// Compiles the answers of the `changed` services, or of all services.
     fn compile_answers(
         &mut self,
-        decided: &Decided<'_>,
+        decided: &TableInputs<'_>,
         changed: &IdSet<ServiceId>,
         recompile_all: bool,
     ) {
@@ -294,8 +294,8 @@ impl Publisher {
         }
     }
 
-    fn compile_service(&mut self, decided: &Decided<'_>, id: ServiceId) -> Answers {
-        let Given {
+    fn compile_service(&mut self, decided: &TableInputs<'_>, id: ServiceId) -> Answers {
+        let AnswerSource {
             service,
             audience,
             choice,
@@ -310,7 +310,7 @@ impl Publisher {
             service.switched_by == SwitchedBy::Health
                 && decided
                     .traffic
-                    .place_of(id, region)
+                    .eligibility_for(id, region)
                     .is_some_and(Eligibility::fit)
         };
         let signed_choice = self.pools.choice(id, service, &choice, may_stay);
@@ -321,7 +321,7 @@ impl Publisher {
     /// secondary servers. Returns the table, and the events that report those versions.
     fn assemble_table(
         &mut self,
-        decided: &Decided<'_>,
+        decided: &TableInputs<'_>,
         withheld_zones: BTreeSet<u16>,
         now: Now,
         storage: &mut Storage,

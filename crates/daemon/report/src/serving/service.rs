@@ -261,7 +261,7 @@ fn eligibility(daemon: &Daemon, service: ServiceId, region: RegionId) -> Option<
     if is_by_drains {
         traffic.eligibility_of(region)
     } else {
-        traffic.place_of(service, region)
+        traffic.eligibility_for(service, region)
     }
 }
 

@@ -10,7 +10,7 @@ use pointsman_routing::{Setup, Traffic};
 use pointsman_store_protocol::{Key, Outbox, StateKey};
 
 use super::messages::Answer;
-use super::{Handed, ReplyWait, Ticket, UnwrittenOrder, remove_where};
+use super::{ForwardedOrder, ReplyWait, Ticket, UnwrittenOrder, remove_where};
 use crate::Sites;
 use crate::change::LocalWrite;
 use crate::isolated_orders::{OrderStamp, Precedence, Revision, precedence, subject};
@@ -45,7 +45,7 @@ impl Sites {
     /// order on traffic.
     pub fn precedence(
         &self,
-        forwarded: &Handed,
+        forwarded: &ForwardedOrder,
         site: &str,
         given: Timestamp,
     ) -> Option<Precedence> {
@@ -107,7 +107,7 @@ impl Sites {
 
     /// Keeps an order of this site until its effect is written. If the term ends first, the order
     /// is owed to the next leader.
-    pub fn note_unwritten(&mut self, ticket: Ticket, forwarded: Handed) {
+    pub fn note_unwritten(&mut self, ticket: Ticket, forwarded: ForwardedOrder) {
         self.orders.unwritten.push(UnwrittenOrder {
             round: ticket.round,
             forwarded,
@@ -117,7 +117,7 @@ impl Sites {
     /// Forgets the orders that are written, and removes the replies to disconnected sites. Returns
     /// a write if the list of owed orders on disk must be updated.
     #[must_use]
-    pub fn tidy_orders(&mut self) -> Option<LocalWrite> {
+    pub fn prune_orders(&mut self) -> Option<LocalWrite> {
         self.orders
             .unwritten
             .retain(|order| !self.outbox.has_written(order.round));

@@ -10,7 +10,7 @@ use crate::isolated_orders::{Revision, subject};
 
 /// An order on its way to the leader.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Handed {
+pub struct ForwardedOrder {
     /// The order.
     pub order: Order,
     /// For a late order, which its site has already applied alone: when it was given.
@@ -35,10 +35,10 @@ pub struct Handed {
 /// otherwise carry out the order, and ignore its [`Restriction`].
 #[derive(Serialize, Deserialize)]
 struct Strict {
-    strict: Handed,
+    strict: ForwardedOrder,
 }
 
-impl Handed {
+impl ForwardedOrder {
     /// `copy` is the shared state as the order's site knows it.
     pub(super) fn new(
         order: &Order,

@@ -9,7 +9,7 @@ use pointsman_store_protocol::StateKey;
 use pointsman_workflow::{By, Engine, ExecutionOrder, OrderVerb};
 
 use super::messages::{Answer, Restriction};
-use super::{Handed, PendingOrder, Ticket, may_be_owed, remove_where};
+use super::{ForwardedOrder, PendingOrder, Ticket, may_be_owed, remove_where};
 use crate::change::{LocalWrite, SitesChange, local_list_write};
 use crate::content::from_json;
 use crate::isolated_orders::{OrderStamp, Revision, subject};
@@ -112,12 +112,12 @@ impl Sites {
 
     /// Forwards an order to the leader. Returns the key under which its reply arrives.
     pub fn hand_over(&mut self, order: &Order, claim: Option<&KeyClaim>, now: Now) -> String {
-        let forwarded = Handed::new(order, claim, now.wall, &self.copy);
+        let forwarded = ForwardedOrder::new(order, claim, now.wall, &self.copy);
         self.send_to_leader(forwarded, now.mono)
     }
 
     /// Queues an order for the store, where the leader finds it. Returns its key.
-    fn send_to_leader(&mut self, forwarded: Handed, now: Mono) -> String {
+    fn send_to_leader(&mut self, forwarded: ForwardedOrder, now: Mono) -> String {
         // The leader carries out waiting orders sorted by key, so the number is padded with zeros.
         self.orders.last_sequence += 1;
         let key = format!(
@@ -172,7 +172,7 @@ impl Sites {
     pub fn withdraw(
         &mut self,
         is_withdrawn: impl Fn(&str, Mono) -> bool,
-    ) -> BTreeMap<String, Handed> {
+    ) -> BTreeMap<String, ForwardedOrder> {
         let removed = remove_where(&mut self.orders.pending, |key, pending| {
             is_withdrawn(key, pending.sent_at)
         });
@@ -187,7 +187,7 @@ impl Sites {
 
     /// Takes the keys of the orders that an earlier leader has removed from the store and not
     /// answered, each with that leader's epoch.
-    pub fn take_orphans(&mut self) -> BTreeMap<String, u64> {
+    pub fn take_unanswerable_orders(&mut self) -> BTreeMap<String, u64> {
         let current_epoch = self.newest_epoch();
 
         let orders = &mut self.orders;
@@ -201,7 +201,7 @@ impl Sites {
 
     /// Whether an unanswered order may be applied at this site alone. It may not if its subject has
     /// changed since it was given, because it could then replace a later order.
-    pub fn may_apply_alone(&self, forwarded: &Handed) -> bool {
+    pub fn may_apply_alone(&self, forwarded: &ForwardedOrder) -> bool {
         let kind = &forwarded.order.what;
         let stored = subject(kind).map(|key| Revision::of(self.current_state(), key));
         may_be_owed(kind) && stored == forwarded.base
@@ -220,7 +220,7 @@ impl Sites {
         now: Now,
     ) -> Option<(String, LocalWrite)> {
         subject(&order.what)?;
-        let mut forwarded = Handed::new(order, claim, given, &self.copy);
+        let mut forwarded = ForwardedOrder::new(order, claim, given, &self.copy);
         forwarded.alone_since = Some(given);
 
         if self.leads() {
@@ -240,7 +240,7 @@ impl Sites {
         let explanation = format!("{why}; the other sites get it as soon as possible");
 
         self.orders.add_owed(forwarded);
-        self.ask_for_owed(now);
+        self.forward_owed_orders(now);
         Some((explanation, self.store_owed_orders()))
     }
 
@@ -251,12 +251,12 @@ impl Sites {
         orders.is_stored_list_stale = !orders.unwritten.is_empty();
 
         let unwritten = orders.unwritten.iter().map(|order| &order.forwarded);
-        let list: Vec<&Handed> = orders.owed.iter().chain(unwritten).collect();
+        let list: Vec<&ForwardedOrder> = orders.owed.iter().chain(unwritten).collect();
         local_list_write(OWED_KEY, &list)
     }
 
     /// Forwards the owed orders that are not yet on their way, if the store can be used.
-    pub fn ask_for_owed(&mut self, now: Now) {
+    pub fn forward_owed_orders(&mut self, now: Now) {
         if self.cut_off().is_some() {
             return;
         }

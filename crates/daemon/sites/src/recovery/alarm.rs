@@ -101,7 +101,7 @@ impl Sites {
 
     /// Notifies the channels of a recovery that waits for an operator, and cancels a choice that
     /// has had no effect.
-    pub fn tend_recovery(&mut self, setup: &Setup, now: Now) -> Vec<SitesChange> {
+    pub fn advance_recovery(&mut self, setup: &Setup, now: Now) -> Vec<SitesChange> {
         let mut changes = Vec::new();
         if !self.is_recovering() {
             return changes;
@@ -226,7 +226,7 @@ impl Sites {
         };
 
         let changes = self.report_restored(recovery);
-        self.ask_for_owed(now);
+        self.forward_owed_orders(now);
         changes
     }
 

@@ -20,7 +20,7 @@ const RECONNECT_WAIT: Duration = Duration::from_secs(5);
 /// The result of comparing the store with this site's copy.
 pub struct StoreReview {
     /// The store's content replaces the copy.
-    pub is_taken: bool,
+    pub replaces_copy: bool,
     /// If the store's content replaces the copy, the recovery ends: no site has a newer copy.
     pub is_over: bool,
     /// If the recovery does not end, the store has lost state, and the alarm must be raised.
@@ -64,7 +64,7 @@ impl Sites {
             .is_some_and(|site| !self.is_connected(&site));
 
         let mut review = StoreReview {
-            is_taken: false,
+            replaces_copy: false,
             is_over: false,
             is_alarming: copy_version.is_some() || is_disputed || is_fill_abandoned,
         };
@@ -73,18 +73,18 @@ impl Sites {
             (None, _) => {}
             // This site has never shared a store.
             (Some(_), None) => {
-                review.is_taken = !is_disputed;
+                review.replaces_copy = !is_disputed;
                 review.is_over = !is_disputed;
             }
             // A copy was written back, and that decision also binds this site.
             (Some(store), Some(copy)) if store.supersedes(&copy) => {
-                review.is_taken = true;
+                review.replaces_copy = true;
                 review.is_over = !is_disputed;
             }
             // A dispute also disappears when the site with the newer copy disconnects. That must
             // not end the recovery, so here it ends only on joining.
             (Some(store), Some(copy)) => {
-                review.is_taken = store.includes(&copy) && (has_just_joined || store != copy);
+                review.replaces_copy = store.includes(&copy) && (has_just_joined || store != copy);
                 review.is_over = has_just_joined && !is_disputed;
             }
         }

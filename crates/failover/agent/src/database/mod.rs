@@ -34,7 +34,7 @@ use pointsman_config::{DatabaseHost, HostProduct};
 use pointsman_io::{Clock, Deadline};
 use pointsman_promotion::{self as promotion, ObservedServer, RegionGuards, WriteRole};
 use pointsman_workflow::{
-    Call, DatabaseOp, Fence, NodeMemory, Outcome, ReadinessFinding, RejoinOp,
+    Call, DatabaseOp, Fence, NodeFenceRecord, Outcome, ReadinessFinding, RejoinOp,
 };
 
 use self::host::directory::{Directory, Layout};
@@ -256,7 +256,7 @@ pub(super) async fn remembered(
     agents: &Agents,
     op: &DatabaseOp,
     patience: Duration,
-) -> Vec<NodeMemory> {
+) -> Vec<NodeFenceRecord> {
     let deadline = Clock.deadline(patience.max(op.context.timeout * 3 / 2));
     let call = task::inspection("memory", op, deadline);
     let task = Task {
@@ -282,16 +282,16 @@ pub(super) async fn remembered(
     memories
 }
 
-async fn memory<S: Server>(task: Task<'_>, id: usize, login: Duration) -> NodeMemory {
+async fn memory<S: Server>(task: Task<'_>, id: usize, login: Duration) -> NodeFenceRecord {
     let spec = &task.op.nodes[id];
     let record = async { S::open(task, spec, login).await?.record(task).await };
-    let says = record
+    let last_move = record
         .await
         .map(|record| record.map(Fence::from))
         .map_err(|error| error.failure.description);
-    NodeMemory {
+    NodeFenceRecord {
         cluster: task.op.cluster.clone(),
         region: spec.region.clone(),
-        says,
+        last_move,
     }
 }

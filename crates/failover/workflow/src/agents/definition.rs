@@ -99,9 +99,9 @@ pub enum Recovery {
     /// Repeat the call under the same idempotency key.
     Redo,
     /// Check whether the call took effect. If the check is inconclusive, repeat the call.
-    LookThenRedo,
+    CheckThenRedo,
     /// Check whether the call took effect. If the check is inconclusive, ask an operator.
-    LookThenAsk,
+    CheckThenAsk,
     /// There is no way to check: ask an operator.
     Ask,
 }
@@ -111,8 +111,8 @@ impl Recovery {
     /// or repeated.
     pub(super) fn declared(is_observable: bool, is_idempotent: bool) -> Self {
         match (is_observable, is_idempotent) {
-            (true, true) => Self::LookThenRedo,
-            (true, false) => Self::LookThenAsk,
+            (true, true) => Self::CheckThenRedo,
+            (true, false) => Self::CheckThenAsk,
             (false, true) => Self::Redo,
             (false, false) => Self::Ask,
         }

@@ -384,7 +384,7 @@ impl Operation for DialOp {
     fn recovery(&self) -> Recovery {
         // The daemon can always read its own table. Repeating the dial without a check could
         // overwrite a dial that an operator has set in between.
-        Recovery::LookThenAsk
+        Recovery::CheckThenAsk
     }
 
     fn refuses_old_tokens(&self) -> bool {

@@ -103,7 +103,7 @@ impl Operation for RemoteOp {
         // The remote agent stores the outcome of each call, so a check is possible even if the
         // operation has none of its own.
         match self.op.operation().recovery() {
-            Recovery::Ask => Recovery::LookThenAsk,
+            Recovery::Ask => Recovery::CheckThenAsk,
             other => other,
         }
     }

@@ -524,7 +524,7 @@ impl Operation for UpdateOp {
 
     fn recovery(&self) -> Recovery {
         // The zone's fence record shows whether the update was applied, and rejects late calls.
-        Recovery::LookThenRedo
+        Recovery::CheckThenRedo
     }
 
     fn refuses_old_tokens(&self) -> bool {

@@ -199,7 +199,7 @@ impl Engine {
 
         let region = &met.owed.region;
         let cluster = met.owed.op.database().map_or("", |op| &op.cluster);
-        if self.owes_for(region, cluster) {
+        if self.is_quarantined_for(region, cluster) {
             return;
         }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Timestamp};
 
-use super::{Claim, Done, Engine, EngineAction, Entry, Implausible, Receipt, Refusal};
+use super::{Claim, Done, Engine, EngineAction, Entry, JournalContradiction, Receipt, Refusal};
 use crate::record::{ExecutionOrder, Owes, Record, Stamp};
 use crate::subject::Subject;
 use crate::{ExecutionId, QuestionId, RetryJitter, RetryPolicy, Token};
@@ -228,7 +228,7 @@ impl Engine {
     ///
     /// # Errors
     /// A record contradicts the state. The engine then stops permanently.
-    pub fn stored(&mut self, first: u64, now: Mono) -> Result<Vec<Done>, Implausible> {
+    pub fn stored(&mut self, first: u64, now: Mono) -> Result<Vec<Done>, JournalContradiction> {
         self.store = StoreHealth::Fine;
         let batch = self.batch.take().unwrap_or_default();
 
@@ -245,7 +245,7 @@ impl Engine {
             let execution = requested_execution(&batched.record, index);
 
             if let Err(why) = self.apply_record(stamp, batched.record, true, now) {
-                let fault = Implausible { index, why };
+                let fault = JournalContradiction { index, why };
                 self.fault = Some(fault.clone());
                 return Err(fault);
             }

@@ -60,14 +60,14 @@ impl Engine {
 
     /// Continues with tokens of a higher epoch. Calls in flight are treated as calls of an earlier
     /// process.
-    pub fn raise(&mut self, epoch: u64) {
+    pub fn raise_epoch(&mut self, epoch: u64) {
         self.epoch = self.epoch.max(epoch);
         self.request_full_evaluation();
     }
 
     /// Records that a workflow has run for a flip of a region, even if the journal does not show
     /// that.
-    pub fn has_run(&mut self, mark: Mark) {
+    pub fn record_mark(&mut self, mark: Mark) {
         self.add_mark(mark);
     }
 

@@ -53,8 +53,8 @@ use crate::{DatabaseUsers, ExecutionId, Promotion, QuestionId, Token};
 
 pub use self::late_outcomes::LateOutcome;
 pub use self::terms::{
-    Claimed, Done, EXECUTIONS_MAX, EngineAction, Entry, Gate, Implausible, OutcomeReceipt, Receipt,
-    Refusal,
+    Claimed, Done, EXECUTIONS_MAX, EngineAction, Entry, Gate, JournalContradiction, OutcomeReceipt,
+    Receipt, Refusal,
 };
 pub use approach::Approach;
 pub use databases::Holder;
@@ -92,7 +92,7 @@ pub struct Engine {
     /// The numbers of the executions that are compared with observations.
     watched: BTreeSet<u64>,
     /// Set if the journal contradicts the state. The engine then does nothing more.
-    fault: Option<Implausible>,
+    fault: Option<JournalContradiction>,
 
     // ── what is not durable yet ──
     /// Starts and orders that have not been sent to the store yet, in order of arrival.
@@ -192,7 +192,7 @@ impl Engine {
         marks: impl IntoIterator<Item = Mark>,
         records: impl IntoIterator<Item = Replayed>,
         now: Mono,
-    ) -> Result<Self, Implausible> {
+    ) -> Result<Self, JournalContradiction> {
         let mut engine = Self::new(epoch);
         for mark in marks {
             engine.add_mark(mark);
@@ -206,12 +206,12 @@ impl Engine {
                     "it is of epoch {}, and this process is {epoch}",
                     stamp.token.epoch
                 );
-                return Err(Implausible { index, why });
+                return Err(JournalContradiction { index, why });
             }
 
             engine
                 .apply_record(stamp, replayed.record, replayed.open, now)
-                .map_err(|why| Implausible { index, why })?;
+                .map_err(|why| JournalContradiction { index, why })?;
         }
 
         Ok(engine)
@@ -223,14 +223,14 @@ impl Engine {
     }
 
     /// Sets the name of the site that runs this engine, which views of executions show.
-    pub fn run_by(&mut self, site: &str) {
+    pub fn set_site_name(&mut self, site: &str) {
         self.site = Some(site.to_owned());
     }
 
     /// Records that the previous process may still be alive, with calls in flight. Unless the
     /// target itself refuses old tokens, such a call counts as lost only after its timeout.
     /// `ended` is an epoch whose process has certainly ended.
-    pub fn inherits(&mut self, now: Mono, ended: Option<u64>) {
+    pub fn note_takeover(&mut self, now: Mono, ended: Option<u64>) {
         self.inherited = Some(Inheritance {
             since: now,
             ended_epoch: ended,

@@ -162,7 +162,7 @@ impl Engine {
     }
 
     /// Retries all obligations of a region now, because it seems to be back.
-    pub fn nudge(&mut self, region: &str) {
+    pub fn retry_obligations_in(&mut self, region: &str) {
         for obligation in self.obligations.values_mut() {
             let server_region = obligation.owed.within().unwrap_or(&obligation.owed.region);
             if server_region == region {

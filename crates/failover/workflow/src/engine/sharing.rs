@@ -56,7 +56,7 @@ impl Engine {
     }
 
     /// Whether an open obligation quarantines a region for the users of a database.
-    pub fn owes_for(&self, region: &str, cluster: &str) -> bool {
+    pub fn is_quarantined_for(&self, region: &str, cluster: &str) -> bool {
         self.quarantining_obligation(region, |fenced_cluster, _| fenced_cluster == cluster)
             .is_some()
     }
@@ -93,7 +93,7 @@ impl Engine {
     }
 
     /// The open execution of a workflow.
-    pub fn open_of(&self, workflow: &str) -> Option<OpenExecution<'_>> {
+    pub fn open_execution_of(&self, workflow: &str) -> Option<OpenExecution<'_>> {
         let execution = self.claimant(&Claimed::Workflow(workflow.to_owned()))?;
         let needs_operator = execution.is_on_hold() || execution.waits_for_operator();
         Some(OpenExecution {

@@ -208,7 +208,7 @@ pub enum OutcomeReceipt {
 /// A journal record contradicts the ones before it.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("journal record {index} does not follow from the ones before it: {why}")]
-pub struct Implausible {
+pub struct JournalContradiction {
     /// Journal index of the record.
     pub index: u64,
     /// What is contradictory.

@@ -47,7 +47,7 @@ impl Engine {
 
     /// Whether a call is a wait whose result no longer matters: it has another outcome, or its
     /// execution has moved on.
-    pub fn waits_in_vain(&self, call: &Call) -> bool {
+    pub fn is_obsolete_wait(&self, call: &Call) -> bool {
         matches!(call.op.inner(), Op::Wait(_)) && !self.is_awaited_in_active_part(call)
     }
 

@@ -214,12 +214,12 @@ impl Stage {
 
         match &answer.then {
             Then::Done => self.settle(Settled::Applied, at),
-            Then::Again { after } => {
+            Then::RetryAttempt { after } => {
                 self.phase = Phase::Backoff {
                     until: now + *after,
                 };
             }
-            Then::Look { after } => {
+            Then::CheckOutcome { after } => {
                 self.phase = Phase::Uncertain {
                     attempt_intent,
                     until: now + *after,

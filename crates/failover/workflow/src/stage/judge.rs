@@ -26,9 +26,9 @@ impl Stage {
         // Wait for a busy provider, unless the stage has shut applications out: each further
         // attempt of a planned move would fence the writer again.
         if self.shut.is_none()
-            && let Some(then) = self
-                .request
-                .outwait(outcome, self.counted_attempts, timeout)
+            && let Some(then) =
+                self.request
+                    .retry_while_provider_is_busy(outcome, self.counted_attempts, timeout)
         {
             return then;
         }
@@ -38,7 +38,7 @@ impl Stage {
         let may_retry =
             matches!(outcome, Outcome::NotApplied { retry, .. } if *retry != RetryAdvice::Never);
         if may_retry && outcome.promoted().is_some() && !self.is_promoted {
-            return Then::Again {
+            return Then::RetryAttempt {
                 after: Duration::ZERO,
             };
         }
@@ -51,7 +51,7 @@ impl Stage {
         // The old writer is back, so the outage may be over. Leave time to measure its region
         // again, but keep half of the remaining time for the failover.
         if outcome.has_yielded() {
-            return Then::Again {
+            return Then::RetryAttempt {
                 after: WRITER_UPTIME_MIN_IN_LOST_REGION.min(time_left / 2),
             };
         }
@@ -73,7 +73,10 @@ impl Stage {
         let has_checked_enough = result.act == Act::Observe
             && !result.lost
             && self.inconclusive_checks + 1 >= CHECKS_MIN;
-        if matches!(then, Then::Look { .. }) && has_checked_enough && self.continues_on_failure() {
+        if matches!(then, Then::CheckOutcome { .. })
+            && has_checked_enough
+            && self.continues_on_failure()
+        {
             then = Then::Unresolved;
         }
 

@@ -104,7 +104,7 @@ impl Rewinds {
     }
 
     /// Looks for rewinds in a round of probes. `servers` are the addresses of the round's members.
-    pub fn hear(&mut self, servers: &[String], round: &Round, now: Timestamp) {
+    pub fn record_round(&mut self, servers: &[String], round: &Round, now: Timestamp) {
         // A round that overlaps the previous one may have the older answer, which would look like a
         // rewind. If all rounds overlap, every second round counts.
         self.has_skipped = round.overlaps && !self.has_skipped;

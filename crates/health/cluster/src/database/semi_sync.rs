@@ -139,7 +139,7 @@ impl Durability {
     /// Semi-synchronous replication stops being wanted only if it is switched off on a running
     /// writer. A setting that a writer loses in a restart, or that a new writer lacks, is not an
     /// operator's choice.
-    pub fn hear(&mut self, round: &Round) {
+    pub fn record_round(&mut self, round: &Round) {
         let writers = || {
             round
                 .answers(Facts::as_database)
@@ -210,7 +210,7 @@ mod tests {
                     semi_sync,
                     ..Default::default()
                 };
-                durability.hear(&Round::of(
+                durability.record_round(&Round::of(
                     GroupId(0),
                     vec![NodeView::Answered(Facts::Database(facts))],
                 ));

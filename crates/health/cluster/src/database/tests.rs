@@ -507,13 +507,13 @@ fn the_writers_position_comes_from_the_writer_and_its_standbys() {
         ..writer(1)
     };
 
-    let hear = |known: Option<WriterLog>, now: u64, facts: &[DatabaseFacts]| {
+    let record_round = |known: Option<WriterLog>, now: u64, facts: &[DatabaseFacts]| {
         let views = facts
             .iter()
             .map(|facts| NodeView::Answered(Facts::Database(facts.clone())))
             .collect();
         let round = Round::of(GroupId(0), views);
-        WriterLog::hear(known, &round, second(now))
+        WriterLog::record_round(known, &round, second(now))
     };
 
     let last = |log: &Option<WriterLog>| {
@@ -525,21 +525,21 @@ fn the_writers_position_comes_from_the_writer_and_its_standbys() {
         (lack.bytes, lack.behind.as_secs())
     };
     assert_eq!(
-        hear(None, 1, &[standby(None)]),
+        record_round(None, 1, &[standby(None)]),
         None,
         "nobody has said anything"
     );
-    let log = hear(None, 10, &[writer(100), standby(None)]);
-    let log = hear(log, 20, &[writer(200), standby(None)]);
-    let log = hear(log, 30, &[writer(300), standby(None)]);
+    let log = record_round(None, 10, &[writer(100), standby(None)]);
+    let log = record_round(log, 20, &[writer(200), standby(None)]);
+    let log = record_round(log, 30, &[writer(300), standby(None)]);
 
     // The writer was idle, and then out of our sight; its standby still heard from it for a while.
-    let log = hear(log, 40, &[writer(300)]);
+    let log = record_round(log, 40, &[writer(300)]);
     assert_eq!(last(&log), (300, 40));
-    let log = hear(log, 50, &[standby(Some((350, 3)))]);
+    let log = record_round(log, 50, &[standby(Some((350, 3)))]);
     assert_eq!(last(&log), (350, 47));
     assert_eq!(
-        last(&hear(log.clone(), 60, &[standby(Some((350, 13)))])),
+        last(&record_round(log.clone(), 60, &[standby(Some((350, 13)))])),
         (350, 47),
         "nothing new"
     );
@@ -565,15 +565,15 @@ fn the_writers_position_comes_from_the_writer_and_its_standbys() {
         ..writer(9000)
     };
     assert_eq!(
-        last(&hear(log.clone(), 60, &[writer(350), old.clone()])),
+        last(&record_round(log.clone(), 60, &[writer(350), old.clone()])),
         (350, 60)
     );
 
     // The writer itself on an earlier timeline was restored.
-    let restored = hear(log.clone(), 60, &[old]);
+    let restored = record_round(log.clone(), 60, &[old]);
     assert!(restored.as_ref().unwrap().was_rewound());
     assert!(
-        hear(restored, 70, &[standby(Some((350, 1)))])
+        record_round(restored, 70, &[standby(Some((350, 1)))])
             .unwrap()
             .was_rewound(),
         "a stream does not undo that"
@@ -582,12 +582,12 @@ fn the_writers_position_comes_from_the_writer_and_its_standbys() {
         fenced: true,
         ..writer(9000)
     };
-    assert_eq!(last(&hear(log.clone(), 60, &[fenced])), (350, 47));
+    assert_eq!(last(&record_round(log.clone(), 60, &[fenced])), (350, 47));
     let new = DatabaseFacts {
         timeline: 3,
         ..writer(340)
     };
-    assert_eq!(last(&hear(log.clone(), 60, &[new])), (340, 60));
+    assert_eq!(last(&record_round(log.clone(), 60, &[new])), (340, 60));
 
     // It can be stored and read back.
     let kept = serde_json::to_string(&log).unwrap();
@@ -639,7 +639,7 @@ fn restarted(number: u32) -> DatabaseFacts {
 }
 
 impl Bench {
-    fn hear(&mut self, facts: &[DatabaseFacts]) -> Judgement {
+    fn record_round(&mut self, facts: &[DatabaseFacts]) -> Judgement {
         self.now = self.now + SECOND;
         let views = facts
             .iter()
@@ -663,16 +663,18 @@ impl Bench {
 fn a_writer_that_comes_back_read_only_is_lost_and_its_standby_can_take_over() {
     let mut bench = well(2);
     assert_eq!(
-        bench.hear(&[mysql(1, None), mysql(2, Some(1))]).verdict,
+        bench
+            .record_round(&[mysql(1, None), mysql(2, Some(1))])
+            .verdict,
         Standing::Quorum
     );
     let facts = [restarted(1), mysql(2, Some(1))];
     assert_eq!(
-        bench.hear(&facts).verdict,
+        bench.record_round(&facts).verdict,
         Standing::Electing,
         "somebody may be about to switch read_only off"
     );
-    let settled = (0..20).map(|_| bench.hear(&facts)).last().unwrap();
+    let settled = (0..20).map(|_| bench.record_round(&facts)).last().unwrap();
     assert_eq!(settled.verdict, Standing::NoQuorum, "{}", settled.reason);
     assert_eq!(settled.regions[&RegionId(0)].0, Standing::NoQuorum);
     assert_eq!(settled.regions[&RegionId(1)].0, Standing::Degraded);
@@ -683,7 +685,7 @@ fn a_writer_that_comes_back_read_only_is_lost_and_its_standby_can_take_over() {
         trouble: None,
         ..restarted(1)
     };
-    let regions = bench.hear(&[fenced, mysql(2, Some(1))]).regions;
+    let regions = bench.record_round(&[fenced, mysql(2, Some(1))]).regions;
     assert!(
         regions
             .values()
@@ -700,7 +702,7 @@ fn a_replica_of_a_server_that_is_no_longer_the_writer_does_not_follow() {
         trouble: Some("its applier thread is stopped: Duplicate entry".to_owned()),
         ..mysql(4, Some(2))
     };
-    let judgement = bench.hear(&[
+    let judgement = bench.record_round(&[
         restarted(1),
         mysql(2, None),
         mysql(3, Some(1)),
@@ -729,7 +731,7 @@ fn a_replica_of_a_server_that_is_no_longer_the_writer_does_not_follow() {
         mysql(3, Some(2)),
         mysql(4, Some(3)),
     ];
-    assert_eq!(bench.hear(&chain).evidence.margin, 2);
+    assert_eq!(bench.record_round(&chain).evidence.margin, 2);
 }
 
 #[test]
@@ -738,7 +740,7 @@ fn a_replica_that_accepts_writes_is_a_second_writer() {
         standby: false,
         ..mysql(2, Some(1))
     };
-    let judgement = well(2).hear(&[mysql(1, None), writable]);
+    let judgement = well(2).record_round(&[mysql(1, None), writable]);
     assert_eq!(judgement.verdict, Standing::SplitBrain);
     assert!(
         judgement
@@ -760,7 +762,7 @@ fn a_silent_writer_is_not_lost_while_a_standby_receives_or_its_manager_can_repla
     ] {
         let mut bench = Bench::new(3);
         bench.group.members[1].region = RegionId(0);
-        bench.memory.inform(WriterClues {
+        bench.memory.set_writer_clues(WriterClues {
             writer: Some(0),
             followers: vec![1, 2],
             is_managed,
@@ -808,7 +810,7 @@ fn a_standby_beside_the_lost_writer_does_not_bring_its_region_back_after_a_resta
     for states in ["xSS", "?SS"] {
         let mut bench = Bench::new(3);
         bench.group.members[1].region = RegionId(0);
-        bench.memory.inform(WriterClues {
+        bench.memory.set_writer_clues(WriterClues {
             writer: Some(0),
             ..WriterClues::default()
         });

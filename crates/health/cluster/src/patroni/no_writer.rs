@@ -20,7 +20,7 @@ pub(super) fn standing_without_writer(
         past.leaderless_since = None;
         return standing_without_answers("voter", absent, &case.round.views);
     }
-    if all_refuse && !past.seen_well {
+    if all_refuse && !past.was_seen_working {
         let reason =
             "every member refuses connections; it was never seen working: is the address right?";
         return (Standing::Unknown, reason.to_owned());

@@ -85,7 +85,7 @@ impl ContactHistory {
         let previous = previous.filter(|contact| contact.leader_server == *leader_server);
 
         // The follower may have dropped the connection to the leader, and the count with it.
-        let Some(&messages) = follower.heard.get(leader_server) else {
+        let Some(&messages) = follower.messages_received.get(leader_server) else {
             return previous;
         };
         if previous
@@ -99,7 +99,7 @@ impl ContactHistory {
             leader_server: leader_server.clone(),
             messages,
             at: now,
-            connected: follower.heard.keys().cloned().collect(),
+            connected: follower.messages_received.keys().cloned().collect(),
         })
     }
 
@@ -111,7 +111,7 @@ impl ContactHistory {
 
         // A newly connected server may be the leader itself, after a restart that we did not see.
         let has_new_connection = follower
-            .heard
+            .messages_received
             .keys()
             .any(|server| !contact.connected.contains(server));
         now.since(contact.at) > QUIET_MAX && !has_new_connection

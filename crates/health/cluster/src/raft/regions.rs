@@ -96,7 +96,10 @@ impl RegionJudge<'_> {
 
         // Members that relay the leader's answer serve clients, and do not vote. Without them,
         // nothing is served in their region.
-        if leader.is_relayed && past.seen_well && case.views_of(local).all(NodeView::is_refused) {
+        if leader.is_relayed
+            && past.was_seen_working
+            && case.views_of(local).all(NodeView::is_refused)
+        {
             let description = "all its members refuse connections";
             return past.standing_out_of_group(case, region, local, description);
         }

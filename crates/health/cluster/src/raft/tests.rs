@@ -551,7 +551,7 @@ fn a_follower_without_messages_from_its_leader_has_none() {
             Standing::Unknown,
         ),
     ];
-    for (heard, expected) in cases {
+    for (messages_received, expected) in cases {
         let mut bench = Bench::new(&[0; 5], true);
         let mut verdicts = Vec::new();
         for second in 0..20 {
@@ -567,7 +567,7 @@ fn a_follower_without_messages_from_its_leader_has_none() {
                         None
                     },
                     server: format!("N{n}"),
-                    heard: heard(second)
+                    messages_received: messages_received(second)
                         .into_iter()
                         .map(|(from, count)| (from.to_owned(), count))
                         .collect(),

@@ -82,7 +82,7 @@ impl RegionJudge<'_> {
         let case = &self.view.case;
 
         // If every member of the cluster is dead, it does not matter which ranges there are.
-        if past.seen_well && case.round.views.iter().all(NodeView::is_refused) {
+        if past.was_seen_working && case.round.views.iter().all(NodeView::is_refused) {
             let lost_since = past.mark_cut_off(self.region, case.now);
             let description = format!(
                 "all {} members refuse connections",

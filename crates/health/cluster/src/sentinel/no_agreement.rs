@@ -101,7 +101,7 @@ fn standing_by_sentinels(
         ),
     };
 
-    if answering == 0 && !past.seen_well {
+    if answering == 0 && !past.was_seen_working {
         past.standing_with_refusals(description)
     } else {
         past.standing_without_leader(case, description, Standing::NoQuorum)

@@ -70,7 +70,7 @@ pub(super) async fn status(
         // that it has lost. Whether messages still arrive from that leader is seen in `/routez`.
         let routes = api.get(&mut contact, "/routez").await?;
         if routes.status == StatusCode::OK {
-            facts.heard = api.parse::<Routez>(&routes)?.heard();
+            facts.messages_received = api.parse::<Routez>(&routes)?.messages_received();
         }
     }
 
@@ -172,12 +172,12 @@ struct Route {
 }
 
 impl Routez {
-    fn heard(self) -> BTreeMap<String, u64> {
-        let mut heard = BTreeMap::new();
+    fn messages_received(self) -> BTreeMap<String, u64> {
+        let mut messages_received = BTreeMap::new();
         for Route { remote_id, in_msgs } in self.routes {
-            *heard.entry(remote_id).or_default() += in_msgs;
+            *messages_received.entry(remote_id).or_default() += in_msgs;
         }
-        heard
+        messages_received
     }
 }
 
@@ -533,7 +533,7 @@ mod tests {
         )
         .unwrap();
         assert_eq!(
-            routez.heard(),
+            routez.messages_received(),
             [("NBQD".to_owned(), 26), ("NDNN".to_owned(), 31)].into()
         );
     }

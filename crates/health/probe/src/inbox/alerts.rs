@@ -90,7 +90,7 @@ impl Notification {
 /// What is known of one Alertmanager.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Alerts {
-    heard: Option<Heard>,
+    responded: Option<Heard>,
     firing: BTreeMap<Labels, Firing>,
     cut: BTreeMap<String, Cut>,
     /// When a notification was last lost, and why; it may have contained any alert.
@@ -141,11 +141,13 @@ impl Alerts {
         now: Mono,
     ) {
         let alert_ttl = alert_ttl(rule);
-        let heard = self.heard.filter(|heard| now.since(heard.at) <= alert_ttl);
+        let responded = self
+            .responded
+            .filter(|responded| now.since(responded.at) <= alert_ttl);
         self.refused.forget();
-        self.heard = Some(Heard {
+        self.responded = Some(Heard {
             at: now,
-            steady: heard.map_or(now, |heard| heard.steady),
+            steady: responded.map_or(now, |responded| responded.steady),
         });
         for Alert {
             status,
@@ -203,7 +205,7 @@ impl Alerts {
 
     /// How long ago the last notification arrived; `None` if there was none.
     pub(super) fn age(&self, now: Mono) -> Option<Duration> {
-        self.heard.map(|heard| now.since(heard.at))
+        self.responded.map(|responded| now.since(responded.at))
     }
 
     /// The finding for a check that has used these matchers since `since`.
@@ -243,7 +245,7 @@ impl Alerts {
             return Finding::Fail(format!("{} fires{}{more}", shown(labels), first.describe()));
         }
 
-        let Some(heard) = self.heard else {
+        let Some(responded) = self.responded else {
             let waited = show_age(now.since(since));
             return Finding::Unknown(format!(
                 "Alertmanager `{name}` has sent nothing yet, for {waited}; route an always-firing \
@@ -252,8 +254,8 @@ impl Alerts {
             ));
         };
 
-        if !stands(heard.at) {
-            let silent = show_age(now.since(heard.at));
+        if !stands(responded.at) {
+            let silent = show_age(now.since(responded.at));
             let alert_ttl = show_span(alert_ttl);
             let fired = firing.first().map_or(String::new(), |(labels, _)| {
                 format!("; {} fired then", shown(labels))
@@ -298,7 +300,7 @@ impl Alerts {
             ));
         }
 
-        let listened = now.since(since.max(heard.steady));
+        let listened = now.since(since.max(responded.steady));
         if listened < round {
             let listened = show_age(listened);
             let round = show_span(round);
@@ -308,7 +310,7 @@ impl Alerts {
             ));
         }
 
-        let ago = show_age(now.since(heard.at));
+        let ago = show_age(now.since(responded.at));
         Finding::Pass(format!(
             "no such alert fires (Alertmanager `{name}` was heard {ago} ago)"
         ))

@@ -369,7 +369,7 @@ impl InboxState {
         let mut before = std::mem::take(&mut self.alertmanagers);
         for (name, rule) in &config.alertmanagers {
             let before = before.remove(name);
-            let (known, heard) =
+            let (known, responded) =
                 before.map_or_else(Default::default, |feed| (feed.known, feed.listeners));
             let mut feed = AlertmanagerFeed {
                 rule: rule.clone(),
@@ -388,7 +388,10 @@ impl InboxState {
                 let same = |other: &&Listener| {
                     format!("{:?}", other.matchers) == format!("{:?}", own.matchers)
                 };
-                let since = heard.values().find(same).map_or(now, |other| other.since);
+                let since = responded
+                    .values()
+                    .find(same)
+                    .map_or(now, |other| other.since);
                 feed.listeners.insert(
                     check,
                     Listener {
@@ -428,12 +431,12 @@ fn reserve(
     })
 }
 
-fn sample(check: CheckId, finding: Finding, heard: bool, took: Duration) -> Sample {
+fn sample(check: CheckId, finding: Finding, responded: bool, took: Duration) -> Sample {
     Sample {
         check,
         finding,
-        heard,
-        dated: false,
+        responded,
+        depends_on_date: false,
         replied: false,
         took,
     }

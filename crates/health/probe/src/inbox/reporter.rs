@@ -150,17 +150,17 @@ impl Reporter {
     /// Whether the reporter has a valid report. `awake`: since when this process has run without a
     /// break.
     pub(super) fn validity(&self, awake: Mono, now: Mono) -> Validity {
-        let heard = self
+        let responded = self
             .known
             .newest
             .as_ref()
             .map_or(self.known.since, |newest| newest.at);
-        let silent = now.since(heard);
+        let silent = now.since(responded);
 
         // After the start the first report may still come, unless reports have already been
         // refused.
         let is_refused = self.known.newest.is_none() && !self.known.refused.is_empty();
-        let is_over = now.since(heard.max(awake)) > self.rule.ttl;
+        let is_over = now.since(responded.max(awake)) > self.rule.ttl;
         if !is_over && !is_refused {
             return Validity::Valid;
         }

@@ -58,10 +58,10 @@ impl Bench {
     }
 
     /// The next sample that reports have become.
-    fn heard(&mut self) -> Option<String> {
+    fn responded(&mut self) -> Option<String> {
         match self.reports.try_recv().ok()? {
             ProbeReport::Sample(sample) => {
-                assert!(sample.heard, "a report is an answer");
+                assert!(sample.responded, "a report is an answer");
                 Some(format!("{} {}", sample.check.0, sample.finding.describe()))
             }
             ProbeReport::Round(_) | ProbeReport::Load(_) | ProbeReport::Hints(_) => None,
@@ -70,7 +70,10 @@ impl Bench {
 
     fn poll(&self, check: u32, now: f64) -> Option<String> {
         let sample = self.inbox.current_sample(CheckId(check), at(now))?;
-        assert!(!sample.heard, "nothing was heard: others must vouch for it");
+        assert!(
+            !sample.responded,
+            "nothing was heard: others must vouch for it"
+        );
         Some(format!(
             "{}: {}",
             sample.finding.as_str(),
@@ -96,8 +99,8 @@ fn a_report_is_a_sample_and_stands_for_its_ttl() {
     bench
         .say("b", r#"{"status":"fail","reason":"full"}"#, 12.0)
         .unwrap();
-    assert_eq!(bench.heard().unwrap(), "1 says fail: full");
-    assert_eq!(bench.heard(), None, "once");
+    assert_eq!(bench.responded().unwrap(), "1 says fail: full");
+    assert_eq!(bench.responded(), None, "once");
     assert_eq!(bench.poll(1, 22.0), None, "nothing to add while it stands");
     assert_eq!(
         bench.poll(1, 23.5).unwrap(),
@@ -192,7 +195,7 @@ fn what_is_old_or_too_much_is_refused() {
         Err(InboxRefusal::Busy),
         "nobody takes them"
     );
-    while bench.heard().is_some() {}
+    while bench.responded().is_some() {}
     bench.say("a", &with(9), 4.0).unwrap();
     assert_eq!(bench.say("c", PASS, 5.0), Err(InboxRefusal::Unexpected));
     let wrong = SecretRef::Env("OLD".to_owned());

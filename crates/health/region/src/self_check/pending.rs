@@ -82,7 +82,7 @@ impl PendingFailure {
 
     /// Turns a failure that could not be confirmed into an unknown result.
     fn into_unknown(self) -> DecidedSample {
-        let why = if self.sample.heard {
+        let why = if self.sample.responded {
             NO_ANCHORS
         } else {
             NO_OTHERS
@@ -150,8 +150,8 @@ impl SelfCheckState {
 
         // A Prometheus server that reports a failure may have lost contact with the region together
         // with this site, so its report is treated like a timeout.
-        if is_third_party && fails && sample.heard {
-            sample.to_mut().heard = false;
+        if is_third_party && fails && sample.responded {
+            sample.to_mut().responded = false;
         }
 
         // A middlebox may answer in an anchor's place, and a third party answers even if the region
@@ -159,7 +159,7 @@ impl SelfCheckState {
         let answered = if is_third_party || self.is_anchor(source) {
             passes
         } else {
-            sample.heard
+            sample.responded
         };
         let echo = if !answered {
             ProbeEcho::Silence
@@ -172,13 +172,13 @@ impl SelfCheckState {
         // A reporter that has never had a result, such as an Alertmanager in its first hours, is
         // not silent.
         let has_no_data_yet =
-            is_third_party && sample.heard && !answered && !self.has_ever_answered(source);
+            is_third_party && sample.responded && !answered && !self.has_ever_answered(source);
         let was_dark = self.is_dark(source);
         if !has_no_data_yet {
             self.record(source, echo, started, now);
         }
 
-        let is_confirmed = || sample.heard && self.is_confirmed_failure(source, started);
+        let is_confirmed = || sample.responded && self.is_confirmed_failure(source, started);
         let is_doubtful = fails && !is_confirmed();
         let may_change_verdict = is_doubtful && !is_settled;
         let mut decision = SampleDecision {
@@ -270,7 +270,7 @@ impl SelfCheckState {
     /// Whether a pending failure counts against its target by now.
     fn failure_counts(&self, failure: &PendingFailure, now: Mono) -> bool {
         let source = ProbeSource::Check(failure.sample.check);
-        if !failure.sample.heard {
+        if !failure.sample.responded {
             return self.silence_counts(source, failure.started, failure.ended, now);
         }
 

@@ -440,12 +440,12 @@ fn one_silent_target_does_not_silence_its_failure_domain() {
 const ANCHORS: &str = "self_check: {at_least: 2, anchors: [{tcp: {address: \"203.0.113.1:53\"}}, \
      {tcp: {address: \"203.0.113.2:53\"}}, {tcp: {address: \"203.0.113.3:53\"}}]}\n";
 
-/// A site with anchors, of which the first two are lost after a minute. `heard` says how the probe
-/// of each check of its region ends in that second.
+/// A site with anchors, of which the first two are lost after a minute. `responded` says how the
+/// probe of each check of its region ends in that second.
 fn without_anchors(
     region: &str,
     seconds: u64,
-    heard: impl Fn(u64, usize) -> ProbeEcho,
+    responded: impl Fn(u64, usize) -> ProbeEcho,
 ) -> (SelfCheckState, Vec<ProbeSource>) {
     let config = config(&format!("{region}{ANCHORS}"));
     let mut self_check = SelfCheckState::new(ProbeTargets::of(&config), |region| {
@@ -473,7 +473,7 @@ fn without_anchors(
         }
 
         for (n, target) in targets.iter().enumerate() {
-            self_check.record(*target, heard(second, n), at(second), at(second));
+            self_check.record(*target, responded(second, n), at(second), at(second));
         }
 
         self_check.update_blindness(at(second));

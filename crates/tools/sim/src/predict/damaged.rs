@@ -264,7 +264,7 @@ impl Surroundings for Damaged {
             took,
             Sample {
                 finding,
-                heard: false,
+                responded: false,
                 replied: false,
                 took,
                 ..sample

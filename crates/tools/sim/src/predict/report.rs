@@ -143,7 +143,7 @@ fn services(played: &Played, losses: &[Loss]) -> Vec<ServiceOutcome> {
             let own = played
                 .daemon()
                 .traffic()
-                .place_of(id, *region)
+                .eligibility_for(id, *region)
                 .and_then(|place| place.known);
             let pool = service
                 .pools

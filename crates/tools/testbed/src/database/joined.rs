@@ -12,8 +12,8 @@ use pointsman_promotion::{
     self as promotion, AttemptPlan, AttemptVerdict, Awaited, RegionGuards, RequestTerms, Step,
 };
 use pointsman_workflow::{
-    Act, Call, DatabaseOp, Effect, NodeMemory, Outcome, PROMOTION, RequestState, RetryAdvice, Shut,
-    Takeovers,
+    Act, Call, DatabaseOp, Effect, NodeFenceRecord, Outcome, PROMOTION, RequestState, RetryAdvice,
+    Shut, Takeovers,
 };
 
 use super::World;
@@ -219,15 +219,18 @@ impl Database {
     }
 
     /// The fence records that a site can read.
-    pub fn memories(&mut self, op: &DatabaseOp, unreached: Unreached) -> Vec<NodeMemory> {
+    pub fn memories(&mut self, op: &DatabaseOp, unreached: Unreached) -> Vec<NodeFenceRecord> {
         let world = self.seen_from(unreached);
         let mut attempt = Attempt::new(world, op.clone(), Act::Observe, String::new(), Vec::new());
         attempt.observe(world, true);
-        let each = attempt.snapshot.reachable().map(|(id, state)| NodeMemory {
-            cluster: op.cluster.clone(),
-            region: op.nodes[id].region.clone(),
-            says: Ok(state.record.clone().map(Into::into)),
-        });
+        let each = attempt
+            .snapshot
+            .reachable()
+            .map(|(id, state)| NodeFenceRecord {
+                cluster: op.cluster.clone(),
+                region: op.nodes[id].region.clone(),
+                last_move: Ok(state.record.clone().map(Into::into)),
+            });
         each.collect()
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use pointsman_base::{Diagnostics, ServiceId, rounded_up_span, show_span};
 use pointsman_config::Service;
-use pointsman_region::{Guarantee, Waits, guarantee};
+use pointsman_region::{ConfirmationWaits, Guarantee, guarantee};
 
 use super::Setup;
 
@@ -23,7 +23,7 @@ impl Setup {
         is_wanted: impl Fn(&Service) -> bool,
     ) -> impl Iterator<Item = (&Service, Guarantee)> {
         let config = &self.config;
-        let waits = Waits::of(config);
+        let waits = ConfirmationWaits::of(config);
 
         // Only workflows with a trigger move a service automatically.
         let mut longest_hold_downs: BTreeMap<ServiceId, Duration> = BTreeMap::new();

@@ -232,12 +232,12 @@ impl TrafficConditions {
         }
 
         let dial_of = |id| dials.get(&**old.services.name(id));
-        displaced(old, &new.config, dial_of).or_else(|| self.homeless(new))
+        displaced(old, &new.config, dial_of).or_else(|| self.stranded_service_refusal(new))
     }
 
     /// The reason to refuse a configuration under which a service could neither stay nor move: its
     /// new policy has none of its present regions, and its move to the new first choice is blocked.
-    pub fn homeless(&self, new: &Setup) -> Option<String> {
+    pub fn stranded_service_refusal(&self, new: &Setup) -> Option<String> {
         let config = &*new.config;
         for (id, service) in config.services.iter() {
             let Some(condition) = self.assignment_of(service) else {

@@ -66,7 +66,7 @@ impl Traffic {
 
     /// The reason to refuse a new configuration that would end a drain of one service, and so send
     /// clients into the drained region.
-    pub fn against_voiding_drains(&self, old: &Config, new: &Config) -> Option<String> {
+    pub fn voided_drain_refusal(&self, old: &Config, new: &Config) -> Option<String> {
         let switched_by = |config: &Config, name: &str| {
             config.services.get(name).map(|service| service.switched_by)
         };
@@ -91,7 +91,7 @@ impl Traffic {
 
     /// The reason to refuse a drain that would take the last addresses or the last region from
     /// clients; `None` if the drain is harmless.
-    pub fn against_drain(
+    pub fn drain_blocker(
         &self,
         config: &Config,
         audiences: &[Arc<Audience>],
@@ -225,7 +225,10 @@ impl Traffic {
             .is_some_and(|order| order.kind == OverrideKind::Drain);
         let is_drained = is_region_drained || self.service_drain(config, service, region).is_some();
 
-        !is_drained && self.place_of(service, region).is_some_and(Eligibility::fit)
+        !is_drained
+            && self
+                .eligibility_for(service, region)
+                .is_some_and(Eligibility::fit)
     }
 }
 

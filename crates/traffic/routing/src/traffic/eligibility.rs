@@ -82,7 +82,7 @@ impl Traffic {
 
     /// The eligibility of a region for one service, which includes the service's own evidence;
     /// `None` before the first step.
-    pub fn place_of(&self, service: ServiceId, region: RegionId) -> Option<&Eligibility> {
+    pub fn eligibility_for(&self, service: ServiceId, region: RegionId) -> Option<&Eligibility> {
         self.eligibility_in(service)
             .values()
             .as_slice()

@@ -29,12 +29,12 @@ impl Traffic {
     /// Removes the override of a region, and lets the region return to services without waiting for
     /// failback.
     pub fn release(&mut self, region: RegionId) -> Option<Override> {
-        self.release_places(region);
+        self.skip_failback_wait(region);
         self.end_override(region)
     }
 
     /// Lets a region return to services without waiting for failback.
-    pub fn release_places(&mut self, region: RegionId) {
+    pub fn skip_failback_wait(&mut self, region: RegionId) {
         for (_, state) in self.services.iter_mut() {
             state.roster.release(|other| other == region);
         }

@@ -220,10 +220,10 @@ impl Teams {
         let promotes = op.role == DatabaseRole::Writer;
         let now = caller.now(now);
         let Site { eyes, setup, .. } = caller;
-        let is_ruled = promotes && !answers[1 - own] && servers[own] != Writer;
+        let has_takeovers = promotes && !answers[1 - own] && servers[own] != Writer;
         eyes.agent(
             "promote",
-            &[if is_ruled { "rules" } else { "applied" }.to_owned()],
+            &[if has_takeovers { "rules" } else { "applied" }.to_owned()],
         );
         let (_, outcome) = eyes
             .ruled(&setup.config, call, now)

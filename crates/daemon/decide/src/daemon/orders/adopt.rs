@@ -2,7 +2,7 @@
 
 use pointsman_base::Now;
 use pointsman_order::{Accepted, Order, Refused};
-use pointsman_workflow::NodeMemory;
+use pointsman_workflow::NodeFenceRecord;
 
 use crate::daemon::Daemon;
 use crate::events::Event;
@@ -17,7 +17,7 @@ impl Daemon {
     /// There is nothing to adopt, or the order has no owner or no reason.
     pub fn adopt(
         &mut self,
-        found: &[NodeMemory],
+        found: &[NodeFenceRecord],
         order: &Order,
         now: Now,
     ) -> Result<OrderId, Refused> {

@@ -13,7 +13,7 @@ use pointsman_workflow::{By, ExecutionOrder};
 use super::workflows::NO_PARAMETERS;
 use crate::daemon::Daemon;
 use crate::storage::{Pending, Waiver};
-use crate::traffic::validate_order::expiry;
+use crate::traffic::validate_order::check_expiry;
 
 impl Daemon {
     /// Applies an order at this site, wherever it was given.
@@ -116,7 +116,7 @@ impl Daemon {
                 expires,
                 ..
             } => {
-                expiry(expires, now)?;
+                check_expiry(expires, now)?;
                 let real_plan = self.planner().plan(
                     &workflow,
                     activate.as_deref(),

@@ -6,7 +6,7 @@
 
 use pointsman_base::{Now, Timestamp};
 use pointsman_order::{Accepted, Order, OrderKind, Refused, RefusedKind, command};
-use pointsman_sites::{Defeat, Handed, OrderStamp, Precedence, Sites, expiry_mut, subject};
+use pointsman_sites::{Defeat, ForwardedOrder, OrderStamp, Precedence, Sites, expiry_mut, subject};
 use pointsman_store_protocol::{Key, StateKey};
 
 use crate::daemon::Daemon;
@@ -18,7 +18,7 @@ use crate::storage::Pending;
 impl Daemon {
     /// Carries out what has waited for a leader: first the orders that this site has applied alone
     /// (`owed`), then those in the shared store.
-    pub(in crate::daemon) fn carry_out_backlog(&mut self, owed: Vec<Handed>, now: Now) {
+    pub(in crate::daemon) fn carry_out_backlog(&mut self, owed: Vec<ForwardedOrder>, now: Now) {
         let site = self.setup.config.site.name.clone();
         for handed in owed {
             let result = self.carry_out_forwarded(&handed, &site, now);
@@ -47,7 +47,7 @@ impl Daemon {
 
         sites.remove_order(&key);
         let has_other_config = sites.has_other_config(site);
-        let handed = Handed::read(text);
+        let handed = ForwardedOrder::read(text);
         let mut result = match &handed {
             Some(handed) => self.carry_out_forwarded(handed, site, now),
             None => Err(RefusedKind::Unavailable
@@ -73,7 +73,7 @@ impl Daemon {
     /// Carries out an order that was given at `site`, unless it repeats an earlier one.
     fn carry_out_forwarded(
         &mut self,
-        handed: &Handed,
+        handed: &ForwardedOrder,
         site: &str,
         now: Now,
     ) -> Result<Pending, Refused> {
@@ -126,7 +126,12 @@ impl Daemon {
 
     /// Carries out an order whose operator waits for the reply, unless a later order has overtaken
     /// it on the way.
-    fn admit_waiting(&mut self, handed: &Handed, site: &str, now: Now) -> Result<Pending, Refused> {
+    fn admit_waiting(
+        &mut self,
+        handed: &ForwardedOrder,
+        site: &str,
+        now: Now,
+    ) -> Result<Pending, Refused> {
         if let Some(claim) = handed.claim() {
             self.storage.check_room_for_reply(claim)?;
         }
@@ -151,7 +156,7 @@ impl Daemon {
     /// channels are notified of the loser.
     fn admit_late(
         &mut self,
-        handed: &Handed,
+        handed: &ForwardedOrder,
         site: &str,
         given_at: Timestamp,
         now: Now,
@@ -201,7 +206,12 @@ impl Daemon {
 
     /// How an order relates to the stored value of its subject; `None` unless it is an order on
     /// traffic.
-    fn precedence(&self, handed: &Handed, site: &str, given_at: Timestamp) -> Option<Precedence> {
+    fn precedence(
+        &self,
+        handed: &ForwardedOrder,
+        site: &str,
+        given_at: Timestamp,
+    ) -> Option<Precedence> {
         self.storage.sites()?.precedence(handed, site, given_at)
     }
 

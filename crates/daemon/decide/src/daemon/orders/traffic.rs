@@ -32,7 +32,7 @@ impl Daemon {
             stop_drills(&mut self.engine, region, "was drained");
             reply += &self
                 .situation()
-                .describe_ways_out(region, operator_reason, now);
+                .describe_moves_out_of(region, operator_reason, now);
         }
         Ok(reply)
     }
@@ -49,7 +49,7 @@ impl Daemon {
     ) -> Result<String, Refused> {
         let situation = self.situation();
         let switched_by = situation.switched_by(service)?;
-        let bypass = match situation.against_bypass(&order.what) {
+        let bypass = match situation.approval_bypass_blocker(&order.what) {
             Some(blocker) => format!("\nwarning: {}", blocker.why),
             None => String::new(),
         };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Now};
 use pointsman_order::Refused;
-use pointsman_sites::{Handed, LEADER_WAIT, UNCONFIRMED};
+use pointsman_sites::{ForwardedOrder, LEADER_WAIT, UNCONFIRMED};
 
 use crate::daemon::Daemon;
 use crate::storage::Pending;
@@ -19,7 +19,7 @@ impl Daemon {
 
         let etcd = self.setup.config.store.etcd.as_ref();
         let timeout = etcd.map_or(Duration::ZERO, |etcd| etcd.lease) + LEADER_WAIT;
-        let orphans = sites.take_orphans();
+        let orphans = sites.take_unanswerable_orders();
         self.withdraw_orders(
             |key, forwarded_at| {
                 orphans.contains_key(key) || now.mono.since(forwarded_at) >= timeout
@@ -28,7 +28,7 @@ impl Daemon {
         );
 
         if let Some(sites) = self.storage.sites_mut() {
-            sites.ask_for_owed(now);
+            sites.forward_owed_orders(now);
         }
     }
 
@@ -60,7 +60,11 @@ impl Daemon {
     /// Decides what becomes of an order that no leader has answered. If the shared state has its
     /// result, that is the reply. Otherwise an order on traffic is applied at this site alone,
     /// unless it could replace a later order.
-    fn continue_unanswered(&mut self, handed: &Handed, now: Now) -> Result<Pending, Refused> {
+    fn continue_unanswered(
+        &mut self,
+        handed: &ForwardedOrder,
+        now: Now,
+    ) -> Result<Pending, Refused> {
         if let Some(claim) = handed.claim()
             && let Some(mut first) = self.first_shared_result(claim, &handed.order.what, now)?
         {

@@ -60,15 +60,15 @@ impl Daemon {
     /// checks that it overrides.
     fn check_start(&self, plan: &Plan, order: &Order, now: Now) -> Result<String, Refused> {
         let situation = self.situation();
-        let mut blockers = situation.against_start(plan, Initiator::Order, now);
+        let mut blockers = situation.blockers_to_start(plan, Initiator::Order, now);
 
         // Only drills are refused because of load: a real move must not wait for capacity.
         if let OrderKind::Drill { percent, whole, .. } = order.what {
             let percent = if whole { None } else { Some(percent) };
-            blockers.extend(situation.against_overload_by_drill(plan, percent, now.mono));
+            blockers.extend(situation.drill_overload_blocker(plan, percent, now.mono));
         }
 
-        situation.pass(&order.what, blockers, &order.reason, now)
+        situation.enforce_blockers(&order.what, blockers, &order.reason, now)
     }
 
     /// Derives the plan of a drill from the workflow's real plan. Unless the drill runs the `whole`

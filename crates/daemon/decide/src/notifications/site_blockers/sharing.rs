@@ -111,7 +111,8 @@ impl Situation<'_> {
             // An application needs a moment to find a new writer, so a move begins the hold-down
             // again.
             let failed = use_.when.iter().find(|it| {
-                self.in_scope(member.own_scope).has_outlasted(it, now)
+                self.in_scope(member.own_scope)
+                    .has_outlasted_hold_down(it, now)
                     && !it.turns.contains(
                         &self
                             .in_scope(member.database_scope)

@@ -97,8 +97,8 @@ impl Situation<'_> {
     fn note_on_override(&self, region: &str, kind: OverrideKind, now: Now) -> Option<String> {
         match kind {
             OverrideKind::Drain => {
-                let ways_out = self.ways_out(region, now).ok()?;
-                let staying: Vec<_> = ways_out
+                let moves_out_of = self.moves_out_of(region, now).ok()?;
+                let staying: Vec<_> = moves_out_of
                     .into_iter()
                     .flat_map(|way_out| way_out.what)
                     .collect();
@@ -137,7 +137,7 @@ impl Situation<'_> {
         }
 
         if let Some(region_order) = evacuation.region_order(now.wall) {
-            for blocker in self.against(&region_order, now) {
+            for blocker in self.blockers_to_effect(&region_order, now) {
                 notes.push(format!("a guard objects to the drain now: {}", blocker.why));
             }
             self.simulate_order(traffic, &evacuation.signed(region_order), now);
@@ -256,7 +256,7 @@ impl Situation<'_> {
             // A `dial` stage refuses to move clients to an unfit region, even if the approval has
             // overridden that check. After a promotion the clients must follow the new writer, so
             // the stage is expected to succeed.
-            if let Some((_, why)) = self.worsens(dial)
+            if let Some((_, why)) = self.harm_of_dial(dial)
                 && !dial.even_if_unfit
                 && !promotes
             {

@@ -3,7 +3,7 @@
 
 use pointsman_order::{Order, Refused, RefusedKind};
 use pointsman_store_protocol::{Ahead, StateKey};
-use pointsman_workflow::{By, Engine, NodeMemory, OrderVerb, Subject};
+use pointsman_workflow::{By, Engine, NodeFenceRecord, OrderVerb, Subject};
 
 use super::Arming;
 use super::fences::{describe_memory, recorded_fence};
@@ -27,7 +27,7 @@ impl Arming {
         &mut self,
         engine: &mut Engine,
         storage: &mut Storage,
-        found: &[NodeMemory],
+        found: &[NodeFenceRecord],
     ) -> Result<Adoption, Refused> {
         let fences = found.iter().filter_map(recorded_fence);
         if self.disarmed.is_none() && !fences.clone().any(|fence| self.is_ahead(storage, fence)) {
@@ -48,7 +48,7 @@ impl Arming {
         if highest_epoch >= storage.epoch() {
             ahead.by += highest_epoch + 1 - storage.epoch();
             storage.adopt_epoch(highest_epoch);
-            engine.raise(storage.epoch());
+            engine.raise_epoch(storage.epoch());
         }
 
         self.mark_verified(storage);
@@ -73,7 +73,7 @@ impl Arming {
     pub(crate) fn cancel_outdated(
         &self,
         engine: &mut Engine,
-        found: &[NodeMemory],
+        found: &[NodeFenceRecord],
         order: &Order,
     ) -> Vec<String> {
         let by = By {
@@ -128,7 +128,7 @@ impl Arming {
 }
 
 /// The region that the newest fence record of a cluster names as the writer.
-fn recorded_writer<'a>(found: &'a [NodeMemory], cluster: &str) -> Option<&'a str> {
+fn recorded_writer<'a>(found: &'a [NodeFenceRecord], cluster: &str) -> Option<&'a str> {
     let newest = found
         .iter()
         .filter(|memory| memory.cluster == cluster)

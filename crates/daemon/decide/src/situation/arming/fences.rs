@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use pointsman_base::{Now, RegionId, Timestamp, Token};
 use pointsman_health_tracker::HealthTracker;
 use pointsman_store_protocol::StateKey;
-use pointsman_workflow::{Engine, Fence, NodeMemory};
+use pointsman_workflow::{Engine, Fence, NodeFenceRecord};
 
 use super::{Arming, Disarmed, Unverified};
 use crate::storage::Storage;
@@ -62,7 +62,7 @@ impl Arming {
         &mut self,
         engine: &mut Engine,
         storage: &mut Storage,
-        found: &[NodeMemory],
+        found: &[NodeFenceRecord],
         now: Now,
     ) {
         if !storage.decides() {
@@ -82,7 +82,7 @@ impl Arming {
         let mut ahead = Vec::new();
         let mut unreadable = Vec::new();
         for memory in found {
-            match &memory.says {
+            match &memory.last_move {
                 Ok(Some(fence)) if is_state_new || began_empty || self.is_ahead(storage, fence) => {
                     ahead.push(describe_memory(memory));
                 }
@@ -212,16 +212,16 @@ impl Arming {
 }
 
 /// The fence record of a server; `None` if it has none, or could not be read.
-pub(super) fn recorded_fence(memory: &NodeMemory) -> Option<&Fence> {
-    memory.says.as_ref().ok()?.as_ref()
+pub(super) fn recorded_fence(memory: &NodeFenceRecord) -> Option<&Fence> {
+    memory.last_move.as_ref().ok()?.as_ref()
 }
 
 /// Describes the fence record of a server for operators.
-pub(super) fn describe_memory(memory: &NodeMemory) -> String {
-    let NodeMemory {
+pub(super) fn describe_memory(memory: &NodeFenceRecord) -> String {
+    let NodeFenceRecord {
         cluster, region, ..
     } = memory;
-    match &memory.says {
+    match &memory.last_move {
         Ok(None) => format!("`{cluster}` in {region} remembers nobody"),
         Ok(Some(Fence {
             token,

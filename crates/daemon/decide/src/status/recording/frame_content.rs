@@ -12,7 +12,7 @@ use pointsman_routing::{Outside, Setup, Traffic};
 use pointsman_store_protocol::frame::{Condition, Decision, Definition, Pick, RecordedDial};
 use pointsman_wire::{Name, ShowRdata};
 
-use crate::zones::aliases::{Aliases, Given};
+use crate::zones::aliases::{Aliases, AnswerSource};
 
 /// Everything that is recorded.
 #[derive(Clone, Copy)]
@@ -37,9 +37,9 @@ pub(super) fn condition(known: &Known) -> Condition {
 pub(super) fn definition(sources: Sources<'_>, id: ServiceId, maps: &mut Maps) -> Definition {
     let setup = sources.setup;
     let config = &setup.config;
-    let Given {
+    let AnswerSource {
         service, choice, ..
-    } = sources.aliases.given(setup, sources.traffic, id);
+    } = sources.aliases.answer_source(setup, sources.traffic, id);
 
     let mut records = Vec::new();
     for &region in &service.regions {
@@ -130,7 +130,10 @@ pub(super) fn decision(sources: Sources<'_>, id: ServiceId) -> Decision {
     }
 
     let withdrawn = if service.switched_by == SwitchedBy::Health {
-        traffic.out_of(id).map(|region| region.position()).collect()
+        traffic
+            .withdrawn_regions(id)
+            .map(|region| region.position())
+            .collect()
     } else {
         Vec::new()
     };

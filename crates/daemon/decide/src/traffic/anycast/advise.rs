@@ -22,7 +22,7 @@ impl Anycast {
     }
 
     /// Stores whether the site is announced normally, for the next process.
-    pub(crate) fn keep_announcement(&self, storage: &mut Storage) {
+    pub(crate) fn store_anycast_state(&self, storage: &mut Storage) {
         storage.put_local(ANNOUNCED, &(self.current.state == Advice::Announce));
     }
 

@@ -15,7 +15,7 @@ use crate::events::text::moment;
 use crate::safety::refusal::{BlockerKind, OrderBlocker};
 use crate::situation::Situation;
 use crate::storage::Storage;
-use crate::traffic::validate_order::expiry;
+use crate::traffic::validate_order::check_expiry;
 use crate::{Event, SitesEvent};
 
 /// The start or the end of a site's drain.
@@ -218,7 +218,7 @@ impl Anycast {
     ) -> Result<(SiteOrder, String), Refused> {
         let Situation { setup, storage, .. } = situation;
         storage.check_site_name(setup, site)?;
-        expiry(expires, now)?;
+        check_expiry(expires, now)?;
 
         let report = situation.sites.and_then(|sites| sites.report_of(site));
         if report.is_some_and(|report| report.anycast.is_none()) {
@@ -233,7 +233,12 @@ impl Anycast {
         let even_if_last = order.what.overrides(OrderGuard::Last);
         let reason = match self.last_site_blocker(setup, storage, site, now) {
             None if even_if_last => format!("{} ({})", order.reason, OrderGuard::Last.flag()),
-            blocker => situation.pass(&order.what, Vec::from_iter(blocker), &order.reason, now)?,
+            blocker => situation.enforce_blockers(
+                &order.what,
+                Vec::from_iter(blocker),
+                &order.reason,
+                now,
+            )?,
         };
 
         let effect = match self.cause_at(setup, storage, site) {

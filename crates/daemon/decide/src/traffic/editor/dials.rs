@@ -42,7 +42,7 @@ impl TrafficEditor<'_> {
                 self.traffic.mark_routine(id, now.wall);
             }
 
-            self.keep_service(id);
+            self.store_service(id);
             self.events.push(Event::Dialled {
                 service: config.services.name(id).to_string(),
                 shares: op.shares.clone(),
@@ -86,7 +86,7 @@ impl TrafficEditor<'_> {
             .set_dial(config, id, released, now.wall)
             .map_err(|_| Refused::conflict("the service was dialled meanwhile"))?;
 
-        self.keep_service(id);
+        self.store_service(id);
         self.events.push(Event::DialReleased {
             service: service.clone(),
             by: Some(order.owner),
@@ -122,7 +122,7 @@ impl TrafficEditor<'_> {
                 .get(config.services.name(service))
                 .is_some_and(|stored| stored.dial == dial && stored.names == names);
             if !is_stored {
-                self.keep_service(service);
+                self.store_service(service);
             }
         }
     }
@@ -144,7 +144,7 @@ impl TrafficEditor<'_> {
             return;
         }
 
-        self.keep_service(id);
+        self.store_service(id);
 
         // A release is stored as a dial without shares.
         match dial.filter(|dial| !dial.shares.is_empty()) {

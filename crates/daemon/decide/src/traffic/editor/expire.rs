@@ -54,7 +54,7 @@ impl TrafficEditor<'_> {
         };
 
         for (service, dial) in self.traffic.end_dials(clock) {
-            self.keep_service(service);
+            self.store_service(service);
             self.events.push(Event::DialReleased {
                 service: config.services.name(service).to_string(),
                 by: None,

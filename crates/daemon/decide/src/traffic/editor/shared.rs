@@ -36,19 +36,19 @@ impl TrafficEditor<'_> {
             .chain(self.traffic.drains().keys().cloned())
             .collect();
         for target in drain_targets {
-            self.take_over(oversight, publisher, StateKey::Drain(target.as_str()), now);
+            self.apply_shared_value(oversight, publisher, StateKey::Drain(target.as_str()), now);
         }
 
         for region in config.regions.names() {
-            self.take_over(oversight, publisher, StateKey::Override(region), now);
-            self.take_over(oversight, publisher, StateKey::Health(region), now);
+            self.apply_shared_value(oversight, publisher, StateKey::Override(region), now);
+            self.apply_shared_value(oversight, publisher, StateKey::Health(region), now);
         }
 
         for service in config.services.ids() {
             self.apply_shared_dial(service);
         }
 
-        self.take_over(oversight, publisher, StateKey::Automation, now);
+        self.apply_shared_value(oversight, publisher, StateKey::Automation, now);
     }
 
     /// Applies the shared state to the regions and services of a new configuration.
@@ -72,7 +72,7 @@ impl TrafficEditor<'_> {
             .filter(|region| sites.value_text(StateKey::Override(region)).is_some())
             .collect();
         for region in overridden_regions {
-            self.take_over(oversight, publisher, StateKey::Override(region), now);
+            self.apply_shared_value(oversight, publisher, StateKey::Override(region), now);
         }
 
         for service in config.services.ids() {
@@ -82,7 +82,7 @@ impl TrafficEditor<'_> {
 
     /// Applies the value that the shared state has for one key, or the absence of a value. Nothing
     /// changes if the value is unreadable, or if this site has an undelivered order for the key.
-    pub(crate) fn take_over(
+    pub(crate) fn apply_shared_value(
         &mut self,
         oversight: &mut Oversight,
         publisher: &mut Publisher,
@@ -93,7 +93,7 @@ impl TrafficEditor<'_> {
         let Some(sites) = self.storage.sites_mut() else {
             return;
         };
-        if sites.holds_back(key) {
+        if sites.must_ignore_stored(key) {
             return;
         }
 
@@ -115,7 +115,7 @@ impl TrafficEditor<'_> {
                 if text.is_some()
                     && let Some(region) = config.regions.id(region)
                 {
-                    self.traffic.release_places(region);
+                    self.traffic.skip_failback_wait(region);
                     self.end_cooldown(region, now.wall);
                 }
             }

@@ -13,7 +13,7 @@ use crate::view::reported::{ReloadRefusal, ReportedFacts};
 use crate::{Event, view};
 
 impl ReportedFacts {
-    pub(crate) fn show_keys(&mut self, zones: Vec<ZoneKeysView>) {
+    pub(crate) fn set_zone_keys(&mut self, zones: Vec<ZoneKeysView>) {
         self.signed_zones = zones;
     }
 
@@ -87,7 +87,7 @@ impl ReportedFacts {
         &self.listener_faults
     }
 
-    pub(crate) fn geo_in_trouble(&mut self, why: Option<String>) {
+    pub(crate) fn set_geo_trouble(&mut self, why: Option<String>) {
         self.geo_trouble = why;
     }
 

@@ -125,7 +125,7 @@ impl Adviser<'_> {
 
     fn blockers_to(&self, plan: &Plan) -> Vec<OrderBlocker> {
         self.situation
-            .against_start(plan, Initiator::Inquiry, self.now)
+            .blockers_to_start(plan, Initiator::Inquiry, self.now)
     }
 
     /// What to do with the open execution that holds the cluster: continue it if that fixes the
@@ -169,7 +169,7 @@ impl Adviser<'_> {
             even_if: EvenIf::default(),
         };
 
-        let blockers = self.situation.against(&steer, self.now);
+        let blockers = self.situation.blockers_to_effect(&steer, self.now);
         let order = overriding_all(steer, blockers).unwrap_or_else(OrderKind::resolve);
         Remedy::with_order(steering_advice(id, verb), order)
     }

@@ -59,7 +59,7 @@ impl Situation<'_> {
 
     fn is_server_quarantined(&self, database: &Database, server: usize) -> bool {
         self.engine
-            .owes_for(database.region_of(server), &database.scope.op.cluster)
+            .is_quarantined_for(database.region_of(server), &database.scope.op.cluster)
     }
 }
 

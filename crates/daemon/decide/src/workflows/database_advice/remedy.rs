@@ -257,7 +257,7 @@ impl Adviser<'_> {
             expires: None,
             even_if: EvenIf::default(),
         };
-        let blockers = self.situation.against(&dial, self.now);
+        let blockers = self.situation.blockers_to_effect(&dial, self.now);
         overriding_all(dial, blockers)
             .ok()
             .filter(|dial| !dial.overrides(OrderGuard::Standby))
@@ -305,7 +305,7 @@ impl Adviser<'_> {
 
         let blockers = self
             .situation
-            .against_start(&plan, Initiator::Inquiry, self.now);
+            .blockers_to_start(&plan, Initiator::Inquiry, self.now);
         overriding_all(run_order(plan), blockers).ok()
     }
 

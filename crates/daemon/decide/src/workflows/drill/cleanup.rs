@@ -11,7 +11,7 @@ use crate::traffic::editor::TrafficEditor;
 impl TrafficEditor<'_> {
     /// Ends the cooldown after a whole drill, so that workflows may start automatically in either
     /// direction.
-    pub(crate) fn forget_drills(&mut self, ended: &[ExecutionView], now: Now) {
+    pub(crate) fn end_drill_cooldowns(&mut self, ended: &[ExecutionView], now: Now) {
         for view in ended {
             if has_moved_drill_back(view)
                 && let Some(region) = self.setup.config.regions.id(&view.deactivate)
@@ -70,7 +70,7 @@ impl TrafficEditor<'_> {
             return;
         }
 
-        self.keep_service(id);
+        self.store_service(id);
         self.events.push(Event::DialReleased {
             service: service.to_owned(),
             by,

@@ -99,7 +99,7 @@ impl Planner<'_> {
     /// has started.
     fn observe_workflow_step(&self, evacuation: &Evacuation, step: &EvacuationStep) -> StepState {
         let Situation { setup, engine, .. } = self.situation;
-        if let Some(open) = engine.open_of(&step.name)
+        if let Some(open) = engine.open_execution_of(&step.name)
             && open.needs_operator
         {
             return StepState::Waiting(open.id.to_string());

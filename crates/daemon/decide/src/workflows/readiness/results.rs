@@ -29,7 +29,7 @@ impl Planner<'_> {
 
         let mut blockers: Vec<String> = self
             .situation
-            .against_start(&plan, Initiator::Inquiry, now)
+            .blockers_to_start(&plan, Initiator::Inquiry, now)
             .into_iter()
             .map(|blocker| blocker.why)
             .collect();
@@ -88,7 +88,7 @@ impl Situation<'_> {
             if let Some(why) = self.too_few_voting_sites(region) {
                 let text = format!("an operator must start it: {why}");
                 findings.push(ReadinessFinding::advice(text));
-            } else if let Some(why) = sites.lacks_voters(&self.setup.config, region) {
+            } else if let Some(why) = sites.voter_shortage(&self.setup.config, region) {
                 findings.push(ReadinessFinding::stops(why));
             }
         }

@@ -90,7 +90,7 @@ fn voting_limit(situation: Situation<'_>, region: RegionId) -> Option<VotingLimi
 
     let why = situation
         .sites?
-        .lacks_voters(&situation.setup.config, region)?;
+        .voter_shortage(&situation.setup.config, region)?;
     Some(VotingLimit {
         best: Survival::Fails,
         why,

@@ -14,7 +14,7 @@ use super::Aliases;
 const SECONDARY_TTL_MAX: u32 = 60;
 
 /// Everything from which the answers of a service are compiled.
-pub(crate) struct Given<'a> {
+pub(crate) struct AnswerSource<'a> {
     /// The service, with the last known addresses of its alias targets among its records.
     pub service: &'a Service,
     pub audience: &'a Arc<Audience>,
@@ -24,12 +24,12 @@ pub(crate) struct Given<'a> {
 
 impl Aliases {
     /// The records of a service, or of the synthetic service of an ALIAS record.
-    pub(crate) fn given<'a>(
+    pub(crate) fn answer_source<'a>(
         &'a self,
         setup: &'a Setup,
         traffic: &'a Traffic,
         id: ServiceId,
-    ) -> Given<'a> {
+    ) -> AnswerSource<'a> {
         if self.is_alias_record(id) {
             return self.source_of_alias_record(id);
         }
@@ -40,7 +40,7 @@ impl Aliases {
             .expect("traffic was stepped before the table is compiled");
 
         match self.filled(id) {
-            Some(service) => Given {
+            Some(service) => AnswerSource {
                 service,
                 audience,
                 choice: Cow::Owned(Choice {
@@ -48,7 +48,7 @@ impl Aliases {
                     ..choice.clone()
                 }),
             },
-            None => Given {
+            None => AnswerSource {
                 service: &setup.config.services[id],
                 audience,
                 choice: Cow::Borrowed(choice),
@@ -57,7 +57,7 @@ impl Aliases {
     }
 
     /// The service of an ALIAS record has one region, which it always answers.
-    fn source_of_alias_record(&self, id: ServiceId) -> Given<'_> {
+    fn source_of_alias_record(&self, id: ServiceId) -> AnswerSource<'_> {
         let follower = self
             .followers
             .get(&id)
@@ -68,7 +68,7 @@ impl Aliases {
         let mut choice = Choice::of(Pick::certain(service.regions[0]), max_ttl);
         choice.ttl = self.ttl(service, &choice);
 
-        Given {
+        AnswerSource {
             service,
             audience: &follower.audience,
             choice: Cow::Owned(choice),

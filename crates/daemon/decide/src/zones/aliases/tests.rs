@@ -208,7 +208,7 @@ const ONE: &str = "{east: {alias: east.cloud.test}, west: {a: [192.0.2.2]}}";
 fn answers_follow_the_target_for_no_longer_than_its_ttl() {
     let mut world = World::new(ONE);
     assert_eq!(world.due(), ["east.cloud.test.", "shop.cloud.test."]);
-    assert!(!world.daemon.aliases().has_asked_for_aliases());
+    assert!(!world.daemon.aliases().has_looked_up_aliases());
 
     // A region without an address has no records, so clients get the address of another region.
     assert_eq!(
@@ -218,7 +218,7 @@ fn answers_follow_the_target_for_no_longer_than_its_ttl() {
     assert_eq!(world.answered("x.test"), None);
     world.resolved("east.cloud.test", v4("192.0.2.9 192.0.2.8 192.0.2.9", 60));
     world.resolved("shop.cloud.test", v4("192.0.2.7", 600));
-    assert!(world.daemon.aliases().has_asked_for_aliases() && world.due().is_empty());
+    assert!(world.daemon.aliases().has_looked_up_aliases() && world.due().is_empty());
     let (addresses, ttl) = world.answered("www.x.test").unwrap();
     assert_eq!(addresses, "192.0.2.8 192.0.2.9");
 

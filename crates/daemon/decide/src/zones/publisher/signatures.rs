@@ -11,8 +11,8 @@ use pointsman_sign::ZoneKeys;
 use pointsman_table::{Answers, Signed};
 use pointsman_wire::Name;
 
-use super::{Decided, Publisher};
-use crate::zones::aliases::Given;
+use super::{Publisher, TableInputs};
+use crate::zones::aliases::AnswerSource;
 
 impl Publisher {
     /// Applies signatures that were made for the image of the current setup. The next table has
@@ -73,7 +73,7 @@ impl Publisher {
     /// service has changed its regions, nothing is signed, because that would delay the flip.
     pub(super) fn sign_pool_slice(
         &mut self,
-        decided: &Decided<'_>,
+        decided: &TableInputs<'_>,
         changed: &mut IdSet<ServiceId>,
     ) {
         let Some(signed) = &self.signed else { return };
@@ -99,7 +99,7 @@ impl Publisher {
     /// unless `sign_all` is set.
     pub(super) fn sign_answers(
         &mut self,
-        decided: &Decided<'_>,
+        decided: &TableInputs<'_>,
         changed: &IdSet<ServiceId>,
         sign_all: bool,
     ) {
@@ -112,7 +112,7 @@ impl Publisher {
         let answers = &self.answers;
         let unions = &mut self.unions;
         let mut sign_service = |id: ServiceId| {
-            let Given {
+            let AnswerSource {
                 service, audience, ..
             } = decided.answer_source(id);
 

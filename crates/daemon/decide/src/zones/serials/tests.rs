@@ -182,8 +182,8 @@ impl Primary {
             check,
             finding,
             took: Duration::ZERO,
-            heard: true,
-            dated: false,
+            responded: true,
+            depends_on_date: false,
             replied: false,
         };
         self.daemon.sample(&sample, self.now);

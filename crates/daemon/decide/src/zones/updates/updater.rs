@@ -42,7 +42,10 @@ impl Updater<'_> {
         let Some(id) = self.setup.service_named(name) else {
             return Vec::new();
         };
-        let service = self.aliases.given(self.setup, self.traffic, id).service;
+        let service = self
+            .aliases
+            .answer_source(self.setup, self.traffic, id)
+            .service;
 
         let mut sets: BTreeMap<RecordType, Vec<Vec<u8>>> = BTreeMap::new();
         for (rtype, rdatas) in service.answers.values().flat_map(|records| records.sets()) {

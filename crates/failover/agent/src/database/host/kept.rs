@@ -168,7 +168,7 @@ impl<L: Layout> Directory<'_, L> {
         let mut found: Vec<ReadinessFinding> = copies
             .iter()
             .cloned()
-            .map(ReadinessFinding::of_copy)
+            .map(ReadinessFinding::for_kept_copy)
             .collect();
         let Ok((free, all)) = self.space() else {
             return found;

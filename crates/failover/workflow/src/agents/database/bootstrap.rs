@@ -82,7 +82,7 @@ impl Operation for BootstrapOp {
 
     fn recovery(&self) -> Recovery {
         // A bootstrapped cluster has a quorum, so a second bootstrap does nothing.
-        Recovery::LookThenRedo
+        Recovery::CheckThenRedo
     }
 
     fn refuses_old_tokens(&self) -> bool {

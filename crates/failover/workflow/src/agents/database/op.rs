@@ -383,10 +383,10 @@ impl Operation for DatabaseOp {
     fn recovery(&self) -> Recovery {
         match self.role {
             // A fence can be observed, and fencing twice changes nothing.
-            DatabaseRole::Reader | DatabaseRole::Bootstrap => Recovery::LookThenRedo,
+            DatabaseRole::Reader | DatabaseRole::Bootstrap => Recovery::CheckThenRedo,
             // A promotion cannot be undone, and the situation may have changed before a second
             // attempt.
-            DatabaseRole::Writer => Recovery::LookThenAsk,
+            DatabaseRole::Writer => Recovery::CheckThenAsk,
         }
     }
 

@@ -24,7 +24,7 @@ enum Succession {
 impl WriterLog {
     /// Records the positions of one round: the writer's own, and those that standbys received from
     /// their writer.
-    pub fn hear(mut known: Option<Self>, round: &Round, now: Now) -> Option<Self> {
+    pub fn record_round(mut known: Option<Self>, round: &Round, now: Now) -> Option<Self> {
         if let Some(log) = &mut known {
             let round_start = time_ago(now, round.took);
             log.watch = log.watch.map(|watch| watch.until(round_start));

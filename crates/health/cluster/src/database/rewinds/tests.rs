@@ -19,7 +19,7 @@ impl Site {
             second: 0,
         };
         site.configure(servers);
-        rounds.iter().for_each(|round| site.hear(round));
+        rounds.iter().for_each(|round| site.record_round(round));
         site
     }
 
@@ -32,13 +32,13 @@ impl Site {
         Timestamp::from_second(self.second).unwrap()
     }
 
-    fn hear(&mut self, answers: &[DatabaseFacts]) {
+    fn record_round(&mut self, answers: &[DatabaseFacts]) {
         let views = answers
             .iter()
             .map(|facts| NodeView::Answered(Facts::Database(facts.clone())));
         let now = self.now();
         self.rewinds
-            .hear(&self.servers, &Round::of(GroupId(0), views.collect()), now);
+            .record_round(&self.servers, &Round::of(GroupId(0), views.collect()), now);
     }
 
     fn settle(&mut self, server: &str) {
@@ -95,7 +95,7 @@ fn restored() -> Site {
 #[test]
 fn a_rewind_stays_on_record_for_each_standby_until_it_is_settled() {
     let mut site = restored();
-    site.hear(&[writer(2000), standby(2000), standby(2000)]);
+    site.record_round(&[writer(2000), standby(2000), standby(2000)]);
     assert_eq!(site.diverged(), "ab");
     site.settle("a");
     assert_eq!(site.diverged(), "b");
@@ -161,7 +161,7 @@ fn gtids_can_be_compared_until_the_writer_reuses_them() {
 
     let mut site = Site::after("wab", &[&round(20, false), &round(10, true)]);
     assert_eq!(site.diverged(), "");
-    site.hear(&round(30, false));
+    site.record_round(&round(30, false));
     assert_eq!(site.diverged(), "a");
 }
 
@@ -188,13 +188,13 @@ fn a_changed_address_hides_no_rewind() {
     for (servers, diverged) in [("wba", "ba"), ("wxb", "xb"), ("xab", "ab")] {
         let mut site = restored();
         site.configure(servers);
-        site.hear(&[writer(2000), standby(2000), standby(2000)]);
+        site.record_round(&[writer(2000), standby(2000), standby(2000)]);
         assert_eq!(site.diverged(), diverged);
     }
 
     let mut site = Site::after("wa", &[&[writer(900), standby(900)]]);
     site.configure("xa");
-    site.hear(&[restarted(500, 2000), standby(2000)]);
+    site.record_round(&[restarted(500, 2000), standby(2000)]);
     assert_eq!(site.diverged(), "a");
 }
 
@@ -212,7 +212,7 @@ fn a_site_that_was_away_follows_the_shared_record() {
     // A restored store brings the old record back.
     let settled = leader.rewinds.reconcile(open.as_ref()).cloned();
     away.rewinds.reconcile(settled.as_ref());
-    away.hear(&[writer(600), standby(600), standby(600)]);
+    away.record_round(&[writer(600), standby(600), standby(600)]);
     assert_eq!(
         (leader.diverged(), away.diverged()),
         (String::new(), String::new())
@@ -225,7 +225,7 @@ fn a_removed_standby_is_still_diverged_when_it_is_added_again() {
     site.configure("wa");
     site.settle("a");
     site.configure("wabc");
-    site.hear(&[writer(2000), standby(2000), standby(2000), standby(2000)]);
+    site.record_round(&[writer(2000), standby(2000), standby(2000), standby(2000)]);
     assert_eq!(site.diverged(), "b");
 }
 
@@ -254,8 +254,8 @@ fn a_standby_shows_what_a_stopped_writer_had_after_its_last_answer() {
         ];
         let now = site.now();
         site.rewinds
-            .hear(&site.servers, &Round::of(GroupId(0), views), now);
-        site.hear(&[restarted(resumed_at, 2000), standby(2000)]);
+            .record_round(&site.servers, &Round::of(GroupId(0), views), now);
+        site.record_round(&[restarted(resumed_at, 2000), standby(2000)]);
         assert_eq!(site.diverged(), diverged);
     }
 }
@@ -279,7 +279,7 @@ fn a_promoted_replica_may_reuse_gtids_that_it_has_lost() {
     let mut site = Site::after("wab", &[&round(true, "0-1-10"), &round(true, "0-1-10")]);
     assert_eq!(site.diverged(), "");
     site.rewinds = serde_json::from_value(serde_json::json!(site.rewinds)).unwrap();
-    site.hear(&round(false, "0-1-30"));
+    site.record_round(&round(false, "0-1-30"));
     assert_eq!(site.diverged(), "a");
 }
 
@@ -290,7 +290,8 @@ fn the_writers_log_follows_its_address_through_edits_of_the_list() {
         mono: pointsman_base::Mono(std::time::Duration::ZERO),
         wall: Timestamp::default(),
     };
-    let mut log = crate::WriterLog::hear(None, &Round::of(GroupId(0), views.into()), now).unwrap();
+    let mut log =
+        crate::WriterLog::record_round(None, &Round::of(GroupId(0), views.into()), now).unwrap();
     for (servers, address) in [("wa", Some("w")), ("baw", Some("w")), ("bax", None)] {
         log.arrange(&Site::after(servers, &[]).servers);
         assert_eq!(
@@ -323,8 +324,8 @@ fn an_older_answer_in_an_overlapping_round_is_no_rewind() {
             wall: site.now(),
             mono: Mono::default(),
         };
-        site.rewinds.hear(&site.servers, &round, now.wall);
-        log = WriterLog::hear(log, &round, now);
+        site.rewinds.record_round(&site.servers, &round, now.wall);
+        log = WriterLog::record_round(log, &round, now);
         assert_eq!(site.diverged() == "a", is_rewound, "{position}");
         assert_eq!(
             log.as_ref().unwrap().was_rewound(),
@@ -341,7 +342,7 @@ fn a_rewind_is_noticed_although_all_rounds_overlap() {
         let views =
             [writer(500), standby(900)].map(|facts| NodeView::Answered(Facts::Database(facts)));
         let now = site.now();
-        site.rewinds.hear(
+        site.rewinds.record_round(
             &site.servers,
             &Round {
                 overlaps: true,

@@ -148,7 +148,7 @@ impl<'a> TestedWorld<'a> {
         let blocker = blockers.find(|it| {
             (&it.from, &it.to, &it.stage) == (&plan.deactivate, &plan.activate, &call.stage)
         });
-        if let Some(blocker) = blocker.filter(|it| !it.is_ruled) {
+        if let Some(blocker) = blocker.filter(|it| !it.has_takeovers) {
             // The test does not tell whether the real call would fail at once.
             return Some((call.timeout, not_applied(&blocker.what)));
         }

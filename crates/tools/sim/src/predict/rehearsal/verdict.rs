@@ -74,7 +74,7 @@ impl<'a> Course<'a> {
                 daemon
                     .situation()
                     .for_triggers_of(workflow)
-                    .seen_here(self.outage.region)
+                    .local_region_state(self.outage.region)
                     .health(),
             )
             .filter(|it| it.is_bad()),

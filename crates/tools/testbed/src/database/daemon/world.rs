@@ -34,11 +34,11 @@ impl World {
         };
         let round = self.cluster.round();
         let memory = &mut self.daemon.memory;
-        memory.log = WriterLog::hear(memory.log.take(), &round, now);
+        memory.log = WriterLog::record_round(memory.log.take(), &round, now);
         if !self.daemon.op.redis {
             memory
                 .rewinds
-                .hear(&self.daemon.op.addresses(), &round, now.wall);
+                .record_round(&self.daemon.op.addresses(), &round, now.wall);
         }
 
         let is_urgent = memory.rewinds.branches() != self.daemon.stored.rewinds.branches();
