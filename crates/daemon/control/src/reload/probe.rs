@@ -86,13 +86,13 @@ fn has_group_changed(old: &Config, new: &Config, id: GroupId) -> bool {
         return true;
     };
 
-    group_fingerprint(old, old_id) != group_fingerprint(new, id)
-}
+    let old_group = &old.groups[old_id];
+    let new_group = &new.groups[id];
+    let old_endpoints = old_group.members.iter().map(|member| &member.endpoint);
+    let new_endpoints = new_group.members.iter().map(|member| &member.endpoint);
 
-fn group_fingerprint(config: &Config, id: GroupId) -> String {
-    let group = &config.groups[id];
-    let endpoints = Vec::from_iter(group.members.iter().map(|member| &member.endpoint));
-    format!("{:?} {:?}", config.clusters[group.cluster].kind, endpoints)
+    old.clusters[old_group.cluster].kind != new.clusters[new_group.cluster].kind
+        || old_endpoints.ne(new_endpoints)
 }
 
 /// Whether the probes of a group write to their targets, which a dry run must not do.

@@ -10,7 +10,7 @@ use super::{Access, EtcdOptions, MysqlLogin, RedisLogin};
 use crate::model::ExecCheck;
 
 /// How a canary is written and read back.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub enum Canary {
     /// Over HTTP, to any server that stores what it is sent and returns it on a GET.
     Http(CanaryOptions),
@@ -120,7 +120,7 @@ pub struct Row {
 }
 
 /// How to write and read back over PostgreSQL's protocol.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct PostgresCanary {
     /// The password. The user is part of each member's connection string.
     pub password: Option<SecretRef>,
@@ -133,7 +133,7 @@ pub struct PostgresCanary {
 }
 
 /// How to write and read back over MySQL's protocol.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct MysqlCanary {
     /// How to log in.
     pub login: MysqlLogin,
@@ -142,7 +142,7 @@ pub struct MysqlCanary {
 }
 
 /// How to write and read back in Redis.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct RedisCanary {
     /// How to log in.
     pub login: RedisLogin,
@@ -155,7 +155,7 @@ pub struct RedisCanary {
 }
 
 /// How to write and read back in etcd.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct EtcdCanary {
     /// How to connect and log in.
     pub options: EtcdOptions,
@@ -164,7 +164,7 @@ pub struct EtcdCanary {
 }
 
 /// How to write and read back in Spanner.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct SpannerCanary {
     /// Certificate authorities to trust.
     pub access: Access,

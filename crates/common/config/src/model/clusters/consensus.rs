@@ -9,7 +9,7 @@ use super::Access;
 use crate::model::StatusRange;
 
 /// How to probe etcd.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct EtcdOptions {
     /// TLS, where the endpoints are `https`.
     pub access: Access,
@@ -30,7 +30,7 @@ pub struct EtcdUser {
 }
 
 /// How to probe Consul servers.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct ConsulOptions {
     /// TLS, where the endpoints are `https`, and an ACL token.
     pub access: Access,
@@ -40,7 +40,7 @@ pub struct ConsulOptions {
 }
 
 /// How to probe Nomad servers.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct NomadOptions {
     /// TLS, where the endpoints are `https`, and an ACL token.
     pub access: Access,
@@ -51,7 +51,7 @@ pub struct NomadOptions {
 }
 
 /// How to probe ZooKeeper servers.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct ZooKeeperOptions {
     /// Whether the client port speaks TLS (`secureClientPort`).
     pub tls: bool,
@@ -63,7 +63,7 @@ pub struct ZooKeeperOptions {
 }
 
 /// How to probe Vault.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct VaultOptions {
     /// TLS, where the endpoints are `https`.
     pub access: Access,
@@ -74,7 +74,7 @@ pub struct VaultOptions {
 }
 
 /// How to probe a system that elects a leader and is known only by this description.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct RaftHttpOptions {
     /// TLS, and a bearer token.
     pub access: Access,

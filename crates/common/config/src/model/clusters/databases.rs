@@ -13,7 +13,7 @@ use super::{
 use crate::model::HostPort;
 
 /// How to probe one Redis or Valkey primary and its replicas, and how to move the primary.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct RedisOptions {
     /// The user that probes and workflows log in as.
     pub login: RedisLogin,
@@ -30,7 +30,7 @@ pub struct RedisOptions {
 }
 
 /// How to probe Redis and its Sentinels.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct RedisSentinelOptions {
     /// The name that the Sentinels have for the master.
     pub master: String,
@@ -43,7 +43,7 @@ pub struct RedisSentinelOptions {
 }
 
 /// How to probe a Redis Cluster or a Valkey Cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct RedisClusterOptions {
     /// Login to the nodes.
     pub login: RedisLogin,
@@ -54,7 +54,7 @@ pub struct RedisClusterOptions {
 }
 
 /// How to probe Cassandra, and which of its keyspaces matter.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct CassandraOptions {
     /// CA certificates to trust over TLS; user and password for `PasswordAuthenticator`.
     pub access: Access,
@@ -142,7 +142,7 @@ impl Level {
 }
 
 /// How to probe MongoDB.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct MongodbOptions {
     /// The replica set's name; any by default.
     pub set: Option<String>,
@@ -159,7 +159,7 @@ pub struct MongodbOptions {
 }
 
 /// A login to MongoDB.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct MongodbLogin {
     /// The user's name; `None` where a client certificate names the user.
     pub user: Option<String>,
@@ -186,7 +186,7 @@ pub enum MongodbMechanism {
 }
 
 /// How to probe CockroachDB.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct CockroachdbOptions {
     /// TLS, where the endpoints are `https`.
     pub access: Access,
@@ -197,7 +197,7 @@ pub struct CockroachdbOptions {
 }
 
 /// A read over SQL.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct CockroachdbSql {
     /// SQL port, on the host of the metrics.
     pub port: u16,
@@ -216,7 +216,7 @@ pub struct CockroachdbSql {
 }
 
 /// How to probe YugabyteDB's masters.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct YugabytedbOptions {
     /// TLS, where the endpoints are `https`.
     pub access: Access,
@@ -225,7 +225,7 @@ pub struct YugabytedbOptions {
 }
 
 /// How to probe TiKV's placement drivers.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct TikvOptions {
     /// A placement driver embeds etcd, and is probed as etcd.
     pub pd: EtcdOptions,
@@ -234,7 +234,7 @@ pub struct TikvOptions {
 }
 
 /// How to probe Elasticsearch or OpenSearch.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct SearchOptions {
     /// Which of the two it is.
     pub dialect: SearchDialect,

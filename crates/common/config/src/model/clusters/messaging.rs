@@ -7,7 +7,7 @@ use pointsman_base::SecretRef;
 use super::{Access, LostMax};
 
 /// How to probe RabbitMQ.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct RabbitmqOptions {
     /// TLS, user and password of the management API; user and password are also those of AMQP.
     pub access: Access,
@@ -37,7 +37,7 @@ pub struct RabbitmqPublish {
 }
 
 /// How to probe Kafka.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct KafkaOptions {
     /// CA certificates to trust over TLS; user and password for SASL.
     pub access: Access,
@@ -78,7 +78,7 @@ impl KafkaMechanism {
 }
 
 /// How to probe NATS JetStream servers.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct NatsOptions {
     /// TLS of the monitoring port.
     pub access: Access,

@@ -79,7 +79,7 @@ pub enum SilentMeans {
 }
 
 /// A clustered system, with the options that its probes need.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub enum ClusterKind {
     /// etcd 3.4 and later, over its JSON gateway.
     Etcd(EtcdOptions),

@@ -7,7 +7,7 @@ use pointsman_base::SecretRef;
 use super::{Access, CrashingWriter, Heartbeat, MaximumLag, UnreachableWriter};
 
 /// How to log in to a MySQL or MariaDB server.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct MysqlLogin {
     /// The user's name.
     pub user: String,
@@ -18,7 +18,7 @@ pub struct MysqlLogin {
 }
 
 /// How to probe Galera.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct GaleraOptions {
     /// The user that probes log in as.
     pub login: MysqlLogin,
@@ -29,7 +29,7 @@ pub struct GaleraOptions {
 }
 
 /// How to probe MySQL Group Replication.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct MysqlGrOptions {
     /// The user that probes log in as.
     pub login: MysqlLogin,
@@ -38,7 +38,7 @@ pub struct MysqlGrOptions {
 }
 
 /// How to probe one writer and its replicas, and how to move the writer.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct MysqlOptions {
     /// The user that probes and workflows log in as.
     pub login: MysqlLogin,

@@ -10,7 +10,7 @@ use super::Access;
 use crate::model::{HostPort, LagUnit};
 
 /// How to probe PostgreSQL, and how to promote a standby.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct PostgresOptions {
     /// How long Patroni gets to replace a crashed leader within its region, if the default
     /// `time_to_truth` is too short.
@@ -161,7 +161,7 @@ pub enum CrashingWriter {
 }
 
 /// An unprivileged login, which a fence stops like that of an application.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub struct Heartbeat {
     /// The user's name.
     pub user: String,
@@ -182,7 +182,7 @@ pub enum WithoutStandby {
 }
 
 /// The roles that applications write as, which a fence shuts out.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct Application {
     /// Names of the roles. Empty: every role that can log in, apart from superusers, replication
     /// roles and the role that the daemon connects as.
@@ -194,7 +194,7 @@ pub struct Application {
 }
 
 /// How to probe Patroni.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct PatroniOptions {
     /// TLS, where the endpoints are `https`.
     pub access: Access,
