@@ -95,9 +95,9 @@ fn escaped(text: &str, kept: impl Fn(char) -> bool) -> Cow<'_, str> {
     let mut out = String::with_capacity(text.len() + 8);
     for char in text.chars() {
         if is_fine(char) {
-            out.push(char)
+            out.push(char);
         } else {
-            push_escaped(char, &mut out)
+            push_escaped(char, &mut out);
         }
     }
 

@@ -83,10 +83,10 @@ fn visit<'a>(node: &'a Node, keys: [&'a str; 2], scalars: &mut Vec<(Range<usize>
         || key == "slack";
     match &node.value {
         Value::Text(text) => {
-            scalars.push((node.place.span(), has_secret_key || contains_secret(text)))
+            scalars.push((node.place.span(), has_secret_key || contains_secret(text)));
         }
         Value::Int(_) | Value::Float(_) if has_secret_key => {
-            scalars.push((node.place.span(), true))
+            scalars.push((node.place.span(), true));
         }
         Value::List(items) => items.iter().for_each(|item| visit(item, keys, scalars)),
         Value::Map(entries) => {

@@ -260,7 +260,7 @@ impl<'t> Tables<'t> {
                     self.hold(index)?;
                 }
                 Thread::Ends(thread) if self.is_open(*thread)? => {
-                    self.drop_from(*thread, *thread)?
+                    self.drop_from(*thread, *thread)?;
                 }
                 // No record of a closed thread is read back any more.
                 Thread::Continues(_)

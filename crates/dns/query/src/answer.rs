@@ -89,7 +89,7 @@ fn reply(
                         }
                     }
                     Some((rcode, explanation)) => {
-                        refuse(&mut reply, &question, table, rcode, explanation)
+                        refuse(&mut reply, &question, table, rcode, explanation);
                     }
                 },
                 CookieDemand::Cookie => reply.set_rcode(Rcode::BADCOOKIE),

@@ -101,7 +101,7 @@ impl<'t> Walk<'_, '_, 't> {
                 self.reply.set_authoritative();
                 match &found {
                     Found::Node(node) | Found::Dname(node) => {
-                        self.reply.set_about(Kind::Name, node.tag())
+                        self.reply.set_about(Kind::Name, node.tag());
                     }
                     Found::Missing(apex) => self.reply.set_about(Kind::Absent, apex.tag()),
                     Found::Cut(_) | Found::Vacant | Found::Elsewhere => {}
@@ -391,7 +391,7 @@ impl<'t> Walk<'_, '_, 't> {
         let start = at + cname.records.len() - target.len();
         match drawn {
             Some(id) => {
-                self.add_service_signatures(Section::Answer, node, id, cname, self.owner)?
+                self.add_service_signatures(Section::Answer, node, id, cname, self.owner)?;
             }
             None => self.add_signatures(Section::Answer, node, cname, self.owner)?,
         }

@@ -33,7 +33,7 @@ impl Name {
             match wire.get(at) {
                 Some(0) if at + 1 == wire.len() => return Self::finish(wire.to_vec()),
                 Some(&len) if len != 0 && usize::from(len) <= LABEL_OCTETS_MAX => {
-                    at += usize::from(len) + 1
+                    at += usize::from(len) + 1;
                 }
                 _ => return Err(NameError::BadWire),
             }

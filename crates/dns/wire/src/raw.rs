@@ -227,7 +227,7 @@ pub(crate) fn write_label(label: &[u8], f: &mut impl fmt::Write) -> fmt::Result 
     for &octet in label {
         match octet {
             b'.' | b'\\' | b'"' | b';' | b'(' | b')' | b'@' | b'$' => {
-                write!(f, "\\{}", octet as char)?
+                write!(f, "\\{}", octet as char)?;
             }
             b'!'..=b'~' => f.write_char(octet as char)?,
             _ => write!(f, "\\{octet:03}")?,

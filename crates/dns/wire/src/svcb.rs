@@ -94,7 +94,7 @@ pub(super) fn write(octets: &[u8], f: &mut impl fmt::Write) -> fmt::Result {
                         // appendix A.1).
                         match octet {
                             b',' | b'\\' => {
-                                write!(f, "\\\\{}", if *octet == b',' { "," } else { "\\\\" })?
+                                write!(f, "\\\\{}", if *octet == b',' { "," } else { "\\\\" })?;
                             }
                             octet => write_octet(*octet, f)?,
                         }

@@ -56,7 +56,7 @@ pub(super) fn replace_lookalikes(text: &[u8]) -> (Cow<'_, [u8]>, Vec<MisleadingC
                         len,
                         message,
                         help,
-                    })
+                    });
                 };
 
                 match character {

@@ -40,7 +40,7 @@ pub fn parse(
     include: &mut Include<'_>,
 ) -> Result<(Zone, Diagnostics), Diagnostics> {
     parse_with(source, origin, include, |zone, notes| {
-        check::check(zone, &SourceSpan::whole(source), notes)
+        check::check(zone, &SourceSpan::whole(source), notes);
     })
 }
 

@@ -364,7 +364,7 @@ mod tests {
                     it.successor = Some(Successor {
                         servers: vec![1],
                         has_token: false,
-                    })
+                    });
                 },
                 false,
             ),

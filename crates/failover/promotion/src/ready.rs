@@ -157,7 +157,7 @@ pub fn readiness(
             found.add(ReadinessFinding::advice(format!(
                 "{}: {note}",
                 case.name(id)
-            )))
+            )));
         });
     }
 

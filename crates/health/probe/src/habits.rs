@@ -218,9 +218,9 @@ mod tests {
                 if habits.may_hold() && !habits.has_room() && habits.begin_test() {
                     extra += 1;
                     if rng.f64() < crowded {
-                        habits.back_off()
+                        habits.back_off();
                     } else {
-                        habits.found_room()
+                        habits.found_room();
                     }
                 }
 

@@ -240,7 +240,7 @@ impl<'c> Resources<'c> {
                 // gdnsd still omits the failed addresses of a datacenter that is forced UP. Forced
                 // regions would not.
                 Some(up) if !up.is_down && !matches!(plan, Plan::Place(_)) => {
-                    self.admin_state.ignore(up)
+                    self.admin_state.ignore(up);
                 }
                 Some(forced) => plan.force(forced),
                 None => {}

@@ -234,7 +234,7 @@ impl Plan {
         match self {
             Self::Place(place) => place.forced = Some(forced),
             Self::First(parts) | Self::All(parts) => {
-                parts.iter_mut().for_each(|part| part.force(forced))
+                parts.iter_mut().for_each(|part| part.force(forced));
             }
             Self::Weighted(parts) => parts.iter_mut().for_each(|(_, part)| part.force(forced)),
             Self::Nearest(places) => places

@@ -147,7 +147,7 @@ impl Zones<'_> {
                     scope.origin = scope.name(&entry, 1)?;
                 }
                 "$INCLUDE" if !entry.is_indented => {
-                    self.include(&mut scope, &entry, depth, services)?
+                    self.include(&mut scope, &entry, depth, services)?;
                 }
                 _ => scope.record(&entry, self.ttls, services)?,
             }
@@ -538,7 +538,7 @@ fn entries(text: &[u8]) -> Vec<Entry> {
                     at += text[at..]
                         .iter()
                         .position(|octet| *octet == b'\n')
-                        .unwrap_or(text.len() - at)
+                        .unwrap_or(text.len() - at);
                 }
                 b'(' | b')' => {
                     depth = if *octet == b'(' {

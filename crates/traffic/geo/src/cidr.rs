@@ -125,10 +125,10 @@ fn layer(file: &str, labels: &BTreeMap<Prefix, (&str, SourceSpan)>) -> GeoLayer 
         });
         match (prefix.first(), prefix.last()) {
             (IpAddr::V4(first), IpAddr::V4(last)) => {
-                v4.push((first.to_bits(), last.to_bits(), facts))
+                v4.push((first.to_bits(), last.to_bits(), facts));
             }
             (IpAddr::V6(first), IpAddr::V6(last)) => {
-                v6.push((first.to_bits(), last.to_bits(), facts))
+                v6.push((first.to_bits(), last.to_bits(), facts));
             }
             _ => unreachable!("both ends of a network are of one family"),
         }

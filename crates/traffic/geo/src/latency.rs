@@ -115,10 +115,10 @@ fn network_orders(map: &Map) -> (Runs<u32>, Runs<u128>) {
         let order = entry.order + 1;
         match (prefix.first(), prefix.last()) {
             (IpAddr::V4(first), IpAddr::V4(last)) => {
-                v4[layer].push((first.to_bits(), last.to_bits(), order))
+                v4[layer].push((first.to_bits(), last.to_bits(), order));
             }
             (IpAddr::V6(first), IpAddr::V6(last)) => {
-                v6[layer].push((first.to_bits(), last.to_bits(), order))
+                v6[layer].push((first.to_bits(), last.to_bits(), order));
             }
             _ => unreachable!("both ends of a network are of one family"),
         }

@@ -66,7 +66,7 @@ pub fn read_mmdb(file: &str, bytes: &[u8]) -> Result<GeoLayer, MmdbError> {
     let inside = if six { walk.descend(96)? } else { 0 };
     let mut v4 = Runs::all(0);
     walk.networks(inside, 32, None, |bits, facts| {
-        v4.push((bits >> 96) as u32, facts)
+        v4.push((bits >> 96) as u32, facts);
     })?;
     let mut v6 = Runs::all(0);
     if six {

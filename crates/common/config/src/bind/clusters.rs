@@ -56,18 +56,18 @@ impl Binder<'_> {
             spec::Cluster::Consul(Beside { shared, own }) => self.consul(&name, shared, own, place),
             spec::Cluster::Nomad(Beside { shared, own }) => self.nomad(&name, shared, own, place),
             spec::Cluster::ZooKeeper(Beside { shared, own }) => {
-                self.zookeeper(&name, shared, own, place)
+                self.zookeeper(&name, shared, own, place);
             }
             spec::Cluster::Nats(Beside { shared, own }) => self.nats(&name, shared, own, place),
             spec::Cluster::RaftHttp(Beside { shared, own }) => {
-                self.raft_http(&name, shared, own, place)
+                self.raft_http(&name, shared, own, place);
             }
             spec::Cluster::Postgres(Beside { shared, own }) => {
-                self.postgres(&name, shared, own, place)
+                self.postgres(&name, shared, own, place);
             }
             spec::Cluster::Canary(Beside { shared, own }) => self.canary(&name, shared, own, place),
             spec::Cluster::Dynamodb(Beside { shared, own }) => {
-                self.dynamodb(&name, shared, own, place)
+                self.dynamodb(&name, shared, own, place);
             }
             spec::Cluster::CanaryExec(Beside { shared, own }) => {
                 self.canary_exec(&name, shared, own, place);
@@ -82,18 +82,18 @@ impl Binder<'_> {
                 self.canary_redis(&name, shared, own, place);
             }
             spec::Cluster::Spanner(Beside { shared, own }) => {
-                self.spanner(&name, shared, own, place)
+                self.spanner(&name, shared, own, place);
             }
             spec::Cluster::CanaryEtcd(Beside { shared, own }) => {
                 self.canary_etcd(&name, shared, own, place);
             }
             spec::Cluster::Kafka(Beside { shared, own }) => self.kafka(&name, shared, own, place),
             spec::Cluster::Rabbitmq(Beside { shared, own }) => {
-                self.rabbitmq(&name, shared, own, place)
+                self.rabbitmq(&name, shared, own, place);
             }
             spec::Cluster::Galera(Beside { shared, own }) => self.galera(&name, shared, own, place),
             spec::Cluster::Patroni(Beside { shared, own }) => {
-                self.patroni(&name, shared, own, place)
+                self.patroni(&name, shared, own, place);
             }
             spec::Cluster::RedisCluster(Beside { shared, own }) => {
                 self.redis_cluster(&name, shared, own, place);
@@ -102,7 +102,7 @@ impl Binder<'_> {
                 self.redis_sentinel(&name, shared, own, place);
             }
             spec::Cluster::Cassandra(Beside { shared, own }) => {
-                self.cassandra(&name, shared, own, place)
+                self.cassandra(&name, shared, own, place);
             }
             spec::Cluster::Vault(Beside { shared, own }) => self.vault(&name, shared, own, place),
             spec::Cluster::Elasticsearch(Beside { shared, own }) => {
@@ -119,10 +119,10 @@ impl Binder<'_> {
             }
             spec::Cluster::Tikv(Beside { shared, own }) => self.tikv(&name, shared, own, place),
             spec::Cluster::Mongodb(Beside { shared, own }) => {
-                self.mongodb(&name, shared, own, place)
+                self.mongodb(&name, shared, own, place);
             }
             spec::Cluster::MysqlGr(Beside { shared, own }) => {
-                self.mysql_gr(&name, shared, own, place)
+                self.mysql_gr(&name, shared, own, place);
             }
             spec::Cluster::Mysql(Beside { shared, own }) => self.mysql(&name, shared, own, place),
             spec::Cluster::Redis(Beside { shared, own }) => self.redis(&name, shared, own, place),

@@ -242,7 +242,7 @@ fn add_file(
     for (key, section) in sections {
         match key.text.as_str() {
             "services" | "clusters" | "channels" => {
-                add_named(tree, &key, section, defined, diagnostics)
+                add_named(tree, &key, section, defined, diagnostics);
             }
             "workflows" => add_workflows(tree, &key, section, diagnostics),
             _ => refuse_key(&key, tree.place.source().name(), diagnostics),

@@ -307,7 +307,7 @@ impl<'a> Binder<'a> {
         let evidence = self.evidence(file.evidence, &sites, &located, &store);
         for (name, cluster) in file.clusters.0 {
             self.in_file_of(&cluster.place.clone(), |binder| {
-                binder.add_cluster(name, cluster)
+                binder.add_cluster(name, cluster);
             });
         }
 

@@ -352,7 +352,7 @@ impl Binder<'_> {
         for text in &rule.types {
             match RecordType::parse(text.value.as_bytes()) {
                 Some(rtype) if !rtype.is_meta() && !PROTECTED_TYPES.contains(&rtype) => {
-                    types.push(rtype)
+                    types.push(rtype);
                 }
                 Some(rtype) => {
                     self.diagnostics

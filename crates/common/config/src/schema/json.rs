@@ -55,7 +55,7 @@ impl Writer {
         };
         match kinds.cloned() {
             Some(Value::Array(kinds)) => {
-                schema["type"] = [kinds, vec![json!("null")]].concat().into()
+                schema["type"] = [kinds, vec![json!("null")]].concat().into();
             }
             Some(kind) => schema["type"] = json!([kind, "null"]),
             None => return any_of(vec![schema, json!({"type": "null"})]),

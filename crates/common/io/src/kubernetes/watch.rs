@@ -163,7 +163,7 @@ pub async fn watch(
         .await?;
     let delay = |seconds| {
         net.kubernetes_throttle
-            .delay(Lane::of(&api.server, &Method::GET, path), seconds)
+            .delay(Lane::of(&api.server, &Method::GET, path), seconds);
     };
     let mut contact = Contact::new(WATCH_TIME + WATCH_GRACE);
     let read = async {

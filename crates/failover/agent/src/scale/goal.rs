@@ -125,7 +125,7 @@ pub(super) fn goals(
             (Ok(workload), Some(why), _) => notes.push(Note::LeftOut(workload, why)),
             // KEDA's default of 100 pods says nothing about the workload.
             (Ok(workload), None, None) => {
-                notes.push(Note::LeftOut(workload, ScaleBlocker::NoMaximum))
+                notes.push(Note::LeftOut(workload, ScaleBlocker::NoMaximum));
             }
             (Ok(workload), None, Some(0)) => notes.push(Note::SwitchedOff(workload)),
             // A maximum is raised only for workloads that the configuration names.

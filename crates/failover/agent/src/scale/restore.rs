@@ -39,7 +39,7 @@ pub(super) async fn restore(
         match &scaler.target {
             _ if !scaler.has_record || scaler.is_derived => {}
             Ok(target) if !named.is_empty() && !named.contains_key(target) => {
-                unnamed.push(target.clone())
+                unnamed.push(target.clone());
             }
             _ => scalers.push(scaler),
         }
@@ -96,7 +96,7 @@ async fn restore_one(
     match edited {
         Ok(()) => {}
         Err(why) if why.is(StatusCode::NOT_FOUND) => {
-            report.notes.push(Note::Missing(resource.clone()))
+            report.notes.push(Note::Missing(resource.clone()));
         }
         Err(why) => {
             report.notes.push(Note::LeftOut(

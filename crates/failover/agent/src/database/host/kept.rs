@@ -145,7 +145,7 @@ impl<L: Layout> Directory<'_, L> {
             if (expires <= Clock.now().wall || is_short) && !L::is_in_use(&path) {
                 match remove(&path, L::is_in_use) {
                     Ok(()) => {
-                        pointsman_log::info!(path = %path.display(), "a spare copy was removed")
+                        pointsman_log::info!(path = %path.display(), "a spare copy was removed");
                     }
                     Err(error) => pointsman_log::warn!(%error, "a spare copy was not removed"),
                 }

@@ -134,10 +134,10 @@ impl Session {
                     }
                 }
                 Err(Failure::Permanent(why)) => {
-                    recipients.note(&accepted[0], Verdict::Refused(why))
+                    recipients.note(&accepted[0], Verdict::Refused(why));
                 }
                 Err(Failure::Temporary(why)) => {
-                    recipients.note(&accepted[0], Verdict::Deferred(why))
+                    recipients.note(&accepted[0], Verdict::Deferred(why));
                 }
             }
 
