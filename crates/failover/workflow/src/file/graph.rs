@@ -1,6 +1,6 @@
 //! Resolves the dependencies between stages to positions, and rejects cycles.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use pointsman_config::read::Placed;
 
@@ -65,8 +65,8 @@ impl Parser<'_> {
     }
 
     /// The position of each stage by its name. Reports names that are used twice.
-    fn index_by_name<'d>(&mut self, drafts: &'d [Draft]) -> HashMap<&'d str, usize> {
-        let mut positions = HashMap::new();
+    fn index_by_name<'d>(&mut self, drafts: &'d [Draft]) -> BTreeMap<&'d str, usize> {
+        let mut positions = BTreeMap::new();
         for (position, draft) in drafts.iter().enumerate() {
             if positions
                 .insert(draft.name.value.as_str(), position)
@@ -85,7 +85,7 @@ impl Parser<'_> {
     fn resolve_needs(
         &mut self,
         names: &[Placed<String>],
-        positions: &HashMap<&str, usize>,
+        positions: &BTreeMap<&str, usize>,
     ) -> Vec<usize> {
         let mut needs = Vec::new();
         for name in names {

@@ -145,7 +145,8 @@ impl Parser<'_> {
 
         let mut policy = base;
         if let Some(attempts) = &written.max_attempts {
-            policy.max_attempts = attempts.value;
+            // The lints still run on an invalid file, and add up the backoff of every attempt.
+            policy.max_attempts = attempts.value.min(ATTEMPTS_MAX);
             if !(1..=ATTEMPTS_MAX).contains(&attempts.value) {
                 self.diagnostics
                     .error(

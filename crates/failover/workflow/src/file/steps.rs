@@ -124,7 +124,8 @@ impl Parser<'_> {
 
             let partial_dial = Spec::Dial {
                 services: services.clone(),
-                shares: Shares::Part(*side, percent.value),
+                // The lints still plan an invalid step, and need the share that remains.
+                shares: Shares::Part(*side, percent.value.min(100)),
             };
             drafts.push(Draft::generated(dial, name(""), dial_policy, partial_dial));
 

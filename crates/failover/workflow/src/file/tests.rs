@@ -676,6 +676,12 @@ fn every_diagnostic_has_a_location_and_a_hint() {
             "",
         ),
         (
+            exec(", retry: {max_attempts: 4000000000}"),
+            Error,
+            "4000000000 is not between 1 and 100",
+            "no second attempt",
+        ),
+        (
             exec(", retry: {max_attempts: 0}"),
             Error,
             "0 is not between 1 and 100",
@@ -1330,6 +1336,14 @@ fn every_diagnostic_has_a_location_and_a_hint() {
             Error,
             "`while` requires `for`",
             "how long the condition must hold",
+        ),
+        (
+            one(
+                "{agent: dial, spec: {service: petstore, steps: {percent: [150], wait: {for: 1s}}}}",
+            ),
+            Error,
+            "these steps are not valid",
+            "1 to 99 percent",
         ),
         (
             one(
