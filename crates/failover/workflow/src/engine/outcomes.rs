@@ -78,6 +78,7 @@ pub(super) fn truncate_outcome(mut outcome: Outcome) -> Outcome {
             detail,
             outputs,
             owed,
+            also_owed,
             ..
         } => {
             truncate_text(detail);
@@ -85,7 +86,7 @@ pub(super) fn truncate_outcome(mut outcome: Outcome) -> Outcome {
                 outputs.pop_last();
             }
             outputs.values_mut().for_each(truncate_text);
-            if let Some(owed) = owed {
+            for owed in owed.as_deref_mut().into_iter().chain(also_owed) {
                 truncate_text(&mut owed.what);
             }
         }
@@ -110,4 +111,29 @@ fn truncate_text(text: &mut String) {
     }
     text.truncate(length);
     text.push('…');
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Op, Owed};
+
+    #[test]
+    fn the_text_of_every_obligation_is_truncated() {
+        let op = serde_json::json!({"approval": {"question": "go?", "persons": 1}});
+        let owed = Owed {
+            region: "eu".to_owned(),
+            what: "x".repeat(2 * TEXT_BYTES_MAX),
+            op: serde_json::from_value::<Op>(op).unwrap(),
+        };
+        let outcome = Outcome::Applied {
+            detail: String::new(),
+            outputs: Default::default(),
+            owed: Some(Box::new(owed.clone())),
+            also_owed: vec![owed],
+        };
+
+        let stored = serde_json::to_string(&truncate_outcome(outcome)).unwrap();
+        assert_eq!(stored.matches("x…").count(), 2);
+    }
 }
