@@ -176,7 +176,7 @@ impl Changes {
         });
         let mut reload_one = Duration::ZERO;
         let stall = daemon.longest_stall(|| {
-            reload_one = time(|| daemon.send("POST", "/v1/reload", "").succeed())
+            reload_one = time(|| daemon.send("POST", "/v1/reload", "").succeed());
         });
         daemon.until_answer("s0", CHANGED);
         pause();

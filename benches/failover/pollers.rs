@@ -27,7 +27,7 @@ pub fn run(rounds: usize) {
                 .unwrap()
                 .0,
             200
-        )
+        );
     };
 
     let mut alone = Vec::new();

@@ -54,9 +54,9 @@ fn main() {
         .filter(|(_, skipped_by)| !has(skipped_by));
     let signings: Vec<bool> = signings.map(|(signed, _)| signed).collect();
     if has("--cost") {
-        costs(&sizes, &signings)
+        costs(&sizes, &signings);
     } else {
-        rates(&sizes, &signings)
+        rates(&sizes, &signings);
     }
 }
 

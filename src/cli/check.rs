@@ -522,7 +522,7 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
             );
         }
         (SwitchedBy::Workflow, None) => {
-            line("no workflow moves it automatically", "-".to_owned(), "")
+            line("no workflow moves it automatically", "-".to_owned(), "");
         }
         (SwitchedBy::Health, _) => {}
     }

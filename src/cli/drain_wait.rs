@@ -139,7 +139,7 @@ fn print_result(common: &Common, region: &str, answer: &str, load: &LoadView) {
     let result = format!("{region} is drained: {}", describe(&Ok(load.clone())));
     match common.output {
         Output::Json => {
-            print_json(&json!({"message": format!("{answer}\n{result}"), "load": load}))
+            print_json(&json!({"message": format!("{answer}\n{result}"), "load": load}));
         }
         Output::Text => print_message(common.output, &result),
     }

@@ -347,7 +347,7 @@ impl KeyContext {
         let ttl = dnssec.policy.timing.ds_ttl.as_secs();
         match self.output {
             Output::Json => {
-                print_json(&serde_json::json!({"zone": zone, "ttl": ttl, "ds": records}))
+                print_json(&serde_json::json!({"zone": zone, "ttl": ttl, "ds": records}));
             }
             Output::Text => {
                 let lines = records

@@ -169,7 +169,7 @@ fn options(common: &Common) -> String {
             .unwrap_or_else(|| "pointsman".to_owned()),
     ];
     let mut say = |option: &str, path: &Path| {
-        arguments.extend([option.to_owned(), path.display().to_string()])
+        arguments.extend([option.to_owned(), path.display().to_string()]);
     };
     if common.config != Path::new(CONFIG) && !is_set(CONFIG_VARIABLE, common.config.as_ref()) {
         say("--config", &common.config);

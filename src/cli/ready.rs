@@ -16,7 +16,7 @@ use super::text::{Paint, ago, colour, complain, paint, painted, print, print_jso
 pub(super) fn refresh(common: &Common, workflow: Option<&str>) {
     match client::test_readiness(common, workflow) {
         Ok(false) => {
-            complain("the test has not ended in time; this is the result of the previous one")
+            complain("the test has not ended in time; this is the result of the previous one");
         }
         // Daemons of release 0.1 do not know the request.
         Err(Exit::No(_)) => {

@@ -64,7 +64,7 @@ fn anycast(common: &Common) -> Done {
 
     match common.output {
         Output::Json => {
-            text::print_json(&json!({"state": state, "cause": cause, "reason": reason}))
+            text::print_json(&json!({"state": state, "cause": cause, "reason": reason}));
         }
         Output::Text => text::print(&format!("{}: {reason}\n", state.as_str())),
     }

@@ -73,7 +73,7 @@ impl Kind {
         let server = self.program("mariadbd", "mysqld");
         let recipe = [include_str!("mysql_pair.rs"), include_str!("servers.rs")].concat();
         shared::directory("mysql", Path::new(server.get_program()), &recipe, |place| {
-            self.make(place)
+            self.make(place);
         })
     }
 

@@ -199,7 +199,7 @@ fn complaints(
             complaints.push(format!(
                 "{}:{line}: {what}: {why}\n    {shown}",
                 source.name()
-            ))
+            ));
         };
         for diagnostic in diagnostics.iter() {
             let help = diagnostic.help.as_deref().unwrap_or_default();
@@ -223,10 +223,10 @@ fn complaints(
         match errors.first() {
             Some(first) if what == "a quoted number" => complain(&format!("refused: {first}")),
             Some(first) if !errors.iter().any(there) => {
-                complain(&format!("told elsewhere: {first}"))
+                complain(&format!("told elsewhere: {first}"));
             }
             None if what == "a quote that is not closed" || what.starts_with("a blank") => {
-                complain("taken")
+                complain("taken");
             }
             _ => {}
         }

@@ -699,7 +699,7 @@ fn an_answer_never_mixes_regions() {
         match &*zoo.line("spread.example.com", RecordType::A) {
             "NOERROR aa | spread. 20 A 192.0.2.11 |  |" => seen[0] += 1,
             "NOERROR aa | spread. 20 A 198.51.100.11, spread. 20 A 198.51.100.12 |  |" => {
-                seen[1] += 1
+                seen[1] += 1;
             }
             other => panic!("{other}"),
         }

@@ -107,7 +107,7 @@ impl Sites {
                     .ids()
                     .for_each(|check| daemon.sample(&self.world.sample(&config, check), self.now));
                 config.groups.ids().for_each(|id| {
-                    daemon.round(self.world.round(&config, id, self.now.mono), self.now)
+                    daemon.round(self.world.round(&config, id, self.now.mono), self.now);
                 });
             }
 

@@ -33,9 +33,9 @@ pub fn move_out(common: &Common, region: &str, why: &Why) -> Done {
         let runs = matches!(order, OrderKind::Run { .. });
         let message = order::ask(common, why.clone(), order)?;
         if runs {
-            follow(common, region, &message)?
+            follow(common, region, &message)?;
         } else {
-            complain(&message)
+            complain(&message);
         }
     }
 

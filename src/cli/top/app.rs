@@ -165,7 +165,7 @@ impl App {
                 self.open(Some(self.view.map_or(0, |view| view + 1)).filter(|next| *next < count));
             }
             KeyCode::BackTab | KeyCode::Left => {
-                self.open(self.view.unwrap_or(count).checked_sub(1))
+                self.open(self.view.unwrap_or(count).checked_sub(1));
             }
             KeyCode::Char('p') if count > 0 => self.open(Some(PROBLEMS)),
             KeyCode::Char('/') => {

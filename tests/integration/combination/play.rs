@@ -514,7 +514,7 @@ impl<'a> Run<'a> {
         let site = &self.sites.all[0];
         let what_if = WhatIf::of(site, lost, self.sites.now);
         self.services().for_each(|it| {
-            what_if.check(|it| &it.before, site, it, self.sites.now, &mut self.verdict)
+            what_if.check(|it| &it.before, site, it, self.sites.now, &mut self.verdict);
         });
 
         // Otherwise the end depends on when the loss is detected.
@@ -540,7 +540,7 @@ impl<'a> Run<'a> {
     fn finish(&mut self) {
         self.services().for_each(|it| {
             self.resolver
-                .check_recording(&self.sites.all[0], it, &mut self.verdict)
+                .check_recording(&self.sites.all[0], it, &mut self.verdict);
         });
         self.reconnect();
         for &region in &self.layout.regions {

@@ -334,7 +334,7 @@ fn a_bad_object_affects_only_itself() {
         site.apply(
             "eu",
             &object("shop", &format!("n{nth}"), &format!("n{nth}.apps")),
-        )
+        );
     });
     assert_eq!(
         site.reason("shop", "n19", "eu"),

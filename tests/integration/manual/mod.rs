@@ -351,7 +351,7 @@ fn configurations_load() {
             let copied = example.contains("version: 1");
             match sys::load(&file) {
                 Err(diagnostics) => {
-                    writeln!(wrong, "{page}:\n{}", diagnostics.render(false)).unwrap()
+                    writeln!(wrong, "{page}:\n{}", diagnostics.render(false)).unwrap();
                 }
                 Ok((_, warnings)) if copied && !warnings.is_empty() => {
                     writeln!(wrong, "{page}:\n{}", warnings.render(false)).unwrap();

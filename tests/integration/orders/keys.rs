@@ -98,7 +98,7 @@ fn keys_are_bounded_in_length_number_and_age() {
         sites.submit(
             0,
             request(BOB, Some(&format!("b{nth}")), &dial("www", "eu")),
-        )
+        );
     });
     assert!(sites.answers().iter().all(Result::is_ok));
     let values = sites.writes.iter().flat_map(|write| write.state.clone());
@@ -202,7 +202,7 @@ fn the_limit_on_a_shared_write_never_separates_a_key_from_its_effect() {
         sites.submit(
             0,
             request(BOB, Some(&format!("b{nth}")), &dial("www", "us")),
-        )
+        );
     });
     assert_eq!(
         sites.replies().remove(199).unwrap_err().kind,

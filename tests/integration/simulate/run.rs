@@ -217,7 +217,7 @@ impl Run<'_> {
                 match self.troubles[nth].trouble {
                     Trouble::Killed(site) => self.start(site),
                     Trouble::LeaderKilled => {
-                        (0..self.sites.len()).for_each(|site| self.start(site))
+                        (0..self.sites.len()).for_each(|site| self.start(site));
                     }
                     _ => {}
                 }

@@ -450,13 +450,13 @@ fn the_served_zone_and_its_serial_follow_the_model() {
 
             assert_eq!(stored, model.updated.len(), "{at}: {model:#?}");
             if was_counted || model.has_accepted {
-                if records != old_records {
-                    assert!(serial.is_newer_than(old_serial), "{at}: {serial}");
-                } else {
+                if records == old_records {
                     assert!(
                         !old_serial.is_newer_than(serial),
                         "{at}: {serial} after {old_serial}"
                     );
+                } else {
+                    assert!(serial.is_newer_than(old_serial), "{at}: {serial}");
                 }
             } else {
                 assert_eq!(serial.0, model.file_serial, "{at}");

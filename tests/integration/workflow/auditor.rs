@@ -168,7 +168,7 @@ impl Auditor {
                         );
                     }
                     Act::Observe => {
-                        assert!(stage.unknown.is_some(), "{intent:?}: nothing is unknown")
+                        assert!(stage.unknown.is_some(), "{intent:?}: nothing is unknown");
                     }
                 }
 
@@ -205,7 +205,7 @@ impl Auditor {
                 stage.open = None;
                 match (&answer.outcome, act) {
                     (Outcome::Applied { .. } | Outcome::NotApplied { .. }, _) => {
-                        stage.unknown = None
+                        stage.unknown = None;
                     }
                     (Outcome::Unknown { .. }, Act::Apply) => stage.unknown = Some(answer.intent),
                     (_, Act::Apply) => stage.unknown = None,

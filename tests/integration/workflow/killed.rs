@@ -132,7 +132,7 @@ fn runs_until_it_is_killed() {
                     store.append(batch).unwrap();
                     match events.recv().unwrap() {
                         WriterEvent::Stored { first, .. } => {
-                            drop(engine.stored(first, now().mono).unwrap())
+                            drop(engine.stored(first, now().mono).unwrap());
                         }
                         other => panic!("{other:?}"),
                     }

@@ -246,7 +246,7 @@ impl<'e> Timeline<'e> {
             let about = turn.stage.as_ref().unwrap_or(&execution.id.0);
             match &turn.order {
                 Some((verb, who)) => {
-                    self.order(turn.at, who, format!("{verb} {about}: {}", turn.what))
+                    self.order(turn.at, who, format!("{verb} {about}: {}", turn.what));
                 }
                 None => self.add_entry(turn.at, about, turn.what.clone()),
             }
@@ -428,7 +428,7 @@ impl<'e> Timeline<'e> {
                 self.order(at, owner, format!("automation {state}: {reason}"));
             }
             Event::Blind { description, .. } => {
-                self.add_entry(at, "this site", description.clone())
+                self.add_entry(at, "this site", description.clone());
             }
             Event::Leader {
                 leads: true, site, ..

@@ -57,7 +57,7 @@ pub(crate) fn of_service(
                             .push_str("; answered because too few others are left");
                     }
                     (AddressState::Healthy, false) => {
-                        address.why = format!("{} is not answered", shown.region)
+                        address.why = format!("{} is not answered", shown.region);
                     }
                     _ => {}
                 }

@@ -53,7 +53,7 @@ impl Directory {
             match builder.create(&path) {
                 Ok(()) => break path,
                 Err(why) if why.kind() == io::ErrorKind::AlreadyExists && n < SAME_NAME_MAX => {
-                    n += 1
+                    n += 1;
                 }
                 Err(why) => return Err(io::Error::other(format!("{}: {why}", path.display()))),
             }

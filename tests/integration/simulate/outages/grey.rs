@@ -118,9 +118,9 @@ fn a_writer_that_returns_just_before_the_promotion_is_fenced_only_if_its_region_
         it.pass(10);
         it.web_works[EU] = recovers;
         if recovers {
-            it.ends_without_a_move()
+            it.ends_without_a_move();
         } else {
-            it.within(30, |it| it.commits_in(US))
+            it.within(30, |it| it.commits_in(US));
         }
     }
 }

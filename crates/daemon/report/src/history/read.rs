@@ -263,7 +263,7 @@ impl Entries {
         let entry = Entry::new(at, Topic::Steer, format!("{what} {of}")).by(Some(by.who), by.why);
         match &of {
             Subject::Execution(execution) | Subject::Stage { execution, .. } => {
-                self.add(execution, entry)
+                self.add(execution, entry);
             }
             Subject::Obligation(_) => self.ready.push(entry),
         }

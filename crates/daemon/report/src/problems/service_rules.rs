@@ -22,7 +22,7 @@ pub(super) fn services(services: &[Routing], stranded: &[Stranded]) -> Vec<Probl
             groups
                 .entry((service.condition, region))
                 .or_default()
-                .push(&service.name)
+                .push(&service.name);
         };
         match service.condition {
             Condition::UnhealthyRegion | Condition::ShortPool | Condition::DrainedRegion => {

@@ -59,7 +59,7 @@ impl KeyDirectory {
                     });
                 }
                 Err(TryLockError::WouldBlock) if Clock.mono() < late => {
-                    sleep(Duration::from_millis(10))
+                    sleep(Duration::from_millis(10));
                 }
                 Err(TryLockError::WouldBlock) => {
                     return Err(format!(

@@ -143,7 +143,7 @@ impl<'a> Comparison<'a> {
                     (None, 0) => effects.remove(name.as_wire()),
                     (_, kept) if kept < before.len() => effects.lose_type(name.as_wire()),
                     (Some(successor), _) => {
-                        self.compare_values(name, [service, successor], &mut effects)
+                        self.compare_values(name, [service, successor], &mut effects);
                     }
                     (None, _) => {}
                 }

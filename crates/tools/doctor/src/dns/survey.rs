@@ -95,7 +95,7 @@ impl Survey {
             match reply(parent).as_ref().map(&rule) {
                 Ok(Some(findings)) => judged.push((parent.address, findings)),
                 Ok(None) => {
-                    failures.push(format!("{} does not serve the parent zone", parent.address))
+                    failures.push(format!("{} does not serve the parent zone", parent.address));
                 }
                 Err(why) => failures.push(why.to_string()),
             }

@@ -29,7 +29,7 @@ impl Attempt {
         match step {
             Step::AllowWriter => self.set_barred(world, writer()?, false),
             Step::StopByGuard(id) | Step::Bar(id) => {
-                self.set_barred(world, *id, world.cluster.has_guards)
+                self.set_barred(world, *id, world.cluster.has_guards);
             }
             Step::CatchUp(of) | Step::Replay(of) => self.replay(world, writer()?, *of)?,
             Step::Fence {

@@ -128,7 +128,7 @@ impl Situation<'_> {
                 found
                     .entry((cluster, it.region))
                     .or_default()
-                    .push(position)
+                    .push(position);
             });
         }
 

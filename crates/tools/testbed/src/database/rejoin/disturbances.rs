@@ -60,7 +60,7 @@ impl World {
         let server = &mut self.cluster.servers[at];
         match disturbance {
             Disturbance::PrivilegedCommit if server.is_running() && server.is_primary() => {
-                self.commit(at)
+                self.commit(at);
             }
             Disturbance::PrivilegedCommit => {}
             Disturbance::Move => {

@@ -302,7 +302,7 @@ impl Run {
                 return Ok(Some(Turn::wait(String::new())));
             }
             Step::Lock if server.is_running() => {
-                world.cluster.servers[at].lock = Some(Holder::Rejoin)
+                world.cluster.servers[at].lock = Some(Holder::Rejoin);
             }
             Step::Compare if is_locked && self.reaches(world, self.writer) => {
                 return self.compare(world).map(Some);
