@@ -83,7 +83,7 @@ pub fn say(run: &mut Run, of: Subject, word: OrderVerb) {
 #[track_caller]
 pub fn refused(run: &mut Run, of: Subject, word: OrderVerb) -> String {
     match run.order(of, word) {
-        Err(Refusal::Unfit(why)) => why,
+        Err(Refusal::NotApplicable(why)) => why,
         other => panic!("`{word}` is not refused as unfit: {other:?}"),
     }
 }

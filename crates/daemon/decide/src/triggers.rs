@@ -219,8 +219,9 @@ impl Watch {
     /// A watch for each trigger, in the order of the configuration.
     fn all(setup: &Setup) -> Vec<Self> {
         let uses = setup.config.workflows.iter().enumerate();
-        let triggers =
-            uses.flat_map(|(workflow, use_)| (0..use_.when.len()).map(move |at| (workflow, at)));
+        let triggers = uses.flat_map(|(workflow, workflow_entry)| {
+            (0..workflow_entry.when.len()).map(move |at| (workflow, at))
+        });
         let new = |(workflow, trigger)| Self {
             workflow,
             trigger,

@@ -171,7 +171,7 @@ impl From<Refusal> for Refused {
             | Refusal::Busy { .. }
             | Refusal::Owes { .. }
             | Refusal::Over(_)
-            | Refusal::Unfit(_) => RefusedKind::Conflict,
+            | Refusal::NotApplicable(_) => RefusedKind::Conflict,
         };
         kind.because(refusal.to_string())
     }

@@ -144,8 +144,8 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
                     );
                 }
 
-                let use_ = &config.workflows[position];
-                let triggers = use_.when.iter().map(|trigger| {
+                let workflow_entry = &config.workflows[position];
+                let triggers = workflow_entry.when.iter().map(|trigger| {
                     let region = config.regions.name(trigger.region);
                     let whose = if daemon.setup().fleet[position].trigger_scope().is_some() {
                         "its scope in "
@@ -160,7 +160,7 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
                 });
                 let triggers = triggers.chain(situation.awaited_returns(position));
                 let triggers: Vec<_> = triggers
-                    .chain(describe_other_starts(use_, now.wall))
+                    .chain(describe_other_starts(workflow_entry, now.wall))
                     .collect();
                 let trigger = (!triggers.is_empty()).then(|| triggers.join("; "));
                 let rehearsal = pointsman_workflow::Rehearsal::worst(

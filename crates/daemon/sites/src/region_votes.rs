@@ -254,7 +254,7 @@ impl Sites {
         let mut flips = Vec::new();
         for region in config.regions.ids() {
             let assessment = assess(config, None, region, &self.peers.reports);
-            flips.extend(self.agreed_regions[region].take(region, assessment, now));
+            flips.extend(self.agreed_regions[region].record_assessment(region, assessment, now));
             self.share_agreed_health(config, region);
         }
         flips

@@ -201,7 +201,10 @@ impl Sites {
                     add_local_details(&mut agreed, local);
                 }
 
-                if let Some(changed) = self.agreed_scopes.take(scope, region, agreed, now) {
+                if let Some(changed) = self
+                    .agreed_scopes
+                    .record_assessment(scope, region, agreed, now)
+                {
                     let name = config.health_key(Some(scope), region);
                     self.share(StateKey::Health(&name), Some(&changed));
                 }

@@ -432,17 +432,17 @@ pub(super) fn load_workflows(
     let mut workflows: Vec<Workflow> = Vec::new();
     let mut names = BTreeSet::new();
     let mut incomplete = Vec::new();
-    for (position, use_) in config.workflows.iter().enumerate() {
+    for (position, workflow_entry) in config.workflows.iter().enumerate() {
         let read = files
-            .named(&use_.file, &use_.place)
-            .and_then(|source| workflow::parse(&source, use_, config));
+            .named(&workflow_entry.file, &workflow_entry.place)
+            .and_then(|source| workflow::parse(&source, workflow_entry, config));
         match read {
             Ok((workflow, warnings)) => {
                 diagnostics.extend(warnings);
                 if !names.insert(workflow.name.clone()) {
                     diagnostics
                         .error(
-                            &use_.place,
+                            &workflow_entry.place,
                             format!("there are two workflows named `{}`", workflow.name),
                         )
                         .help("a workflow is named by its `name:`, or by its file");
@@ -452,12 +452,12 @@ pub(super) fn load_workflows(
             }
             Err(more) if more.fatal() => {
                 diagnostics.extend(more);
-                if let Some(name) = &use_.name {
+                if let Some(name) = &workflow_entry.name {
                     diagnostics.error(
-                        &use_.place,
+                        &workflow_entry.place,
                         format!(
                             "{} is not valid for the entry `{name}`",
-                            use_.file.display()
+                            workflow_entry.file.display()
                         ),
                     );
                 }
@@ -467,12 +467,12 @@ pub(super) fn load_workflows(
                 diagnostics.extend(more);
                 diagnostics
                     .warn(
-                        &use_.place,
+                        &workflow_entry.place,
                         "this workflow is not loaded and never runs, because a stage lacks a value",
                     )
                     .help(format!(
                         "give the empty keys of {} a value",
-                        use_.file.display()
+                        workflow_entry.file.display()
                     ));
                 incomplete.push(position);
             }

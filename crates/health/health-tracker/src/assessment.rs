@@ -52,7 +52,7 @@ impl HealthTracker {
             let assessment = while_blind
                 .clone()
                 .unwrap_or_else(|| assess(layers, &self.checks));
-            flips.extend(self.regions[region].take(region, assessment, now));
+            flips.extend(self.regions[region].record_assessment(region, assessment, now));
             self.times_to_change[region] = self.time_to_change(layers, &self.regions[region]);
         }
 
@@ -86,7 +86,7 @@ impl HealthTracker {
             let assessment = while_blind
                 .clone()
                 .unwrap_or_else(|| assess(layers, &self.checks));
-            if let Some(flip) = state.take(region, assessment, now) {
+            if let Some(flip) = state.record_assessment(region, assessment, now) {
                 flips.push((service, flip));
             }
             if state.health() != health_before || state.measured() != was_measured {

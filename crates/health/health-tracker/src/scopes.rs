@@ -34,7 +34,7 @@ impl ScopeStates {
     }
 
     /// Records an assessment. Returns the known health if it has changed and must be stored.
-    pub fn take(
+    pub fn record_assessment(
         &mut self,
         scope: ScopeId,
         region: RegionId,
@@ -43,7 +43,7 @@ impl ScopeStates {
     ) -> Option<Known> {
         let state = &mut self.0[scope][region];
         let before = state.known().map(Known::change_key);
-        state.take(region, assessment, now);
+        state.record_assessment(region, assessment, now);
 
         let known = state.known()?;
         let has_changed = Some(known.change_key()) != before;
@@ -113,7 +113,10 @@ impl HealthTracker {
                     let layers = config.layers_in(Some(scope), region);
                     assess(layers.iter().copied(), &self.checks)
                 });
-                if let Some(known) = self.scopes.take(scope, region, assessment, now) {
+                if let Some(known) = self
+                    .scopes
+                    .record_assessment(scope, region, assessment, now)
+                {
                     changed.push((config.health_key(Some(scope), region), known));
                 }
             }

@@ -128,7 +128,12 @@ impl RegionState {
     }
 
     /// Records an assessment, and returns the flip if it causes one.
-    pub fn take(&mut self, region: RegionId, assessment: Assessment, now: Now) -> Option<Flip> {
+    pub fn record_assessment(
+        &mut self,
+        region: RegionId,
+        assessment: Assessment,
+        now: Now,
+    ) -> Option<Flip> {
         let Assessment { health, why } = assessment;
         if health == Health::Unknown {
             let since = self.unknown_since().unwrap_or(now);
@@ -224,7 +229,7 @@ mod tests {
                 health: *health,
                 why: Why::default(),
             };
-            if let Some(flip) = state.take(RegionId(0), assessment, now) {
+            if let Some(flip) = state.record_assessment(RegionId(0), assessment, now) {
                 flips.push(format!("{}:{}>{}", flip.generation, flip.from, flip.to));
             }
         }

@@ -109,8 +109,8 @@ fn credentials(setup: &Setup) -> BTreeMap<String, String> {
         }
     }
 
-    for (workflow, use_) in setup.workflows.iter().zip(&config.workflows) {
-        if let Some(token) = &use_.token {
+    for (workflow, workflow_entry) in setup.workflows.iter().zip(&config.workflows) {
+        if let Some(token) = &workflow_entry.token {
             add(
                 format!("start {} {token}", workflow.name),
                 format!("the token that starts {}", workflow.name),

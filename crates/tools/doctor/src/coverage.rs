@@ -17,7 +17,7 @@ pub(crate) fn unset_keys(setup: &Setup) -> Vec<Diagnosis> {
         .workflows
         .iter()
         .zip(&config.workflows)
-        .filter(|(_, use_)| !use_.when.is_empty());
+        .filter(|(_, workflow_entry)| !workflow_entry.when.is_empty());
     let moved: BTreeSet<_> = triggered
         .flat_map(|(workflow, _)| workflow.clusters())
         .collect();

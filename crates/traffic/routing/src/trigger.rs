@@ -315,7 +315,7 @@ mod tests {
                     ..Why::default()
                 };
                 self.region
-                    .take(REGION, Assessment { health, why }, self.now);
+                    .record_assessment(REGION, Assessment { health, why }, self.now);
                 let wavers = letter == 'U';
                 let due = self.state.step(
                     &self.trigger,

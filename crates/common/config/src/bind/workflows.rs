@@ -452,11 +452,16 @@ workflows:
         let triggers = |workflows: &str| {
             let config = read(workflows).unwrap();
             let uses = config.workflows.iter();
-            let each = uses.flat_map(|use_| use_.when.iter().map(move |when| (use_, when)));
-            each.map(|(use_, when)| {
+            let each = uses.flat_map(|workflow_entry| {
+                workflow_entry
+                    .when
+                    .iter()
+                    .map(move |when| (workflow_entry, when))
+            });
+            each.map(|(workflow_entry, when)| {
                 let region = |id| config.regions.name(id).to_string();
                 (
-                    use_.file.clone(),
+                    workflow_entry.file.clone(),
                     region(when.region),
                     when.cooldown.as_secs(),
                     when.activate.map(region),

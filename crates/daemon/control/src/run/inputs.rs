@@ -183,7 +183,7 @@ impl Control {
         }
 
         if now.mono >= self.record_alive_at {
-            self.daemon.keep(ALIVE, &now.wall);
+            self.daemon.store_local(ALIVE, &now.wall);
             self.daemon.record_alive(now);
             telemetry::touch_gauges(&self.daemon, &self.durations);
             self.record_alive_at = now.mono + ALIVE_EVERY;

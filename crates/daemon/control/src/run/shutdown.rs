@@ -41,7 +41,7 @@ impl Control {
         self.stop_at.get_or_insert(Clock.mono() + STOP_WAIT);
         self.daemon.stop();
         self.daemon.store_log_positions(true, Clock.now());
-        self.daemon.keep(ALIVE, &Clock.now().wall);
+        self.daemon.store_local(ALIVE, &Clock.now().wall);
         self.daemon.store_anycast_state();
     }
 

@@ -236,7 +236,7 @@ fn connect_shared_store(
     let etcd = config.store.etcd.clone()?;
     let instance = instance.unwrap_or_else(|| {
         let name = format!("{:016x}", fastrand::Rng::with_seed(seed).u64(..));
-        daemon.keep(INSTANCE, &name);
+        daemon.store_local(INSTANCE, &name);
         name
     });
 

@@ -149,7 +149,7 @@ impl Daemon {
 
         self.outside.lacks_orders = self.storage.lacks_orders();
         if !self.outside.lacks_orders && self.assignments.review(&self.setup, &mut self.storage) {
-            self.outside.staying = self.assignments.staying();
+            self.outside.staying = self.assignments.unmoved_services();
         }
     }
 
@@ -165,7 +165,7 @@ impl Daemon {
             self.assignments
                 .settle(&self.setup.config, *service, entry, &mut self.storage);
         }
-        self.outside.staying = self.assignments.staying();
+        self.outside.staying = self.assignments.unmoved_services();
         true
     }
 

@@ -52,7 +52,7 @@ impl Daemon {
         self.measure_drains(now);
         self.report_store_health();
 
-        self.aliases.keep(&mut self.storage);
+        self.aliases.store_addresses(&mut self.storage);
         self.retention
             .sweep(&self.setup.config, &mut self.parked, &mut self.storage, now);
         self.share_state(now);

@@ -74,14 +74,14 @@ impl Daemon {
     }
 
     /// Stores a value that the caller needs at the next start.
-    pub fn keep(&mut self, key: &str, value: &impl Serialize) {
+    pub fn store_local(&mut self, key: &str, value: &impl Serialize) {
         self.storage.put_local(key.to_owned(), value);
     }
 
     /// Stores the log positions of database writers that are due. With `all`, stores all of them
     /// now.
     pub fn store_log_positions(&mut self, all: bool, now: Now) {
-        self.positions.keep(all, now, &mut self.storage);
+        self.positions.store_changes(all, now, &mut self.storage);
     }
 
     /// Stores the advice to BGP speakers, for the process that continues to serve.

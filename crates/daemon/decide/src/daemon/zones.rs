@@ -16,7 +16,10 @@ impl Daemon {
     pub fn resolved(&mut self, lookups: Vec<Lookup>, now: Now) {
         for lookup in lookups {
             let target = self.setup.config.describe_target(&lookup.target);
-            if let Some(change) = self.aliases.take(&self.publisher.image, lookup, now) {
+            if let Some(change) = self
+                .aliases
+                .record_lookup(&self.publisher.image, lookup, now)
+            {
                 self.events.push(Event::Alias {
                     target,
                     state: change.state,

@@ -377,8 +377,9 @@ impl Situation<'_> {
             .workflows
             .iter()
             .zip(&self.setup.config.workflows)
-            .any(|(workflow, use_)| {
-                use_.when
+            .any(|(workflow, workflow_entry)| {
+                workflow_entry
+                    .when
                     .iter()
                     .any(|trigger| trigger.region == region && trigger.leaves())
                     && self

@@ -35,7 +35,7 @@ impl Situation<'_> {
             OrderKind::Dial {
                 service, shares, ..
             } => self.blockers_to_dial(service, shares, now),
-            OrderKind::Steer { of, verb, .. } => self.blockers_to_steering(of, *verb, now),
+            OrderKind::Steer { of, verb, .. } => self.blockers_to_stage_order(of, *verb, now),
             OrderKind::Override { .. }
             | OrderKind::ReleasePart { .. }
             | OrderKind::Release { .. }
@@ -121,7 +121,7 @@ impl Situation<'_> {
             return Vec::new();
         }
 
-        self.gaining(service, shares)
+        self.regions_gaining_clients(service, shares)
             .into_iter()
             .flat_map(|region| self.blockers_to_gain(service, region, now))
             .collect()
@@ -129,7 +129,7 @@ impl Situation<'_> {
 
     /// The regions that would get more of a service's clients with these shares than they get now.
     /// Only clients of unknown location are compared.
-    pub(crate) fn gaining(
+    pub(crate) fn regions_gaining_clients(
         &self,
         service: ServiceId,
         shares: &BTreeMap<String, u32>,
@@ -143,7 +143,7 @@ impl Situation<'_> {
             .unwrap_or_default();
         let total: f64 = shares.values().map(|share| f64::from(*share)).sum();
 
-        let mut gaining = Vec::new();
+        let mut regions_gaining_clients = Vec::new();
         for (name, &share) in shares {
             let Some(region) = config.regions.id(name) else {
                 continue;
@@ -157,11 +157,11 @@ impl Situation<'_> {
                 .find(|(id, _)| *id == region)
                 .map_or(0.0, |(_, fraction)| *fraction);
             if f64::from(share) / total > current + f64::EPSILON {
-                gaining.push(region);
+                regions_gaining_clients.push(region);
             }
         }
 
-        gaining
+        regions_gaining_clients
     }
 
     /// A blocker if the order is a dial that makes a move for which an execution still needs an
@@ -198,12 +198,14 @@ impl Situation<'_> {
     ) -> bool {
         let regions = &self.setup.config.regions;
         if let Some(target) = regions.id(&plan.activate)
-            && self.gaining(service, shares).contains(&target)
+            && self
+                .regions_gaining_clients(service, shares)
+                .contains(&target)
         {
             return true;
         }
 
-        // `gaining` misses the clients that the policy sends to the source region because of their
+        // `regions_gaining_clients` misses the clients that the policy sends to the source region because of their
         // location. A dial also moves those if it gives a share to the target and none to the
         // source.
         let (Some(source), Some(choice)) =

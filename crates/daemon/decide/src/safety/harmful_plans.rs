@@ -240,7 +240,7 @@ impl Situation<'_> {
 
     /// The blockers to approving or skipping a stage. An approval sends clients to the target
     /// region, and skipping a promotion may send them to a standby.
-    pub(super) fn blockers_to_steering(
+    pub(super) fn blockers_to_stage_order(
         &self,
         subject: &Subject,
         verb: OrderVerb,

@@ -189,7 +189,7 @@ impl Positions {
     }
 
     /// Stores the changes that are due. With `flush`, it stores all changes at once.
-    pub fn keep(&mut self, flush: bool, now: Now, storage: &mut Storage) {
+    pub fn store_changes(&mut self, flush: bool, now: Now, storage: &mut Storage) {
         for (name, known) in &self.known {
             let last_stored = self.stored.get(name);
             if last_stored.is_none_or(|stored| stored.is_outdated(known, flush, now.mono)) {

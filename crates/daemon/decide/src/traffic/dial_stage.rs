@@ -78,7 +78,7 @@ impl TrafficEditor<'_> {
                 describe_shares(&op.shares)
             )),
             Err(DialRefused::Stale(reason)) => Outcome::Stale { reason },
-            Err(DialRefused::Unfit(reason)) => retry(reason),
+            Err(DialRefused::Invalid(reason)) => retry(reason),
         }
     }
 
@@ -121,7 +121,7 @@ impl Situation<'_> {
             return None;
         }
 
-        for region in self.gaining(service, shares) {
+        for region in self.regions_gaining_clients(service, shares) {
             let Some(why) = self.dial_target_blocker(service, region) else {
                 continue;
             };

@@ -189,7 +189,7 @@ impl Assignments {
     }
 
     /// The services that do not follow their policy, and where they stay.
-    pub(crate) fn staying(&self) -> BTreeMap<ServiceId, Assignment> {
+    pub(crate) fn unmoved_services(&self) -> BTreeMap<ServiceId, Assignment> {
         self.moves
             .iter()
             .map(|(id, requested)| (*id, requested.from.clone()))

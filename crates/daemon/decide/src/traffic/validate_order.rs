@@ -98,7 +98,9 @@ impl Situation<'_> {
             } => {
                 // The question is checked before the safety checks, so that no refusal suggests a
                 // flag for a question that the operator has not read.
-                let execution = self.engine.asking(of, *verb, question.as_ref())?;
+                let execution = self
+                    .engine
+                    .subject_of_question(of, *verb, question.as_ref())?;
                 let execution_order = ExecutionOrder {
                     of: execution,
                     what: *verb,

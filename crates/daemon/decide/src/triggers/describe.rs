@@ -122,8 +122,8 @@ impl Triggers {
         workflow: usize,
         now: Mono,
     ) -> TriggerSummary {
-        let use_ = &situation.setup.config.workflows[workflow];
-        let sites = if !use_.when.is_empty() || !use_.returns.is_empty() {
+        let workflow_entry = &situation.setup.config.workflows[workflow];
+        let sites = if !workflow_entry.when.is_empty() || !workflow_entry.returns.is_empty() {
             situation.sites
         } else {
             None
@@ -158,8 +158,8 @@ impl Triggers {
         watches.sort_by(|left, right| left.phase.cmp(&right.phase));
 
         let Some(most_urgent) = watches.first() else {
-            let use_ = &situation.setup.config.workflows[workflow];
-            let by_hand = use_.schedules.is_empty() && use_.token.is_none();
+            let workflow_entry = &situation.setup.config.workflows[workflow];
+            let by_hand = workflow_entry.schedules.is_empty() && workflow_entry.token.is_none();
             let description = if by_hand {
                 "started by an operator"
             } else {

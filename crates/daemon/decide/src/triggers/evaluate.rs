@@ -404,14 +404,15 @@ impl Triggers {
 
         let (decision, direction) = self.decide(planner.situation, watch, now);
         if let MoveDecision::Wait(why @ (Wait::Blocked(_) | Wait::Behind(_))) = decision {
-            return Err(Refusal::Unfit(why.to_string()));
+            return Err(Refusal::NotApplicable(why.to_string()));
         }
 
         let plan = workflow.plan(
             &setup.config,
             direction.expect("a trigger without regions is blocked"),
         );
-        let mut plan = planner.informed(plan.map_err(|why| Refusal::Unfit(why.to_string()))?);
+        let mut plan =
+            planner.informed(plan.map_err(|why| Refusal::NotApplicable(why.to_string()))?);
         let blockers = planner
             .situation
             .blockers_to_start(&plan, Initiator::Order, now);
@@ -428,7 +429,7 @@ impl Triggers {
         if let Some(first) = blockers.into_iter().next()
             && !(is_busy && would_start)
         {
-            return Err(Refusal::Unfit(first.why));
+            return Err(Refusal::NotApplicable(first.why));
         }
 
         let known = region
@@ -438,7 +439,7 @@ impl Triggers {
             .oversight
             .reason_to_wait(&setup.config, &plan, known.since, now)
         {
-            return Err(Refusal::Unfit(why));
+            return Err(Refusal::NotApplicable(why));
         }
 
         match decision {
@@ -452,9 +453,9 @@ impl Triggers {
                 };
                 plan.add_confirmation(question.to_string(), hold);
             }
-            MoveDecision::Ask(why) => return Err(Refusal::Unfit(why.to_string())),
-            MoveDecision::Wait(why) => return Err(Refusal::Unfit(why.to_string())),
-            MoveDecision::Stay(why) => return Err(Refusal::Unfit(why.to_string())),
+            MoveDecision::Ask(why) => return Err(Refusal::NotApplicable(why.to_string())),
+            MoveDecision::Wait(why) => return Err(Refusal::NotApplicable(why.to_string())),
+            MoveDecision::Stay(why) => return Err(Refusal::NotApplicable(why.to_string())),
         }
 
         planner.situation.add_incident(&mut plan);

@@ -341,11 +341,11 @@ impl Planner<'_> {
             deactivate: self
                 .situation
                 .region(writer)
-                .map_err(|why| Refusal::Unfit(why.message))?,
+                .map_err(|why| Refusal::NotApplicable(why.message))?,
         };
         let plan = workflow
             .plan(&self.situation.setup.config, direction)
-            .map_err(|why| Refusal::Unfit(why.to_string()))?;
+            .map_err(|why| Refusal::NotApplicable(why.to_string()))?;
         Ok(self.informed(plan))
     }
 }

@@ -83,13 +83,13 @@ struct AcceptableRun {
 impl Situation<'_> {
     /// What stays in a region when it is drained, as text.
     pub fn stays_in(&self, region: RegionId) -> Vec<String> {
-        self.names_of(&self.staying(region))
+        self.names_of(&self.left_by_drain(region))
     }
 
     /// The orders that move what a drain leaves in a region, or why none can.
     pub fn moves_out_of(&self, region: &str, now: Now) -> Result<Vec<MoveOut>, String> {
         let region = self.region(region)?;
-        Ok(self.plan_moves_out(self.staying(region), region, None, now))
+        Ok(self.plan_moves_out(self.left_by_drain(region), region, None, now))
     }
 
     /// The orders that move these services and writers out of a region: workflows where possible,
@@ -195,7 +195,7 @@ impl Situation<'_> {
 
     /// What a drain leaves in a region: the services with `switched_by: workflow` that have clients
     /// there, and the writers there that workflows move.
-    pub(crate) fn staying(&self, region: RegionId) -> Staying {
+    pub(crate) fn left_by_drain(&self, region: RegionId) -> Staying {
         let config = &self.setup.config;
         let services = config
             .services

@@ -133,7 +133,7 @@ impl Aliases {
 
         for (lookup, looked_up_at) in std::mem::take(&mut self.early_lookups) {
             if self.targets.contains_key(&lookup.target) {
-                self.take(image, lookup, looked_up_at);
+                self.record_lookup(image, lookup, looked_up_at);
             }
         }
     }
@@ -149,7 +149,7 @@ impl Aliases {
     }
 
     /// Queues the last known addresses for the store, for the next start.
-    pub(crate) fn keep(&mut self, storage: &mut Storage) {
+    pub(crate) fn store_addresses(&mut self, storage: &mut Storage) {
         for name in std::mem::take(&mut self.unsaved) {
             let key = format!("{KEY}{name}");
             match self.targets.get(&name) {
@@ -223,7 +223,12 @@ impl Aliases {
     }
 
     /// Records a lookup. Returns the change to report; `None` if there is none.
-    pub(crate) fn take(&mut self, image: &Image, mut lookup: Lookup, now: Now) -> Option<Changed> {
+    pub(crate) fn record_lookup(
+        &mut self,
+        image: &Image,
+        mut lookup: Lookup,
+        now: Now,
+    ) -> Option<Changed> {
         self.reject_loop(image, &mut lookup);
 
         // The next configuration may have this target.

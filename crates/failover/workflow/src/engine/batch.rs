@@ -189,7 +189,7 @@ impl Engine {
         order: &ExecutionOrder,
         question: Option<&QuestionId>,
     ) -> Result<(), Refusal> {
-        self.asking(&order.of, order.what, question)?;
+        self.subject_of_question(&order.of, order.what, question)?;
         self.check_against_state(order)
     }
 

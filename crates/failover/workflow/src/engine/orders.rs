@@ -22,14 +22,14 @@ impl Engine {
             what: verb,
             by,
         };
-        self.order_on(None, order)
+        self.order_for_question(None, order)
     }
 
     /// Like [`Engine::order`], but only if `question` is still open when the order is journaled.
     ///
     /// # Errors
     /// The reason why the order is refused.
-    pub fn order_on(
+    pub fn order_for_question(
         &mut self,
         question: Option<QuestionId>,
         order: ExecutionOrder,
@@ -57,7 +57,7 @@ impl Engine {
             return Err(Refusal::Closed(fault.to_string()));
         }
 
-        let subject = self.asking(&order.of, order.what, question)?;
+        let subject = self.subject_of_question(&order.of, order.what, question)?;
         let order = ExecutionOrder {
             of: self.resolve_implied_stage(subject, order.what)?,
             ..order
@@ -78,7 +78,9 @@ impl Engine {
             && let Subject::Execution(id) = &subject
             && let Some(execution) = self.open_execution(id)
         {
-            return execution.implied_stage(verb).map_err(Refusal::Unfit);
+            return execution
+                .implied_stage(verb)
+                .map_err(Refusal::NotApplicable);
         }
 
         Ok(subject)
@@ -91,7 +93,9 @@ impl Engine {
                 let Some(obligation) = self.obligations.get(id) else {
                     return Err(Refusal::NoSuchObligation(*id));
                 };
-                obligation.check_order(order.what).map_err(Refusal::Unfit)
+                obligation
+                    .check_order(order.what)
+                    .map_err(Refusal::NotApplicable)
             }
             Subject::Execution(id) | Subject::Stage { execution: id, .. } => {
                 let Some(execution) = self.open_execution(id) else {
@@ -103,8 +107,10 @@ impl Engine {
 
                 execution
                     .check_order(&order.of, order.what)
-                    .map_err(Refusal::Unfit)?;
-                execution.check_new_order(order).map_err(Refusal::Unfit)
+                    .map_err(Refusal::NotApplicable)?;
+                execution
+                    .check_new_order(order)
+                    .map_err(Refusal::NotApplicable)
             }
         }
     }
@@ -137,7 +143,7 @@ impl Engine {
     ///
     /// # Errors
     /// The question is not open, or the order cannot answer one.
-    pub fn asking(
+    pub fn subject_of_question(
         &self,
         subject: &Subject,
         verb: OrderVerb,
@@ -154,7 +160,7 @@ impl Engine {
                 id
             }
             _ => {
-                return Err(Refusal::Unfit(
+                return Err(Refusal::NotApplicable(
                     "only `approve` and `decline` of a stage can name a question".to_owned(),
                 ));
             }
@@ -168,7 +174,7 @@ impl Engine {
 
         execution
             .stage_asking(subject, verb, question)
-            .map_err(Refusal::Unfit)
+            .map_err(Refusal::NotApplicable)
     }
 
     /// How many persons must still approve a stage. Only an approval stage can need more than one.

@@ -190,7 +190,7 @@ pub enum Refusal {
     NoSuchObligation(ObligationId),
     /// The order does not fit the current state. Holds the reason.
     #[error("{0}")]
-    Unfit(String),
+    NotApplicable(String),
     /// The store could not write the request. Holds the reason.
     #[error("the request could not be stored: {0}")]
     NotStored(String),

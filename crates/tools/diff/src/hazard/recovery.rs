@@ -34,7 +34,7 @@ pub(super) fn hazard(old: &Setup, new: &Setup) -> Option<ChangeHazard> {
         .workflows
         .iter()
         .zip(&old.config.workflows)
-        .filter(|(_, use_)| !use_.when.is_empty());
+        .filter(|(_, workflow_entry)| !workflow_entry.when.is_empty());
     let dialled = triggered
         .flat_map(|(workflow, _)| workflow.services())
         .map(|id| &**old.config.services.name(id));

@@ -145,7 +145,7 @@ impl<'a> Inventory<'a> {
             .workflows
             .iter()
             .zip(&config.workflows)
-            .for_each(|(workflow, use_)| all.workflow(workflow, use_));
+            .for_each(|(workflow, workflow_entry)| all.workflow(workflow, workflow_entry));
         all
     }
 
@@ -729,7 +729,7 @@ impl<'a> Inventory<'a> {
         self.add(Section::Check, name, fields);
     }
 
-    fn workflow(&mut self, workflow: &Workflow, use_: &WorkflowUse) {
+    fn workflow(&mut self, workflow: &Workflow, workflow_entry: &WorkflowUse) {
         let WorkflowUse {
             file: _,
             name: _,
@@ -744,7 +744,7 @@ impl<'a> Inventory<'a> {
             schedules,
             token,
             place: _,
-        } = use_;
+        } = workflow_entry;
         let config = self.config;
         let name = &workflow.name;
         let region = |label, region: Option<RegionId>| {

@@ -317,8 +317,11 @@ fn workflow_fact(setup: &Setup, name: &Placed<String>, is: &Placed<String>) -> B
     };
 
     let progress = one_of(is, &Progress::ALL, Progress::as_str)?;
-    let use_ = &setup.config.workflows[position];
-    if progress == Progress::NotStarted && use_.when.is_empty() && use_.returns.is_empty() {
+    let workflow_entry = &setup.config.workflows[position];
+    if progress == Progress::NotStarted
+        && workflow_entry.when.is_empty()
+        && workflow_entry.returns.is_empty()
+    {
         return wrong(
             &name.place,
             format!("{} has no `when`, so this cannot fail", name.value),

@@ -144,7 +144,7 @@ impl Daemon {
                     why: reason,
                 };
                 let execution_order = ExecutionOrder { of, what: verb, by };
-                let receipt = self.engine.order_on(question, execution_order)?;
+                let receipt = self.engine.order_for_question(question, execution_order)?;
                 return Ok(Pending::Engine(receipt));
             }
             OrderKind::Evacuate { .. } => self.begin_evacuation(order, now)?,

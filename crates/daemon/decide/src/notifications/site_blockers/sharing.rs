@@ -39,7 +39,7 @@ impl Situation<'_> {
         for ((cluster, region), (stranded, why)) in triggers.stranded() {
             let cluster = config.clusters.name(*cluster);
             let region = config.regions.name(*region);
-            let order = match evacuations.moving(region, &workflows[stranded[0]].name) {
+            let order = match evacuations.open_for(region, &workflows[stranded[0]].name) {
                 Some(it) if it.is_paused => OrderKind::SteerEvacuation {
                     region: it.region.clone(),
                     action: EvacuationVerb::Resume,
@@ -99,7 +99,7 @@ impl Situation<'_> {
     /// The workflows whose own services have failed next to a shared writer that works.
     fn tied_failures(&self, now: Now) -> BTreeMap<(ClusterId, RegionId), Vec<usize>> {
         let mut found: BTreeMap<_, Vec<usize>> = BTreeMap::new();
-        for (position, use_) in self.setup.config.workflows.iter().enumerate() {
+        for (position, workflow_entry) in self.setup.config.workflows.iter().enumerate() {
             let member = &self.setup.fleet[position];
             let Some(&cluster) = member.shared.first() else {
                 continue;
@@ -110,7 +110,7 @@ impl Situation<'_> {
 
             // An application needs a moment to find a new writer, so a move begins the hold-down
             // again.
-            let failed = use_.when.iter().find(|it| {
+            let failed = workflow_entry.when.iter().find(|it| {
                 self.in_scope(member.own_scope)
                     .has_outlasted_hold_down(it, now)
                     && !it.turns.contains(

@@ -167,7 +167,7 @@ impl Situation<'_> {
 
         let plan = self.engine.plan(id)?;
         let view = self.engine.execution(&id.0, now)?;
-        let mut notes = Vec::from_iter(self.note_on_verb(subject, stage, verb));
+        let mut notes = Vec::from_iter(self.describe_verb_effect(subject, stage, verb));
 
         let stops_execution = matches!(
             verb,
@@ -193,7 +193,12 @@ impl Situation<'_> {
         Some(notes)
     }
 
-    fn note_on_verb(&self, subject: &Subject, stage: &str, verb: OrderVerb) -> Option<String> {
+    fn describe_verb_effect(
+        &self,
+        subject: &Subject,
+        stage: &str,
+        verb: OrderVerb,
+    ) -> Option<String> {
         let note = match verb {
             OrderVerb::Decline => "the execution stays paused".to_owned(),
             OrderVerb::Pause => "running stages finish, and no other stage starts".to_owned(),

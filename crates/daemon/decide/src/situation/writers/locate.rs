@@ -180,7 +180,11 @@ impl Writers {
     ) -> bool {
         let name = &**setup.config.regions.name(region);
         let longest = |is_own: bool| {
-            let triggers = setup.config.workflows.iter().flat_map(|use_| &use_.when);
+            let triggers = setup
+                .config
+                .workflows
+                .iter()
+                .flat_map(|workflow_entry| &workflow_entry.when);
             triggers
                 .filter(|trigger| trigger.has_own_cooldown == is_own)
                 .max_by_key(|trigger| trigger.cooldown)
@@ -204,7 +208,10 @@ impl Situation<'_> {
     /// Whether a region has a cooldown, or would have one if a routine move began one.
     pub(crate) fn was_left_recently(&self, region: RegionId, now: Timestamp) -> bool {
         let config = &self.setup.config;
-        let triggers = config.workflows.iter().flat_map(|use_| &use_.when);
+        let triggers = config
+            .workflows
+            .iter()
+            .flat_map(|workflow_entry| &workflow_entry.when);
         let cooldown = triggers
             .map(|trigger| trigger.cooldown)
             .max()

@@ -146,7 +146,7 @@ impl Recorder {
                 && let Some(old_id) = old_setup.config.services.id(name)
                 && let Some(recorded) = old_services[old_id.position()].take()
             {
-                if !is_recorded_alike(setup, id, old_setup, old_id) {
+                if !can_reuse_recording(setup, id, old_setup, old_id) {
                     redefined.insert(id);
                 }
                 self.services.push(recorded);
@@ -272,13 +272,14 @@ impl Recorder {
     }
 }
 
-/// Whether the definition and the decision of a service can differ only if [`MovedServices`] says
-/// so.
-fn is_recorded_alike(new: &Setup, id: ServiceId, old: &Setup, old_id: ServiceId) -> bool {
+/// Whether what was recorded about a service before a reload still holds after it, unless
+/// [`MovedServices`] lists the service.
+fn can_reuse_recording(new: &Setup, id: ServiceId, old: &Setup, old_id: ServiceId) -> bool {
     let service = &new.config.services[id];
     let is_served =
         |name| new.image.service(name) == Some(id) && old.image.service(name) == Some(old_id);
 
+    // Views, the service's own checks and aliases also depend on other parts of the configuration.
     new.is_service_unchanged(id, old, old_id)
         && new.viewers.is_none()
         && service.layers.is_empty()

@@ -183,7 +183,7 @@ pub(crate) fn may_dial(
 ) -> Result<ServiceId, DialRefused> {
     let config = &setup.config;
     let Some(id) = config.services.id(service) else {
-        return Err(DialRefused::Unfit(format!(
+        return Err(DialRefused::Invalid(format!(
             "there is no service `{service}`"
         )));
     };
@@ -192,7 +192,7 @@ pub(crate) fn may_dial(
     for (name, share) in shares {
         let region = config.regions.id(name);
         let Some(region) = region.filter(|region| policy_regions.contains(region)) else {
-            return Err(DialRefused::Unfit(format!(
+            return Err(DialRefused::Invalid(format!(
                 "region `{name}` is not in the policy of `{service}`"
             )));
         };
@@ -200,14 +200,14 @@ pub(crate) fn may_dial(
         let is_quarantined = outside.quarantined.contains(&region)
             || outside.quarantined_for.contains(&(id, region));
         if *share > 0 && is_quarantined {
-            return Err(DialRefused::Unfit(format!(
+            return Err(DialRefused::Invalid(format!(
                 "{name} is quarantined: it gets no traffic until its obligation is met"
             )));
         }
     }
 
     if shares.values().all(|share| *share == 0) {
-        return Err(DialRefused::Unfit(format!(
+        return Err(DialRefused::Invalid(format!(
             "`{service}` would have no region: give at least one region a share above 0"
         )));
     }
@@ -226,7 +226,7 @@ pub(crate) enum DialRefused {
     Stale(String),
     /// The new shares break one of the rules in [`may_dial`].
     #[error("{0}")]
-    Unfit(String),
+    Invalid(String),
 }
 
 impl DialRefused {

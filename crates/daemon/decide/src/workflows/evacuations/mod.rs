@@ -78,7 +78,7 @@ impl Evacuations {
     }
 
     /// The open evacuation, if it runs this workflow out of this region.
-    pub(crate) fn moving(&self, region: &str, workflow: &str) -> Option<&Evacuation> {
+    pub(crate) fn open_for(&self, region: &str, workflow: &str) -> Option<&Evacuation> {
         let open = self.open()?;
         let has_step = open
             .steps

@@ -60,7 +60,7 @@ impl Planner<'_> {
             return Vec::new();
         };
 
-        let services = self.situation.staying(region).services;
+        let services = self.situation.left_by_drain(region).services;
         services
             .into_iter()
             .map(|id| &**config.services.name(id))

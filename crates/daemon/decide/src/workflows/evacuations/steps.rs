@@ -20,7 +20,7 @@ impl Situation<'_> {
         now: Now,
     ) -> Result<Vec<EvacuationStep>, Refused> {
         let config = &self.setup.config;
-        let staying = self.staying(region);
+        let staying = self.left_by_drain(region);
         for &service in &staying.services {
             departed
                 .services
@@ -123,7 +123,7 @@ impl Situation<'_> {
     /// together with the wanted ones, and by the services there that use any of these databases.
     fn staying_part(&self, wanted: Staying, region: RegionId) -> Staying {
         let fleet = &self.setup.fleet;
-        let in_region = self.staying(region);
+        let in_region = self.left_by_drain(region);
 
         let clusters = fleet.linked(wanted.clusters);
         let services = clusters

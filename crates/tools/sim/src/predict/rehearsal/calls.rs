@@ -253,7 +253,9 @@ impl<'a> TestedWorld<'a> {
             let names_target = |it: &Trigger| {
                 it.activate.is_some() && **config.regions.name(it.region) == plan.deactivate
             };
-            uses.any(|(_, use_)| use_.activate.is_some() || use_.when.iter().any(names_target))
+            uses.any(|(_, workflow_entry)| {
+                workflow_entry.activate.is_some() || workflow_entry.when.iter().any(names_target)
+            })
         };
 
         let standbys = config.groups[id]

@@ -162,11 +162,11 @@ fn as_only_site(setup: &Setup, evidence: Option<Evidence<'_>>) -> Arc<Setup> {
     config.channels.clear();
 
     // The journal is not copied, so a failback or a rejoin that has run would run again.
-    for use_ in &mut config.workflows {
-        use_.when.retain(Trigger::leaves);
-        use_.returns.clear();
+    for workflow_entry in &mut config.workflows {
+        workflow_entry.when.retain(Trigger::leaves);
+        workflow_entry.returns.clear();
         // The prediction must not depend on the time of day.
-        use_.schedules.clear();
+        workflow_entry.schedules.clear();
     }
 
     let checks = config
