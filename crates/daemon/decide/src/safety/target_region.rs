@@ -99,7 +99,8 @@ impl Situation<'_> {
         let unfitness = unfit(self.setup.config.regions.name(region), &eligibility);
 
         match required {
-            TargetHealth::Healthy => eligibility.fully_fit(),
+            // A healthy region is still unfit while an operator holds it out.
+            TargetHealth::Healthy => unfitness.is_none() && eligibility.fully_fit(),
             TargetHealth::Serving => unfitness.is_none(),
             TargetHealth::LacksWriter => {
                 unfitness.is_some_and(|reason| reason.is_by_health())
