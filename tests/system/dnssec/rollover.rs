@@ -185,15 +185,23 @@ impl ValidatedZone {
             .store(Arc::new(table(&image, &config.services, &signed, &choices)));
     }
 
-    /// Sends all queries. Each must be answered in full, and every answer is validated exactly if
-    /// `secure`.
+    /// Whether the parent has just published the first DS. The resolver may still have cached that
+    /// there is none, or may already validate.
+    fn has_new_ds(&self) -> bool {
+        !self.is_entered && !self.ds.is_empty()
+    }
+
+    /// Sends all queries. Each must be answered in full. Unless the first DS is new, every answer
+    /// is validated exactly if `secure`.
     #[track_caller]
     fn asks(&self, secure: bool) {
         for (text, rtype, wanted) in ASKED {
             let message = resolve(self.unbound.address, text, RecordType(rtype));
             let what = format!("{:?}: {text} {rtype}:\n{message}", self.ring.keys);
             assert_ne!(message.rcode(), Rcode::SERVFAIL, "{what}");
-            assert_eq!(is_secure(&message), secure, "{what}");
+            if !self.has_new_ds() {
+                assert_eq!(is_secure(&message), secure, "{what}");
+            }
             assert_eq!(addresses(&message).len(), wanted, "{what}");
         }
     }
