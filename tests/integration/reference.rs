@@ -107,10 +107,27 @@ impl Shape {
 /// Structs that share a mapping with every type written as `Alias<Own>`.
 const SHARED: [(&str, &str); 2] = [("Timed<", "Schedule"), ("Framed<", "Frame")];
 
+/// Puts each attribute on one line. rustfmt spreads a long one over several.
+fn join_attributes(source: &str) -> String {
+    let mut joined = String::new();
+    let mut is_in_attribute = false;
+    for line in source.lines() {
+        joined.push_str(if is_in_attribute { line.trim() } else { line });
+
+        is_in_attribute |= line.trim().starts_with("#[") && line.ends_with('(');
+        is_in_attribute &= line.trim() != ")]";
+        if !is_in_attribute {
+            joined.push('\n');
+        }
+    }
+
+    joined
+}
+
 /// Finds the types with `#[derive(Deserialize)]` in the source code: field names with their
 /// renames, and variants in snake case.
 fn shapes(path: &str) -> Vec<Shape> {
-    let source = text(path);
+    let source = join_attributes(&text(path));
     let mut shapes = Vec::new();
     let mut derived = false;
     let mut closed = false;
