@@ -166,7 +166,7 @@ impl ProbeTargets {
                 .all(|direct| silent.is_of(*direct))
     }
 
-    /// Whether [`Self::can_confirm`] can be true for this failure domain and any silent target.
+    /// Whether `can_confirm` can be true for this failure domain and any silent target.
     pub fn can_ever_confirm(&self, domain: usize) -> bool {
         self.direct_domains.contains(&domain) || self.direct_domains.len() < 2
     }
