@@ -28,7 +28,7 @@ pub fn follow_alerts(
         let advice = format!("{} {}", text(&alert["what"]), text(&alert["command"]));
         match kind {
             "diverged_standbys" if alert["command"].is_string() => {
-                rebuild(cluster, history, kills, &advice, writer)?
+                rebuild(cluster, history, kills, &advice, writer)?;
             }
             "idle_slots" | "lowered_durability" => run_statements(cluster, &advice)?,
             _ => continue,

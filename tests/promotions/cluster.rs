@@ -222,7 +222,7 @@ impl<'a> Cluster<'a> {
         match self.regional_stores.get(region) {
             // A new name makes a new cluster, which knows nothing of the region's earlier one.
             Some(store) => {
-                patroni::configure(server, &store.url(0), &format!("shop-{}", now()), follows)
+                patroni::configure(server, &store.url(0), &format!("shop-{}", now()), follows);
             }
             None => patroni::configure(server, &self.store.as_ref().unwrap().url(0), "shop", None),
         }

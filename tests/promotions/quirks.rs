@@ -208,7 +208,7 @@ impl Quirks {
                     unique.push(Unique::Segment(run(writer, &switch).remove(0).remove(0)));
                 }
                 Quirk::PreparedTransactions => {
-                    cluster.applications.prepare(postgres::PREPARED_MAX / 2)
+                    cluster.applications.prepare(postgres::PREPARED_MAX / 2);
                 }
                 Quirk::LinkedLog => while_frozen(writer, || {
                     fs::rename(writer.data().join("pg_wal"), writer.directory().join("wal"))
@@ -232,7 +232,7 @@ impl Quirks {
                     );
                 }
                 Quirk::Delay(distance) => {
-                    postgres::configure(at(distance), "role", "recovery_min_apply_delay = 60s")
+                    postgres::configure(at(distance), "role", "recovery_min_apply_delay = 60s");
                 }
                 Quirk::Synchronous => {
                     for server in &cluster.servers {
@@ -257,7 +257,7 @@ impl Quirks {
                     );
                 }
                 Quirk::NeverPromote(distance) => {
-                    drop(run(at(distance), &["CONFIG SET replica-priority 0"]))
+                    drop(run(at(distance), &["CONFIG SET replica-priority 0"]));
                 }
             }
         }
@@ -280,7 +280,7 @@ impl Quirks {
                     Product::Postgres => postgres::configure(server, "role", ""),
                     Product::Mariadb => mariadb::end_delay(server),
                     Product::Valkey => {
-                        server.sql(&[
+                        let _ = server.sql(&[
                             "CONFIG SET maxmemory 0 replica-priority 100",
                             "CONFIG REWRITE",
                         ]);
@@ -301,7 +301,7 @@ impl Quirks {
                 while_frozen(server, || {
                     fs::remove_file(&link)
                         .and_then(|()| fs::rename(&log, &link))
-                        .unwrap()
+                        .unwrap();
                 });
             }
 

@@ -292,10 +292,10 @@ impl Rejoin<'_, '_> {
             story,
             ..
         } = &mut *self.cluster;
-        let agent = if !matches!(victim, Daemon) {
-            agents.get(region)
-        } else {
+        let agent = if matches!(victim, Daemon) {
             None
+        } else {
+            agents.get(region)
         };
         let server = &servers[region];
         story.note(format!("** {victim:?} is killed when {step}"));

@@ -253,10 +253,10 @@ impl Round {
         let has_crashed =
             cluster.servers[origin].crashes() > self.crashes || history.started_as_standby[origin];
         let was_replaced = history.restored[origin].is_some() || history.discarded[origin];
-        let missing = if !was_replaced {
-            history.quirks.missing(cluster, writer, has_crashed)
-        } else {
+        let missing = if was_replaced {
             None
+        } else {
+            history.quirks.missing(cluster, writer, has_crashed)
         };
         missing.map_or(Ok(()), |what| Err(Flag(Breach::Destroyed, what)))
     }

@@ -286,9 +286,9 @@ fn end(state: &mut State, signal: Signal) {
         let first = children(program.pid());
         state.crashes += usize::from(signal == Signal::KILL);
         if signal == Signal::KILL {
-            kill_descendants(program.pid())
+            kill_descendants(program.pid());
         } else {
-            first.iter().for_each(|pid| send(*pid, signal))
+            first.iter().for_each(|pid| send(*pid, signal));
         }
 
         if first.is_empty() || has_ended_soon(&mut program) {

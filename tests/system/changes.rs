@@ -319,7 +319,7 @@ fn a_rollback_keeps_dials_and_waits_if_it_would_undo_one() {
                 "test",
                 "--even-if-unfit",
             ],
-        )
+        );
     };
 
     dial("us=100");

@@ -196,7 +196,7 @@ async fn a_missing_lease_proves_nothing_until_a_full_lease_has_passed() {
         assert!(
             etcd.ctl(0, &["put", &format!("{}{key}", store.prefix), value])
                 .0
-        )
+        );
     };
     put("guards/petstore-db/east/guard/server", r#"{"lease": 6}"#);
     put("leader", r#"{"site": "fra1", "instance": "1"}"#);

@@ -189,7 +189,7 @@ fn keys_readable_by_other_users_are_refused() {
     assert!(daemon.cli(&["check"]).succeeded());
 
     let set = |path: &Path, mode| {
-        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap()
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
     };
     let refused = |cure: String| {
         let output = daemon.cli(&["check"]);

@@ -75,7 +75,7 @@ fn a_killed_server_leaves_the_signed_answers_and_the_others_stay() {
             let answer = resolve(unbound.address, SHOP, RecordType::A);
             assert!(is_secure(&answer), "{answer:?}");
             last_octets(&addresses(&answer)) == expected
-        })
+        });
     };
 
     until_validated(&[1, 2, 3, 4, 5, 6, 7, 8]);

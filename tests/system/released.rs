@@ -434,7 +434,7 @@ pub fn replay(daemon: &mut Daemon, folder: &Path, time: Timestamp) {
                     .cloned(),
             );
         } else {
-            keeps(&step["said"], &output, &asked, &mut lost)
+            keeps(&step["said"], &output, &asked, &mut lost);
         }
     }
 

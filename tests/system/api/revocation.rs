@@ -164,7 +164,7 @@ async fn a_revocation_reaches_every_site_through_partitions_and_a_restored_store
     let until_both = |admits: bool| {
         until("both sites to agree", PATIENCE, || {
             sites.iter().all(|it| is_admitted(it) == admits)
-        })
+        });
     };
     until("a leader", PATIENCE, || {
         sites.iter().all(|site| {

@@ -136,7 +136,7 @@ async fn connect(client: &str, address: &HostPort, files: &TrustFiles) {
         ),
         "mail" => drop(smtp::connect(contact, net, address, (MailTls::Always, files), "a").await),
         "starttls" => {
-            drop(smtp::connect(contact, net, address, (MailTls::Starttls, files), "a").await)
+            drop(smtp::connect(contact, net, address, (MailTls::Starttls, files), "a").await);
         }
         "mysql" => drop(
             mysql::Session::open(

@@ -44,7 +44,7 @@ impl Expected {
                 ("opcode", opcode) => assert_eq!(opcode, "QUERY"),
                 ("rcode", rcode) => reply.rcode = named(rcode),
                 ("flags", flags) => {
-                    reply.flags = flags.split(' ').map(str::to_ascii_lowercase).collect()
+                    reply.flags = flags.split(' ').map(str::to_ascii_lowercase).collect();
                 }
                 (title, "") if title.starts_with(';') => {
                     section = [";ANSWER", ";AUTHORITY", ";ADDITIONAL"]

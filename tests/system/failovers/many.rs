@@ -70,7 +70,7 @@ fn ten_silent_writers_are_replaced_and_fenced_when_they_return() {
     sites.iter().for_each(|site| {
         ["fra", "ams"]
             .into_iter()
-            .for_each(|it| site.until_health(it, "healthy"))
+            .for_each(|it| site.until_health(it, "healthy"));
     });
     until("the workflows to be ready", PATIENCE, || {
         sites[0].cli(&["workflow", "ready"]).succeeded()

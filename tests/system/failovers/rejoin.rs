@@ -552,7 +552,7 @@ fn a_drain_of_the_target_postpones_a_scheduled_move() {
     let await_event = |event| {
         until(event, Duration::from_secs(60) + PATIENCE, || {
             world.daemon.log().contains(event)
-        })
+        });
     };
     await_event("schedule.refused");
     assert!(world.daemon.executions().is_empty());

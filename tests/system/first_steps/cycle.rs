@@ -122,7 +122,7 @@ impl Setup {
         let until_accepted = |line: &str| {
             until(line, 2 * PATIENCE, || {
                 run(self.path(), &format!("{line} >> log 2>&1")).succeeded()
-            })
+            });
         };
         let [over, back] = self.commands("first test").try_into().unwrap();
         until_accepted("pointsman -c pointsman.yaml workflow ready");

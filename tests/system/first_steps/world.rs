@@ -133,16 +133,16 @@ impl World {
         self.commands += 1;
         match (step["command"].as_str(), step["content"].as_str()) {
             (Some(line), _) if line.ends_with(" serve") => {
-                self.start(site, shell(&self.directory(site), &format!("exec {line}")))
+                self.start(site, shell(&self.directory(site), &format!("exec {line}")));
             }
             (Some(line), _) if line.ends_with(" doctor") => {
-                drop(self.until_output(site, line, CommandOutput::succeeded))
+                drop(self.until_output(site, line, CommandOutput::succeeded));
             }
             (Some(line), _) => drop(self.succeed(site, line)),
             (None, Some(records)) => self.publish(records),
             (None, None) => {
                 ["nyc1", "lon1"].iter().for_each(|other| {
-                    copy_directory(&self.directory(first), &self.directory(other))
+                    copy_directory(&self.directory(first), &self.directory(other));
                 });
                 // One command for each copy.
                 self.commands += 1;
@@ -188,7 +188,7 @@ impl World {
                         "nsd",
                         &parent.join("nsd.log"),
                     )
-                }))
+                }));
             }
         }
 

@@ -70,7 +70,7 @@ impl Mock {
             listener
                 .incoming()
                 .flatten()
-                .for_each(|stream| serve(stream, &state))
+                .for_each(|stream| serve(stream, &state));
         });
         mock
     }

@@ -197,7 +197,7 @@ fn guards_postgresql(templates: &str) {
     eu.sql("SELECT 1");
     eu.shut_down();
     trial.restart_and_signal("STOP", || {
-        until("the server", PATIENCE, || eu.try_sql("SELECT 1").is_ok())
+        until("the server", PATIENCE, || eu.try_sql("SELECT 1").is_ok());
     });
 }
 

@@ -69,7 +69,7 @@ fn tutorial() {
     let ports = ports.each_ref().map(|(from, to)| (*from, to.as_str()));
     let mut reader = Reader::open("start/tutorial.md", home.path(), &ports);
     let save = |name, text: &str| {
-        fs::write(home.path().join("pointsman-tutorial").join(name), text).unwrap()
+        fs::write(home.path().join("pointsman-tutorial").join(name), text).unwrap();
     };
     let [config, workflow, addition] = reader.blocks("yaml");
     let [zone] = reader.blocks("zone");

@@ -117,7 +117,7 @@ fn mariadb_sessions_are_held_only_if_asked() {
         server.password_file("points").display()
     );
     holds_a_session_only_if_asked("mysql", server.address().to_string(), &keys, || {
-        server.kill()
+        server.kill();
     });
 }
 
@@ -130,7 +130,7 @@ fn redis_sessions_are_held_only_if_asked() {
         server.file("password").display()
     );
     holds_a_session_only_if_asked("redis", format!("127.0.0.1:{}", server.port), &keys, || {
-        server.kill()
+        server.kill();
     });
 }
 

@@ -78,7 +78,7 @@ async fn passes(reports: &mut mpsc::Receiver<ProbeReport>, mut passes: usize) ->
     while passes > 0 {
         match timeout(PATIENCE, reports.recv()).await.unwrap().unwrap() {
             ProbeReport::Sample(sample) => {
-                passes -= usize::from(matches!(sample.finding, Finding::Pass(_)))
+                passes -= usize::from(matches!(sample.finding, Finding::Pass(_)));
             }
             _ => hints += 1,
         }

@@ -82,7 +82,7 @@ fn one_connection_serves_all_checks_of_a_server() {
         text += &region(
             &format!("r{n}"),
             &format!("url: \"http://127.0.0.1:{port}/{n}\""),
-        )
+        );
     });
 
     // These checks have chosen to wait for their turn.

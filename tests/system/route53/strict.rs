@@ -101,8 +101,8 @@ impl Zone {
                 1
             };
             for record in change.split("<ResourceRecord>").skip(1) {
-                records = records + factor;
-                characters = characters + factor * part(record, "Value").len();
+                records += factor;
+                characters += factor * part(record, "Value").len();
             }
         }
 

@@ -61,7 +61,7 @@ fn an_upgrade_fails_no_poll_and_ends_the_streams() {
             .ok_or("it does not serve".to_owned())
     };
     let polls = during(4, poll, || {
-        (0..2).for_each(|_| drop(site.daemon.run(&["upgrade"])))
+        (0..2).for_each(|_| drop(site.daemon.run(&["upgrade"])));
     });
     assert_eq!(failures(&polls), [""; 0]);
     assert!(stream.event().is_none());

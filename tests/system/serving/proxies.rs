@@ -159,7 +159,7 @@ fn resolving_proxies_follow(outage: Duration) {
     let until_both = |region| {
         [haproxy, nginx]
             .into_iter()
-            .for_each(|proxy| until_only(proxy, region))
+            .for_each(|proxy| until_only(proxy, region));
     };
     until_both("eu");
     let mut connections = [haproxy, nginx].map(|proxy| TcpStream::connect(proxy.address).unwrap());

@@ -199,10 +199,10 @@ impl World {
         let regions = regions.map(|region| {
             (
                 region.name,
-                if region.duty != Duty::Held {
-                    region.duty_why
-                } else {
+                if region.duty == Duty::Held {
                     None
+                } else {
+                    region.duty_why
                 },
             )
         });

@@ -81,7 +81,7 @@ fn unixtime_serials_follow_the_clock() {
     let answers = |address: &str| {
         until(address, PATIENCE, || {
             daemon.addresses("shop.d.test") == [address]
-        })
+        });
     };
     order(&["drain", "east", "--expires", "1h"]);
     answers("192.0.2.2");

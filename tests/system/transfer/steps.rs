@@ -699,9 +699,9 @@ fn signatures_make_no_answer_longer_than_its_bound() {
             .verify(&out[..len], NOW.into())
             .unwrap_or_else(|why| panic!("{payload}: {why}"));
         if Message::read(&out[..len]).unwrap().flags & 0x200 == 0 {
-            whole.push((payload, len))
+            whole.push((payload, len));
         } else {
-            cut.push(payload)
+            cut.push(payload);
         }
     }
 

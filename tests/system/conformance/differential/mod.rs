@@ -213,7 +213,7 @@ fn agrees_with_knot_nsd_and_bind() {
                     .unwrap_or_else(|why| panic!("{:?}: {}: {why}", peer.kind, asked.shown));
                 match compare(peer.kind, &case, &ours, &theirs) {
                     Ok(differences) => {
-                        met.extend(differences.into_iter().map(|what| (peer.kind, what)))
+                        met.extend(differences.into_iter().map(|what| (peer.kind, what)));
                     }
                     Err(why) => wrong.push(format!(
                         "{why}: {}\n{}\nwe: {:?}\n{:?}: {:?}\n",
