@@ -64,11 +64,12 @@ SEEDS ?= 1000
 simulate: simulate-outages simulate-promotions
 	SEED=$(SEED) SEEDS=$(SEEDS) cargo test --release --locked --test integration -- simulate::whatever --nocapture
 
-# Runs whole daemons against the model of databases, and checks that they fail over when they should, and only then.
+# Runs whole installations under random faults, and checks that they fail over when they should, and lose nothing
+# unreported. With MINUTES=30, it plays as many seeds as fit into that time.
 simulate-outages:
-	SEED=$(SEED) SEEDS=$(SEEDS) cargo test --release --locked --test integration -- outages::histories --nocapture
+	SEED=$(SEED) SEEDS=$(SEEDS) MINUTES=$(MINUTES) cargo test --release --locked -p pointsman-testbed --test histories -- --nocapture a_failover
 
-# Runs the model of databases through the rules that move their writer. A seed takes about 1 ms.
+# Runs the model of databases through the code that moves their writer.
 simulate-promotions:
 	SEED=$(SEED) SEEDS=$(SEEDS) cargo test --release --locked --test integration -- promotions::no_commit --nocapture
 

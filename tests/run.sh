@@ -1,6 +1,7 @@
 #!/bin/sh
 # Runs all tests with cargo-nextest, or those of the areas that are named: a module of tests/clusters, tests/system or
-# tests/integration, a crate, `cli`, `cases` or `promotions`. .config/nextest.toml decides which tests run at once.
+# tests/integration, a crate, `cli`, `cases`, `histories` or `promotions`. .config/nextest.toml decides which tests run at
+# once.
 #
 #   tests/run.sh                        everything
 #   tests/run.sh patroni cluster        two areas, and nothing else is built
@@ -36,10 +37,13 @@ while [ $# -gt 0 ]; do
         select_tests --bin=pointsman "kind(bin)"
     elif [ "$area" = cases ] || [ "$area" = promotions ]; then
         select_tests "--test=$area" "binary(=$area)"
+    elif [ "$area" = histories ]; then
+        select_tests --package=pointsman-testbed "none()"
+        select_tests --test=histories "binary(=histories)"
     elif [ "$filter" = "$before" ]; then
         areas=$(find tests/clusters tests/system tests/integration crates/* -mindepth 1 -maxdepth 1 -printf '%f\n' |
             sed 's/\.rs$//' | grep -vx main | sort -u | tr '\n' ' ')
-        echo "tests: there is no area '$area'. The areas are: ${areas}cli cases promotions" >&2
+        echo "tests: there is no area '$area'. The areas are: ${areas}cli cases histories promotions" >&2
         exit 2
     fi
 done
@@ -48,7 +52,8 @@ if [ -n "$targets" ]; then
     targets="--package=pointsman $targets"
     set -- --filterset "$filter" "$@"
 else
-    targets='--workspace --lib --bins --test=cases --test=integration --test=system --test=clusters --test=promotions'
+    targets='--workspace --lib --bins --test=cases --test=histories --test=integration'
+    targets="$targets --test=system --test=clusters --test=promotions"
     is_complete=1
     if [ $# = 0 ] && [ ! -x "$cache/conda-helm/bin/helm" ]; then
         echo "tests: the tests of the Helm chart are skipped; to run them, install micromamba"

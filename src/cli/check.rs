@@ -566,7 +566,7 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
         ),
     }
 
-    if let Some(times) = promotion::power_cut(setup, guarantee) {
+    if let Some(times) = pointsman_report::power_cut(setup, guarantee) {
         line(
             "a silent writer starts the workflow within",
             rounded_up_span(times.start_max),

@@ -71,6 +71,7 @@ SYSTEMS = [
 COMMON = [
     Rule("crates/common/base/*", QUICK, covered_by="make test"),
     Rule("crates/common/config/*", "cli diagnostics included manual reference returns schema sizes"),
+    Rule("crates/common/etcd-protocol/*", "etcd guard guard_rollback histories sites"),
     Rule("crates/common/io/src/kube*", "capacity global_services kubernetes"),
     Rule("crates/common/io/*", "agents checks logins mail outbound_proxy"),
     Rule("crates/common/log/*", "logging manual"),
@@ -116,8 +117,10 @@ FAILOVER = [
     Rule("crates/failover/agent/src/pooler/*", "planned_moves"),
     Rule("crates/failover/agent/src/scale/* crates/failover/agent/src/capacity.rs", "capacity"),
     Rule("crates/failover/agent/*", "agents crashes remote_agents"),
+    Rule("crates/failover/attempt/*", "database database_risk database_way_back histories"),
     Rule("crates/failover/evacuation/*", "cases teams"),
     Rule("crates/failover/failover/*", "cases simulate"),
+    Rule("crates/failover/guard/*", "guard guard_rollback histories"),
     Rule("crates/failover/promotion/*", "database database_risk database_way_back oversight promotions"),
     Rule("crates/failover/workflow/*", "cases crashes reference starts workflow"),
 ]
@@ -139,6 +142,7 @@ DAEMON = [
     Rule("crates/daemon/report/*", "history output pools_shown serving top"),
     Rule("crates/daemon/sites/*", "orders sites"),
     Rule("crates/daemon/store/* crates/daemon/store-protocol/*", "released sites"),
+    Rule("crates/daemon/store-session/*", "histories sites"),
     Rule("crates/daemon/sys/*", "follow included invalid_start upgrade zone_files"),
 ]
 
@@ -148,7 +152,7 @@ TOOLS = [
     Rule("crates/tools/diff/*", "diff hazards reload_guard review"),
     Rule("crates/tools/doctor/* crates/tools/scaffold/*", "first_steps"),
     Rule("crates/tools/sim/*", "cases what_if"),
-    Rule("crates/tools/testbed/*", "cases promotions"),
+    Rule("crates/tools/testbed/*", "cases histories promotions"),
 ]
 
 COMMAND_LINE = [

@@ -39,7 +39,7 @@ class Checkout:
 
     @cached_property
     def test_areas(self) -> set[str]:
-        return {"cases", "promotions", *filter(None, map(own_area, self.test_sources))}
+        return {"cases", "histories", "promotions", *filter(None, map(own_area, self.test_sources))}
 
     @cached_property
     def crates(self) -> set[str]:

@@ -86,8 +86,9 @@ fn pair() -> Sites {
             .into(),
     );
     sites
-        .daemons
+        .processes
         .iter_mut()
+        .map(|process| &mut process.daemon)
         .for_each(|it| it.shared(SharedEvent::Joined(BTreeMap::new()), sites.now));
     sites.lead(0, 1);
     sites.pass(5);
@@ -95,7 +96,7 @@ fn pair() -> Sites {
 }
 
 fn sample(sites: &mut Sites, region: &str, result: &Result<Reading, String>) {
-    for daemon in &mut sites.daemons {
+    for pointsman_sim::SimulatedSite { daemon, .. } in &mut sites.processes {
         let region = daemon.setup().config.regions.id(region).unwrap();
         daemon.load(
             LoadSample {
@@ -126,7 +127,7 @@ fn step(sites: &mut Sites, loads: &[(&str, f64)]) {
 }
 
 fn view(sites: &Sites, site: usize, region: &str) -> LoadView {
-    let regions = pointsman_report::status(&sites.daemons[site], true, sites.now).regions;
+    let regions = pointsman_report::status(&sites.processes[site].daemon, true, sites.now).regions;
     regions
         .into_iter()
         .find(|view| view.name == region)
@@ -140,9 +141,12 @@ fn shown(sites: &Sites) -> Drain {
 }
 
 fn of_execution(sites: &Sites, site: usize, workflow: &str) -> Option<Drain> {
-    sites.daemons[site]
-        .drains()
-        .drain_of(&sites.daemons[site].execution(workflow, sites.now).unwrap())
+    sites.processes[site].daemon.drains().drain_of(
+        &sites.processes[site]
+            .daemon
+            .execution(workflow, sites.now)
+            .unwrap(),
+    )
 }
 
 fn drain_eu(sites: &mut Sites, site: usize) {
@@ -421,7 +425,7 @@ fn an_old_dial_starts_no_measurement_and_old_measurements_are_dropped() {
 fn load_goes_stale_follows_its_name_and_changes_nothing_else() {
     let mut sites = single();
     let state = |sites: &Sites| ["eu", "us"].map(|region| view(sites, 0, region).state);
-    let table = sites.daemons[0].generation();
+    let table = sites.processes[0].daemon.generation();
     assert_eq!(state(&sites), [LoadState::Waiting; 2]);
     sample(
         &mut sites,
@@ -451,7 +455,7 @@ fn load_goes_stale_follows_its_name_and_changes_nothing_else() {
     assert_eq!(state(&sites), [LoadState::Fresh, LoadState::Waiting]);
     sites.pass(20);
     assert_eq!(state(&sites), [LoadState::Stale; 2]);
-    let status = pointsman_report::status(&sites.daemons[0], true, sites.now);
+    let status = pointsman_report::status(&sites.processes[0].daemon, true, sites.now);
     assert!(
         status
             .regions
@@ -464,9 +468,11 @@ fn load_goes_stale_follows_its_name_and_changes_nothing_else() {
     step(&mut sites, &[("eu", 7.0), ("us", 9.0)]);
     for (eu, kept) in [(PUSH, Some(7.0)), ("", None), (PUSH, None)] {
         let new = setup("a", "", &[("us", PUSH), ("eu", eu)]);
-        sites.daemons[0].reconfigure(Arc::clone(&new), String::new());
+        sites.processes[0]
+            .daemon
+            .reconfigure(Arc::clone(&new), String::new());
         let fresh = |name| {
-            sites.daemons[0].readings().fresh(
+            sites.processes[0].daemon.readings().fresh(
                 &new.config,
                 new.config.regions.id(name)?,
                 sites.now.mono,

@@ -10,7 +10,7 @@ fn the_leader_still_knows_that_too_few_sites_see_a_region() {
     sites.cut_off(1);
     sites.pass(5);
     let together = |sites: &Sites| {
-        pointsman_report::status(&sites.daemons[0], true, sites.now)
+        pointsman_report::status(&sites.processes[0].daemon, true, sites.now)
             .regions
             .remove(0)
             .together
@@ -23,6 +23,8 @@ fn the_leader_still_knows_that_too_few_sites_see_a_region() {
         "{before:?}"
     );
     let setup = sites.setups[0].redeclared(Arc::default());
-    sites.daemons[0].redeclare(Arc::clone(&setup), &setup.image);
+    sites.processes[0]
+        .daemon
+        .redeclare(Arc::clone(&setup), &setup.image);
     assert_eq!(together(&sites), before);
 }

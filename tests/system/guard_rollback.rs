@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_agent::{Agents, GuardSettings, GuardedServer, Guards, forget};
+use pointsman_attempt::Bars;
 use pointsman_io::Clock;
 use pointsman_workflow::{DatabaseOp, State};
 
@@ -210,9 +211,9 @@ async fn a_missing_lease_proves_nothing_until_a_full_lease_has_passed() {
     // The site has been connected for longer than the lease, so only the rollback can delay the
     // promotion.
     let guards = Guards::at(store.clone(), Arc::new(1.into()));
-    let agents = Agents::new(Default::default()).guarded(guards.clone());
+    let agents = Agents::new(Default::default()).guarded(guards);
     assert!(
-        guards.bars("petstore-db", "nyc1").await.is_err(),
+        Bars::read(&agents, "petstore-db", "nyc1").await.is_err(),
         "only the leader rebuilds the bars"
     );
     until("the site's clock to pass the lease", PATIENCE, || {
@@ -220,8 +221,7 @@ async fn a_missing_lease_proves_nothing_until_a_full_lease_has_passed() {
     });
 
     let rolled_back = now();
-    guards
-        .bars("petstore-db", "fra1")
+    Bars::read(&agents, "petstore-db", "fra1")
         .await
         .unwrap()
         .rebuild(None)

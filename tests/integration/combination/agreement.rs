@@ -53,7 +53,7 @@ impl Resolver {
         let len = pointsman_query::answer(
             &query,
             &mut out,
-            site.daemon.table().unwrap(),
+            site.process.daemon.table().unwrap(),
             &asker,
             &mut self.worker,
         );
@@ -121,10 +121,14 @@ impl Resolver {
 
     pub fn check_view(&mut self, site: &Site, now: Now, verdict: &mut Verdict) {
         let (data, client) = self.ask(site, Service::Web, 10);
-        let explained =
-            pointsman_report::explain(&site.daemon, Service::Web.host(), Some(&client), now)
-                .unwrap()
-                .answers;
+        let explained = pointsman_report::explain(
+            &site.process.daemon,
+            Service::Web.host(),
+            Some(&client),
+            now,
+        )
+        .unwrap()
+        .answers;
         verdict.check(
             Rule::View,
             data == [VIEW_ADDRESS] && explained.is_empty(),
@@ -143,7 +147,7 @@ impl Resolver {
             name: service.host().to_owned(),
             client: Some(client),
         };
-        let past = replay(frames, &question, site.daemon.setup())
+        let past = replay(frames, &question, site.process.daemon.setup())
             .unwrap()
             .unwrap();
         let mut responses = past.outcomes.iter().flat_map(|outcome| &outcome.responses);
@@ -162,7 +166,7 @@ fn check_serving(
     in_dns: &Shares,
     verdict: &mut Verdict,
 ) {
-    let config = &site.daemon.setup().config;
+    let config = &site.process.daemon.setup().config;
     let id = site.id(service).unwrap();
     let snapshot = site.serving.as_ref().unwrap();
     let client = Some(network(clients).first());
@@ -193,7 +197,7 @@ fn check_serving(
         Vec::from_iter(it.services().values().map(serving::ShownService::view))
     };
     let kept = views(snapshot);
-    let fresh = views(&serving::ServingState::of(&site.daemon));
+    let fresh = views(&serving::ServingState::of(&site.process.daemon));
     verdict.check(Rule::Serving, kept == fresh, || {
         format!("pollers still get {kept:?}, not {fresh:?}")
     });
@@ -212,10 +216,14 @@ pub fn check_explain(
 ) {
     for clients in CLIENTS {
         let shares = site.shares(service, clients);
-        for reason in
-            pointsman_report::explain(&site.daemon, service.host(), Some(&network(clients)), now)
-                .unwrap()
-                .regions
+        for reason in pointsman_report::explain(
+            &site.process.daemon,
+            service.host(),
+            Some(&network(clients)),
+            now,
+        )
+        .unwrap()
+        .regions
         {
             let region = region(&reason.region);
             let grades = oracle.regions[&region].best()..=oracle.regions[&region].worst();
@@ -235,7 +243,7 @@ impl Listing {
     pub fn of(setup: &Setup, without_services: &Setup, site: &Site) -> Self {
         // As the command line gets them.
         let conditions =
-            serde_json::from_slice(&serde_json::to_vec(&site.daemon.conditions()).unwrap())
+            serde_json::from_slice(&serde_json::to_vec(&site.process.daemon.conditions()).unwrap())
                 .unwrap();
         Self(compare_answers(setup, without_services, &conditions))
     }
@@ -284,9 +292,9 @@ pub struct WhatIf(Prediction);
 
 impl WhatIf {
     pub fn of(site: &Site, lost: Region, now: Now) -> Self {
-        let setup = site.daemon.setup_to_resume();
+        let setup = site.process.daemon.setup_to_resume();
         let present = serde_json::from_slice(
-            &serde_json::to_vec(&pointsman_report::live_state(&site.daemon, now)).unwrap(),
+            &serde_json::to_vec(&pointsman_report::live_state(&site.process.daemon, now)).unwrap(),
         )
         .unwrap();
         let loss = Loss::Region(setup.config.regions.id(&lost.to_string()).unwrap());
@@ -304,7 +312,7 @@ impl WhatIf {
     ) {
         for clients in CLIENTS {
             let view = pointsman_report::explain(
-                &site.daemon,
+                &site.process.daemon,
                 service.host(),
                 Some(&network(clients)),
                 now,
@@ -323,7 +331,8 @@ impl WhatIf {
             });
             let real = each.collect::<Vec<_>>().join(" + ");
             let (regions, addresses) = output.split_once(" (").unwrap_or((output, ""));
-            let count = || crate::pools::answered(&site.daemon, site.id(service).unwrap()).len();
+            let count =
+                || crate::pools::answered(&site.process.daemon, site.id(service).unwrap()).len();
             verdict.check(
                 Rule::WhatIf,
                 addresses.is_empty() || addresses.starts_with(&format!("{} of", count())),

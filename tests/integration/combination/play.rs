@@ -272,16 +272,17 @@ impl<'a> Run<'a> {
     fn report(&mut self, region: Region, api: Api) {
         let Some(app) = &self.layout.app else { return };
         self.clusters.set(
-            self.sites.all[0].daemon.setup(),
+            self.sites.all[0].process.daemon.setup(),
             app,
             region,
             api,
             self.sites.now.wall,
         );
-        self.sites
-            .all
-            .iter_mut()
-            .for_each(|site| site.daemon.set_ledger(Arc::clone(&self.clusters.ledger)));
+        self.sites.all.iter_mut().for_each(|site| {
+            site.process
+                .daemon
+                .set_ledger(Arc::clone(&self.clusters.ledger));
+        });
         for (.., History { facts, .. }) in self.histories(region).filter(|it| it.1 == Service::App)
         {
             facts.is_confirmed = matches!(api, Api::Ready | Api::Unready);
@@ -310,6 +311,7 @@ impl<'a> Run<'a> {
         let listing = self.listing(leader);
         let preview = Preview::from(
             self.sites.all[leader]
+                .process
                 .daemon
                 .forecast_order(&request, self.sites.now)
                 .unwrap(),
@@ -419,7 +421,7 @@ impl<'a> Run<'a> {
                 .map(move |nth| member(region, nth))
         });
         let expected: BTreeSet<_> = expected.collect();
-        let got = crate::pools::answered(&site.daemon, site.id(service).unwrap());
+        let got = crate::pools::answered(&site.process.daemon, site.id(service).unwrap());
         self.verdict.check(Rule::Pool, got == expected, || {
             format!("{service:?} has {got:?} instead of {expected:?}")
         });
@@ -692,7 +694,7 @@ impl<'a> Run<'a> {
 
     fn listing(&self, site: usize) -> Listing {
         Listing::of(
-            self.sites.all[site].daemon.setup(),
+            self.sites.all[site].process.daemon.setup(),
             &self.without_services,
             &self.sites.all[site],
         )

@@ -9,10 +9,10 @@ use pointsman_base::{Index as _, Mono, Now, Prefix, ServiceId, Timestamp};
 use pointsman_check::{Finding, LoadSample, Reading, Sample};
 use pointsman_cluster::Round;
 use pointsman_config::{CheckKind, Layer};
-use pointsman_decide::{Daemon, EvenIf, OrderGuard, OrderKind, OrderRequest, Setup};
+use pointsman_decide::{EvenIf, OrderGuard, OrderKind, OrderRequest, Setup};
 use pointsman_policy::DrainTarget;
 use pointsman_report::serving::ServingState;
-use pointsman_sim::{SimulatedStore, World};
+use pointsman_sim::{SimulatedSite, SimulatedStore, SiteInput, SiteOutput, World};
 use pointsman_store_protocol::frame::Frame;
 use pointsman_store_protocol::{Changes, SharedEvent};
 use pointsman_wire::Name;
@@ -30,7 +30,7 @@ pub const START: Now = Now {
 };
 
 pub struct Site {
-    pub daemon: Daemon,
+    pub process: SimulatedSite,
     pub states: BTreeMap<Region, State>,
     pub loads: BTreeMap<Region, Option<f64>>,
     pub is_connected: bool,
@@ -41,7 +41,6 @@ pub struct Site {
     /// The addresses of `web` in each table since the last check.
     pub tables: Vec<BTreeSet<IpAddr>>,
     is_signed: bool,
-    store: SimulatedStore,
 }
 
 pub struct Sites {
@@ -60,21 +59,29 @@ pub fn region(name: &str) -> Region {
     name.parse().unwrap()
 }
 
+fn start(mut store: SimulatedStore, setup: &Arc<Setup>, seed: u64, now: Now) -> SimulatedSite {
+    let mut process = SimulatedSite::of(store.begin(setup, seed, now), store);
+    process.records_answers = true;
+    process
+}
+
 impl Site {
     pub fn id(&self, service: Service) -> Option<ServiceId> {
-        self.daemon
+        self.process
+            .daemon
             .setup()
             .service_of(&Name::parse(service.host()).unwrap())
     }
 
     /// `agreement` checks that DNS answers accordingly.
     pub fn shares(&self, service: Service, clients: Clients) -> Shares {
-        let setup = self.daemon.setup();
+        let setup = self.process.daemon.setup();
         let id = self.id(service).unwrap();
         let class = setup.audiences[id.position()]
             .class_of(&network(clients))
             .number;
         let shares = self
+            .process
             .daemon
             .traffic()
             .choice(id)
@@ -91,10 +98,11 @@ impl Site {
 
     /// The keeps of the regions that spill.
     pub fn keeps(&self) -> Shares {
-        let views = self.daemon.setup().config.regions.names().zip(
-            self.daemon
+        let views = self.process.daemon.setup().config.regions.names().zip(
+            self.process
+                .daemon
                 .balancer()
-                .steering_views(self.daemon.setup(), self.daemon.traffic()),
+                .steering_views(self.process.daemon.setup(), self.process.daemon.traffic()),
         );
         views
             .filter(|(_, view)| view.keep < 1.0)
@@ -103,7 +111,7 @@ impl Site {
     }
 
     fn probe(&mut self, now: Now) {
-        let config = Arc::clone(&self.daemon.setup().config);
+        let config = Arc::clone(&self.process.daemon.setup().config);
         for (check, about) in config
             .checks
             .iter()
@@ -136,7 +144,7 @@ impl Site {
                 replied,
                 took: Duration::ZERO,
             };
-            self.daemon.sample(&sample, now);
+            self.process.daemon.sample(&sample, now);
         }
 
         for (id, group) in config.groups.iter() {
@@ -150,9 +158,11 @@ impl Site {
             let round = world.round(&config, id, now.mono);
 
             // Events take no time here, but silence must last.
-            let last = self.daemon.health_tracker().groups[id].round.as_ref();
+            let last = self.process.daemon.health_tracker().groups[id]
+                .round
+                .as_ref();
             if last.is_none_or(|last| last.views != round.views) {
-                self.daemon.round(
+                self.process.daemon.round(
                     Round {
                         waited: Duration::from_millis(1),
                         ..round.clone()
@@ -161,7 +171,7 @@ impl Site {
                 );
             }
 
-            self.daemon.round(round, now);
+            self.process.daemon.round(round, now);
         }
 
         for (name, value) in self
@@ -170,7 +180,7 @@ impl Site {
             .filter_map(|(name, load)| Some((name, (*load)?)))
         {
             let region = config.regions.id(&name.to_string()).unwrap();
-            self.daemon.load(
+            self.process.daemon.load(
                 LoadSample {
                     region,
                     result: Ok(Reading {
@@ -186,26 +196,22 @@ impl Site {
 
 impl Sites {
     pub fn start(layout: &Layout, setup: &Arc<Setup>, load: f64) -> Self {
-        let start = |name: &&str| {
-            let mut store = SimulatedStore::default();
-            Site {
-                daemon: store.begin(&setup.named(name), 1, START),
-                states: layout
-                    .regions
-                    .iter()
-                    .map(|it| (*it, State::Healthy))
-                    .collect(),
-                loads: layout.regions.iter().map(|it| (*it, Some(load))).collect(),
-                is_connected: layout.sites == 1,
-                frames: Vec::new(),
-                serving: None,
-                tables: Vec::new(),
-                is_signed: layout.signed && layout.has_pools(),
-                store,
-            }
+        let site = |name: &&str| Site {
+            process: start(SimulatedStore::default(), &setup.named(name), 1, START),
+            states: layout
+                .regions
+                .iter()
+                .map(|it| (*it, State::Healthy))
+                .collect(),
+            loads: layout.regions.iter().map(|it| (*it, Some(load))).collect(),
+            is_connected: layout.sites == 1,
+            frames: Vec::new(),
+            serving: None,
+            tables: Vec::new(),
+            is_signed: layout.signed && layout.has_pools(),
         };
 
-        let all = SITES[..layout.sites].iter().map(start).collect();
+        let all = SITES[..layout.sites].iter().map(site).collect();
         let leader = (layout.sites == 1).then_some(0);
         let mut sites = Self {
             all,
@@ -243,32 +249,39 @@ impl Sites {
 
     fn conclude(&mut self, at: usize) -> bool {
         let site = &mut self.all[at];
-        if site.is_signed && site.daemon.publisher().signed().is_none() {
-            crate::pools::sign(&mut site.daemon);
+        if site.is_signed && site.process.daemon.publisher().signed().is_none() {
+            crate::pools::sign(&mut site.process.daemon);
         }
 
-        site.daemon.conclude(self.now);
+        site.process.decide(self.now);
         if site.is_signed {
             site.tables.push(crate::pools::answered(
-                &site.daemon,
+                &site.process.daemon,
                 site.id(Service::Web).unwrap(),
             ));
         }
 
-        site.serving.take_if(|last| !last.is_current(&site.daemon));
         site.serving
-            .get_or_insert_with(|| ServingState::of(&site.daemon));
-        site.daemon.record_answers(self.now);
-        let deferred_effects = site.daemon.deferred_effects(self.now);
-        let mut has_written =
-            deferred_effects.write.is_some() || site.daemon.publisher().is_signing();
-        if let Some(mut write) = deferred_effects.write {
-            site.frames.append(&mut write.frames);
-            site.daemon.stored(site.store.write(write), self.now);
+            .take_if(|last| !last.is_current(&site.process.daemon));
+        site.serving
+            .get_or_insert_with(|| ServingState::of(&site.process.daemon));
+
+        let mut has_written = site.process.daemon.publisher().is_signing();
+        let mut shared = None;
+        while let Some(output) = site.process.poll_output() {
+            match output {
+                SiteOutput::Write => {
+                    site.process.handle(SiteInput::Stored(Ok(())), self.now);
+                    has_written = true;
+                }
+                SiteOutput::Written(_, write) => site.frames.extend(write.frames),
+                SiteOutput::Shared(work) => shared = Some(*work),
+                _ => {}
+            }
         }
 
         if site.is_connected
-            && let Some(work) = deferred_effects.shared
+            && let Some(work) = shared
         {
             let writes = [work.own]
                 .into_iter()
@@ -292,7 +305,8 @@ impl Sites {
             }
         }
         for site in self.all.iter_mut().filter(|site| site.is_connected) {
-            site.daemon
+            site.process
+                .daemon
                 .shared(SharedEvent::Changed(changes.clone()), self.now);
         }
     }
@@ -300,6 +314,7 @@ impl Sites {
     pub fn cut_off(&mut self, site: usize) {
         if self.all.len() > 1 && std::mem::take(&mut self.all[site].is_connected) {
             self.all[site]
+                .process
                 .daemon
                 .shared(SharedEvent::Away("no route".to_owned()), self.now);
             let leased = ["sites", "applied", "clocks", "offers"]
@@ -322,6 +337,7 @@ impl Sites {
     pub fn connect(&mut self, site: usize) {
         if !std::mem::replace(&mut self.all[site].is_connected, true) {
             self.all[site]
+                .process
                 .daemon
                 .shared(SharedEvent::Joined(self.etcd.clone()), self.now);
             self.elect();
@@ -355,7 +371,7 @@ impl Sites {
             self.epoch += 1;
             let value = json!({"site": SITES[site], "instance": "1"}).to_string();
             self.change(&vec![("leader".to_owned(), Some(value))]);
-            self.all[site].daemon.shared(
+            self.all[site].process.daemon.shared(
                 SharedEvent::Elected {
                     epoch: self.epoch,
                     resumed: false,
@@ -371,9 +387,8 @@ impl Sites {
         let was_connected = self.all[at].is_connected;
         self.cut_off(at);
         let site = &mut self.all[at];
-        site.daemon = site
-            .store
-            .begin(&site.daemon.setup_to_resume(), 1, self.now);
+        let store = std::mem::take(&mut site.process.store);
+        site.process = start(store, &site.process.daemon.setup_to_resume(), 1, self.now);
         self.settle();
         if was_connected {
             self.connect(at);
@@ -384,17 +399,20 @@ impl Sites {
     pub fn empty(&mut self, at: usize) {
         self.cut_off(at);
         let site = &mut self.all[at];
-        site.store = SimulatedStore::default();
-        site.daemon = site
-            .store
-            .begin(&site.daemon.setup_to_resume(), 2, self.now);
-        site.daemon.starts_without_state();
+        site.process = start(
+            SimulatedStore::default(),
+            &site.process.daemon.setup_to_resume(),
+            2,
+            self.now,
+        );
+        site.process.daemon.starts_without_state();
         self.probe(PROBES);
     }
 
     pub fn reload(&mut self, setup: &Arc<Setup>, sites: std::ops::Range<usize>) {
         for site in sites {
             self.all[site]
+                .process
                 .daemon
                 .reconfigure(setup.named(SITES[site]), String::new());
         }
@@ -434,6 +452,7 @@ impl Sites {
             Order::Dial(service, shares) => {
                 let site = &self.all[0];
                 let service = site
+                    .process
                     .daemon
                     .setup()
                     .config
@@ -476,6 +495,7 @@ impl Sites {
     /// Returns whether the leader has accepted the order.
     pub fn order(&mut self, request: OrderRequest) -> bool {
         let result = self.all[self.leader.unwrap()]
+            .process
             .daemon
             .order(request, self.now);
         self.settle();

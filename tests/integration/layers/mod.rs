@@ -179,7 +179,7 @@ fn adapters_do_not_depend_on_each_other() {
 fn pure_crates_have_no_effects() {
     let mut findings = Vec::new();
     for name in pure_crates() {
-        let files = source_files(&crates()[&name]);
+        let files = source_files(&crates()[&name].join("src"));
         for path in files.iter().filter(|path| !path.ends_with("tests.rs")) {
             for (number, line) in code(&fs::read_to_string(path).unwrap()) {
                 let found = EFFECTS.iter().filter(|effect| line.contains(*effect));

@@ -10,7 +10,7 @@ use super::sites::{ALICE, BOB, Sites, assert_refused, dial, release, request, ru
 const KEY: Option<&str> = Some("k1");
 
 fn executions(sites: &Sites) -> usize {
-    sites.daemons[0].executions(sites.now, 9).len()
+    sites.processes[0].daemon.executions(sites.now, 9).len()
 }
 
 #[test]

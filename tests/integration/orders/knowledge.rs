@@ -32,7 +32,7 @@ fn an_empty_store_is_a_first_installation_unless_a_database_records_a_promotion(
         let mut sites = Sites::installed(CLUSTER, 0, PROMOTION);
         sites.elect(0, 1);
         assert_eq!(
-            sites.daemons[1].storage().knowledge(),
+            sites.processes[1].daemon.storage().knowledge(),
             Some(&Knowledge::None(Gap::Unverified))
         );
         let found = [NodeFenceRecord {
@@ -40,10 +40,13 @@ fn an_empty_store_is_a_first_installation_unless_a_database_records_a_promotion(
             region: "us".to_owned(),
             last_move: Ok(record),
         }];
-        sites.daemons[0].fences_read(&found, sites.now);
+        sites.processes[0].daemon.fences_read(&found, sites.now);
         sites.pass(3);
         for site in [0, 1] {
-            assert_eq!(sites.daemons[site].storage().knowledge(), Some(&expected));
+            assert_eq!(
+                sites.processes[site].daemon.storage().knowledge(),
+                Some(&expected)
+            );
             assert_eq!(
                 [&sites.regions(site)["shop"], &sites.regions(site)["www"]],
                 [shop, "eu"]
@@ -53,7 +56,7 @@ fn an_empty_store_is_a_first_installation_unless_a_database_records_a_promotion(
         sites
             .give(1, ALICE, None, &json!("start_empty"))
             .unwrap_err();
-        let adopted = sites.daemons[0].adopt(
+        let adopted = sites.processes[0].daemon.adopt(
             &found,
             &request(ALICE, None, &json!("adopt")).order,
             sites.now,
@@ -61,7 +64,7 @@ fn an_empty_store_is_a_first_installation_unless_a_database_records_a_promotion(
         assert_eq!(adopted.is_ok(), shop.is_empty());
         sites.pass(1);
         assert_eq!(
-            sites.daemons[1].storage().knowledge(),
+            sites.processes[1].daemon.storage().knowledge(),
             Some(&Knowledge::Current)
         );
     }
@@ -75,7 +78,7 @@ fn a_site_that_has_seeded_an_empty_store_stops_answering_when_a_copy_appears() {
     sites.lose_store_and_disk(0);
     sites.lead(0, 1);
     assert_eq!(
-        sites.daemons[0].storage().knowledge(),
+        sites.processes[0].daemon.storage().knowledge(),
         Some(&Knowledge::Current)
     );
     sites.reconnect();
@@ -86,7 +89,7 @@ fn a_site_that_has_seeded_an_empty_store_stops_answering_when_a_copy_appears() {
     sites.cut_off(1);
     sites.pass(1);
     assert_eq!(
-        sites.daemons[0].storage().knowledge(),
+        sites.processes[0].daemon.storage().knowledge(),
         Some(&Knowledge::None(Gap::CopyElsewhere))
     );
 }
@@ -95,9 +98,11 @@ fn a_site_that_has_seeded_an_empty_store_stops_answering_when_a_copy_appears() {
 fn a_rollover_waits_for_an_earlier_release_only_while_it_is_disconnected() {
     let mut sites = Sites::pair(0);
     let lagging = |sites: &Sites| {
-        sites.daemons[0]
-            .storage()
-            .sites_without_keys(sites.daemons[0].setup(), &Name::root(), 7)
+        sites.processes[0].daemon.storage().sites_without_keys(
+            sites.processes[0].daemon.setup(),
+            &Name::root(),
+            7,
+        )
     };
     assert_eq!(lagging(&sites), ["b"]);
     sites.age_reports();
@@ -110,12 +115,15 @@ fn a_rollover_waits_for_an_earlier_release_only_while_it_is_disconnected() {
 fn a_rollover_never_waits_for_an_observer() {
     let mut sites = Sites::pair(0);
     let lagging = |sites: &Sites| {
-        sites.daemons[0]
+        sites.processes[0]
+            .daemon
             .storage()
-            .sites_without_keys(sites.daemons[0].setup(), &Name::root(), 7)
+            .sites_without_keys(sites.processes[0].daemon.setup(), &Name::root(), 7)
             .len()
     };
-    sites.daemons[0].serves_keys([(Name::root(), 7)].into());
+    sites.processes[0]
+        .daemon
+        .serves_keys([(Name::root(), 7)].into());
 
     // The first site learns the mode from a report, and remembers it.
     for (list, expected) in [("{a: {}, b: {mode: observe}}", 0), ("[a, b]", 1)] {
@@ -146,7 +154,9 @@ fn a_late_outcome_counts_only_while_its_attempt_is_open() {
         sites.world.agent("hook", &["hangs".to_owned()]);
         let execution = sites.give(0, ALICE, None, &run()).unwrap();
         sites.cut_off(0);
-        sites.daemons[0].outcome(&sites.calls[0], outcome.clone());
+        sites.processes[0]
+            .daemon
+            .outcome(&sites.calls[0], outcome.clone());
         sites.lead(1, 2);
         sites.pass(seconds_away);
         if let Some(word) = decision {
@@ -163,7 +173,8 @@ fn a_late_outcome_counts_only_while_its_attempt_is_open() {
         }
 
         sites.reconnect();
-        let state = sites.daemons[1]
+        let state = sites.processes[1]
+            .daemon
             .execution("move", sites.now)
             .unwrap()
             .stages[0]

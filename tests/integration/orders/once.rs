@@ -43,7 +43,8 @@ fn the_start_of_a_workflow_is_reported_although_its_leader_has_not_answered() {
     sites.take_turns(3);
     sites.cut_off(0);
     sites.lead(1, 2);
-    let started = sites.daemons[1]
+    let started = sites.processes[1]
+        .daemon
         .executions(sites.now, 10)
         .into_iter()
         .map(|it| Ok(it.id.0))

@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 use super::sites::{ALICE, BOB, Sites, dial, release, request, run};
 
 fn preview(sites: &Sites, owner: &str, what: &Value) -> Preview {
-    sites.daemons[0]
+    sites.processes[0]
+        .daemon
         .forecast_order(&request(owner, None, what), sites.now)
         .unwrap()
         .into()
@@ -118,7 +119,8 @@ fn an_approval_shows_where_the_workflow_leads() {
         ["shop.gtm.example.com."]
     );
     assert!(
-        sites.daemons[0]
+        sites.processes[0]
+            .daemon
             .forecast_order(&request(BOB, None, &json!("adopt")), sites.now)
             .is_none()
     );

@@ -11,7 +11,11 @@ fn asking(mut sites: Sites) -> Sites {
 }
 
 fn state(sites: &Sites) -> State {
-    sites.daemons[0].execution("move", sites.now).unwrap().state
+    sites.processes[0]
+        .daemon
+        .execution("move", sites.now)
+        .unwrap()
+        .state
 }
 
 #[test]
@@ -236,7 +240,11 @@ fn an_old_leader_gets_no_order_that_it_would_check_too_little() {
 #[test]
 fn a_notification_links_to_its_question_and_its_commands_name_it() {
     let sites = asking(Sites::single("", 0));
-    let id = sites.daemons[0].execution("move", sites.now).unwrap().id;
+    let id = sites.processes[0]
+        .daemon
+        .execution("move", sites.now)
+        .unwrap()
+        .id;
     let question = sites.question(0);
     let lines: Vec<&str> = sites.messages[0].lines().collect();
     for line in [

@@ -5,16 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp};
-use pointsman_decide::{
-    Daemon, OrderId, OrderRequest, Refused, RefusedKind, Reply, Restored, Setup, Write,
-};
-use pointsman_sim::World;
-use pointsman_store_protocol::{Changes, SharedEvent};
-use pointsman_workflow::{Call, Decision, Engine, Op, Record, Replayed, Stamp, Token};
+use pointsman_decide::{OrderId, OrderRequest, Refused, RefusedKind, Reply, Setup, Write};
+use pointsman_sim::{SimulatedSite, SimulatedStore, SiteInput, SiteOutput, World};
+use pointsman_store_protocol::{Changes, SharedEvent, SharedWork};
+use pointsman_workflow::{Call, Decision, Op};
 use serde_json::{Value, json};
 
 pub const ALICE: &str = "alice (credential phone)";
 pub const BOB: &str = "bob (uid 1001)";
+const START: Now = Now {
+    mono: Mono(Duration::ZERO),
+    wall: Timestamp::UNIX_EPOCH,
+};
 const NAMES: [&str; 2] = ["a", "b"];
 const STORE: &str = "store: {etcd: {endpoints: [\"http://127.0.0.1:2379\"]}}\n";
 const ZONE: &str =
@@ -31,7 +33,7 @@ pub type CommandOutput = Result<String, String>;
 
 pub struct Sites {
     pub setups: Vec<Arc<Setup>>,
-    pub daemons: Vec<Daemon>,
+    pub processes: Vec<SimulatedSite>,
     pub world: World,
     pub now: Now,
     /// The writes to the first site's own store.
@@ -101,20 +103,11 @@ fn setup_with(site: &str, top: &str, numbers: Vec<usize>, workflow: &str) -> Arc
         .0
 }
 
-fn start_empty(setup: &Arc<Setup>, seed: u64) -> Daemon {
-    let restored = Restored {
-        epoch: 1,
-        engine: Engine::new(1),
-        ..Restored::nothing()
-    };
-    let mut daemon = Daemon::new(
-        Arc::clone(setup),
-        restored,
-        None,
-        fastrand::Rng::with_seed(seed),
-    );
+fn start_empty(setup: &Arc<Setup>, seed: u64) -> SimulatedSite {
+    let mut store = SimulatedStore::default();
+    let mut daemon = store.begin(setup, seed - 1, START);
     daemon.starts_without_state();
-    daemon
+    SimulatedSite::of(daemon, store)
 }
 
 fn aged(report: &str) -> String {
@@ -195,22 +188,27 @@ impl Sites {
                 .into(),
         );
         sites
-            .daemons
+            .processes
             .iter_mut()
+            .map(|process| &mut process.daemon)
             .for_each(|it| it.shared(SharedEvent::Joined(BTreeMap::new()), sites.now));
         sites
     }
 
     pub fn lose_store_and_disk(&mut self, site: usize) {
         self.store.clear();
-        self.daemons[site] = start_empty(&self.setups[site], 2);
-        self.daemons[site].shared(SharedEvent::Joined(BTreeMap::new()), self.now);
+        self.processes[site] = start_empty(&self.setups[site], 2);
+        self.processes[site]
+            .daemon
+            .shared(SharedEvent::Joined(BTreeMap::new()), self.now);
     }
 
     /// Reloads a site of a pair with another value of `sites`.
     pub fn list_sites(&mut self, site: usize, list: &str) {
         let setup = setup(NAMES[site], &format!("sites: {list}\n{STORE}"), 0, WORKFLOW);
-        self.daemons[site].reconfigure(setup, String::new());
+        self.processes[site]
+            .daemon
+            .reconfigure(setup, String::new());
         self.pass(1);
     }
 
@@ -222,19 +220,18 @@ impl Sites {
             numbers.into(),
             WORKFLOW,
         );
-        self.daemons[site].reconfigure(Arc::clone(&self.setups[site]), String::new());
+        self.processes[site]
+            .daemon
+            .reconfigure(Arc::clone(&self.setups[site]), String::new());
         self.take_turns(4);
     }
 
     pub fn of(setups: Vec<Arc<Setup>>) -> Self {
         Self {
-            daemons: setups.iter().map(|setup| start_empty(setup, 1)).collect(),
+            processes: setups.iter().map(|setup| start_empty(setup, 1)).collect(),
             setups,
             world: World::default(),
-            now: Now {
-                mono: Mono::default(),
-                wall: Timestamp::UNIX_EPOCH,
-            },
+            now: START,
             writes: Vec::new(),
             shared_writes: Vec::new(),
             messages: Vec::new(),
@@ -252,19 +249,20 @@ impl Sites {
 
     pub fn lead(&mut self, site: usize, epoch: u64) {
         self.elect(site, epoch);
-        self.daemons[site].fences_read(&[], self.now);
+        self.processes[site].daemon.fences_read(&[], self.now);
     }
 
     pub fn elect(&mut self, site: usize, epoch: u64) {
         let now = self.now;
-        self.daemons
+        self.processes
             .iter_mut()
+            .map(|process| &mut process.daemon)
             .for_each(|it| it.shared(SharedEvent::Deposed("its lease has ended".to_owned()), now));
         self.change(&vec![(
             "leader".to_owned(),
             Some(json!({"site": NAMES[site], "instance": "1"}).to_string()),
         )]);
-        self.daemons[site].shared(
+        self.processes[site].daemon.shared(
             SharedEvent::Elected {
                 epoch,
                 resumed: false,
@@ -291,52 +289,29 @@ impl Sites {
     pub fn cut_off(&mut self, site: usize) {
         self.away = Some(site);
         self.change(&vec![(format!("sites/{}", NAMES[site]), None)]);
-        self.daemons[site].shared(SharedEvent::Away("no route".to_owned()), self.now);
+        self.processes[site]
+            .daemon
+            .shared(SharedEvent::Away("no route".to_owned()), self.now);
     }
 
     pub fn reconnect(&mut self) {
         let site = self.away.take().unwrap();
-        self.daemons[site].shared(SharedEvent::Joined(self.store.clone()), self.now);
+        self.processes[site]
+            .daemon
+            .shared(SharedEvent::Joined(self.store.clone()), self.now);
         self.pass(1);
     }
 
     /// Replaces a single site by a process that finds only the first `writes` in the store.
     pub fn restart_after(&mut self, writes: usize) {
         self.writes.truncate(writes);
-        let mut state = BTreeMap::new();
-        for (key, value) in self.writes.iter().flat_map(|write| write.state.clone()) {
-            match value {
-                Some(value) => state.insert(key, value),
-                None => state.remove(&key),
-            };
+        let mut store = SimulatedStore::default();
+        store.begin(&self.setups[0], 0, START);
+        for write in &self.writes {
+            store.write(write.clone());
         }
 
-        let entries = self.writes.iter().flat_map(|write| &write.entries);
-        let records = (1..).zip(entries.clone()).filter_map(|(index, entry)| {
-            let stamp = Stamp {
-                token: Token { epoch: 1, index },
-                at: entry.at,
-            };
-            Some(Replayed {
-                stamp,
-                record: Record::read(entry.kind, &entry.body)?.unwrap(),
-                open: true,
-            })
-        });
-        let engine = Engine::restore(2, [], records, self.now.mono).unwrap();
-        let restored = Restored {
-            epoch: 2,
-            head: entries.count() as u64,
-            state,
-            engine,
-            replayed: Vec::new(),
-        };
-        self.daemons[0] = Daemon::new(
-            Arc::clone(&self.setups[0]),
-            restored,
-            None,
-            fastrand::Rng::with_seed(2),
-        );
+        self.processes[0] = SimulatedSite::of(store.begin(&self.setups[0], 0, self.now), store);
         self.pass(3);
     }
 
@@ -354,8 +329,9 @@ impl Sites {
         for _ in 0..seconds {
             self.now = self.now.after(Duration::from_secs(1));
             for (daemon, Setup { config, .. }) in self
-                .daemons
+                .processes
                 .iter_mut()
+                .map(|process| &mut process.daemon)
                 .zip(self.setups.iter().map(|it| &**it))
             {
                 config
@@ -371,9 +347,9 @@ impl Sites {
     fn settle(&mut self) {
         // Turns cost most of these tests' time, so they end with a round in which no site does
         // anything.
-        for _ in 0..20 / self.daemons.len() {
+        for _ in 0..20 / self.processes.len() {
             let before = self.activity;
-            self.take_turns(self.daemons.len());
+            self.take_turns(self.processes.len());
             if self.activity == before {
                 return;
             }
@@ -387,60 +363,61 @@ impl Sites {
 
     /// Lets the sites conclude in turn, beginning with the first.
     pub fn take_turns(&mut self, turns: usize) {
-        (0..turns).for_each(|turn| self.conclude(turn % self.daemons.len()));
+        (0..turns).for_each(|turn| self.conclude(turn % self.processes.len()));
     }
 
     fn conclude(&mut self, site: usize) {
-        let daemon = &mut self.daemons[site];
+        self.processes[site].decide(self.now);
+        while let Some(output) = self.processes[site].poll_output() {
+            self.carry_out(site, output);
+        }
+    }
+
+    fn carry_out(&mut self, site: usize, output: SiteOutput) {
         let now = self.now;
-        for call in daemon.conclude(now).calls {
-            if let Some((_, outcome)) = self.world.call(&call) {
-                daemon.outcome(&call, outcome);
+        let process = &mut self.processes[site];
+        self.activity += usize::from(matches!(
+            output,
+            SiteOutput::Call(_) | SiteOutput::Notice(_) | SiteOutput::Event(_) | SiteOutput::Write
+        ));
+
+        match output {
+            SiteOutput::Call(call) => {
+                self.calls.push(Call::clone(&call));
+                if let Some((_, outcome)) = self.world.call(&call) {
+                    process.handle(SiteInput::Outcome(call, Box::new(outcome)), now);
+                }
             }
-            self.calls.push(call);
-            self.activity += 1;
-        }
-
-        let deferred_effects = daemon.deferred_effects(now);
-        self.activity += deferred_effects.notices.len()
-            + deferred_effects.events.len()
-            + usize::from(deferred_effects.write.is_some());
-        for notice in deferred_effects.notices {
-            let Op::Notify(op) = &notice.op else { continue };
-            self.messages.push(op.message.clone());
-            daemon.notice_ended(&notice, &self.world.channel(&op.channel).unwrap().1, now);
-        }
-
-        self.replies.extend(
-            deferred_effects
-                .replies
-                .into_iter()
-                .map(|(order, reply)| ((site, order), reply)),
-        );
-        if let Some(write) = deferred_effects.write {
-            if write
-                .entries
-                .iter()
-                .any(|it| it.kind.starts_with("workflow."))
-                && std::mem::take(&mut self.fails_once)
-            {
-                daemon.store_failed("disk full", now);
-            } else {
-                daemon.stored(
-                    1 + self
-                        .writes
-                        .iter()
-                        .map(|it| it.entries.len() as u64)
-                        .sum::<u64>(),
+            SiteOutput::Notice(notice) => {
+                if let Op::Notify(op) = &notice.op {
+                    self.messages.push(op.message.clone());
+                    let (_, accepted) = self.world.channel(&op.channel).unwrap();
+                    process.handle(SiteInput::NoticeEnded(notice, Box::new(accepted)), now);
+                }
+            }
+            SiteOutput::Reply(order, reply) => drop(self.replies.insert((site, order), reply)),
+            SiteOutput::Write => {
+                let entries = &process.unfinished_write().unwrap().entries;
+                let fails = entries
+                    .iter()
+                    .any(|entry| entry.kind.starts_with("workflow."))
+                    && std::mem::take(&mut self.fails_once);
+                process.handle(
+                    SiteInput::Stored(if fails {
+                        Err("disk full".to_owned())
+                    } else {
+                        Ok(())
+                    }),
                     now,
                 );
-                self.writes.extend((site == 0).then_some(write));
             }
+            SiteOutput::Written(_, write) if site == 0 => self.writes.push(*write),
+            SiteOutput::Shared(work) => self.share(site, *work),
+            _ => {}
         }
+    }
 
-        let Some(mut work) = deferred_effects.shared else {
-            return;
-        };
+    fn share(&mut self, site: usize, mut work: SharedWork) {
         if self.away == Some(site) {
             return;
         }
@@ -475,8 +452,9 @@ impl Sites {
         }
 
         for (_, daemon) in self
-            .daemons
+            .processes
             .iter_mut()
+            .map(|process| &mut process.daemon)
             .enumerate()
             .filter(|(site, _)| self.away != Some(*site))
         {
@@ -487,7 +465,7 @@ impl Sites {
     /// Gives an order, and does not let the daemon conclude.
     pub fn submit(&mut self, site: usize, request: OrderRequest) {
         self.given
-            .push((site, self.daemons[site].order(request, self.now)));
+            .push((site, self.processes[site].daemon.order(request, self.now)));
     }
 
     /// The replies to the orders that were submitted.
@@ -532,12 +510,17 @@ impl Sites {
 
     /// The order that answers the question of the newest execution.
     pub fn answering(&self, word: &str, question: Option<&str>) -> Value {
-        let execution = self.daemons[0].execution("move", self.now).unwrap().id;
+        let execution = self.processes[0]
+            .daemon
+            .execution("move", self.now)
+            .unwrap()
+            .id;
         json!({"steer": {"of": {"execution": execution}, "word": word, "question": question}})
     }
 
     pub fn decision(&self, site: usize) -> Decision {
-        self.daemons[site]
+        self.processes[site]
+            .daemon
             .execution("move", self.now)
             .unwrap()
             .decisions
@@ -550,7 +533,7 @@ impl Sites {
 
     /// The regions that a site answers for each service.
     pub fn regions(&self, site: usize) -> BTreeMap<String, String> {
-        let services = pointsman_report::status(&self.daemons[site], true, self.now)
+        let services = pointsman_report::status(&self.processes[site].daemon, true, self.now)
             .services
             .into_iter();
         let regions = |answers: Vec<(String, _)>| {

@@ -59,8 +59,9 @@ fn sizes(sites: &Sites) -> BTreeMap<String, usize> {
 
     sizes.extend(
         sites
-            .daemons
+            .processes
             .iter()
+            .map(|process| &process.daemon)
             .enumerate()
             .map(|(site, it)| (format!("memory {site}"), format!("{it:?}").len())),
     );

@@ -11,7 +11,7 @@ const ENDED_MAX: usize = 50;
 
 /// The orders in effect at a site, by subject, with the owner's name.
 pub fn in_force(site: &Site) -> BTreeMap<String, String> {
-    let Some(daemon) = &site.daemon else {
+    let Some(daemon) = site.daemon() else {
         return BTreeMap::new();
     };
 
@@ -48,7 +48,7 @@ pub fn in_force(site: &Site) -> BTreeMap<String, String> {
 /// Everything that must be the same at all sites.
 pub fn agreement(site: &Site, now: Mono) -> BTreeMap<String, String> {
     let mut all = in_force(site);
-    let Some(daemon) = &site.daemon else {
+    let Some(daemon) = site.daemon() else {
         return all;
     };
 

@@ -1,17 +1,11 @@
 //! Makes configurations from random numbers, and reads them as the daemon would, but without files.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use fastrand::Rng;
-use pointsman_base::SourceText;
-use pointsman_config::{self as config, Environment};
 use pointsman_decide::Setup;
-use pointsman_table::Image;
-use pointsman_workflow::parse;
-
-use crate::zoo;
+use pointsman_testbed::installation::load;
 
 const REGIONS: [&str; 3] = ["fra", "ams", "nyc"];
 /// Services that a dial may name: those of every variant of the configuration.
@@ -181,50 +175,4 @@ impl Layout {
         };
         load(&self.sites[site], &text, &self.workflows(), "example.com")
     }
-}
-
-/// Reads a configuration with its workflow files and one zone. The file `2.yaml` is `files[2]`;
-/// others go by position.
-pub fn load(site: &str, text: &str, files: &[String], apex: &str) -> Arc<Setup> {
-    let around = Environment {
-        directory: PathBuf::from("/etc/pointsman"),
-        state: None,
-        runtime: None,
-        processors: 1,
-        site: Some(site.to_owned()),
-    };
-    let config = match config::parse(&SourceText::new("pointsman.yaml", text), &around) {
-        Ok((config, _)) => Arc::new(config),
-        Err(diagnostics) => panic!("{}\n{text}", diagnostics.render(false)),
-    };
-
-    let workflows = config.workflows.iter().enumerate().map(|(position, use_)| {
-        let text = &files[use_
-            .file
-            .file_stem()
-            .and_then(|it| it.to_str()?.parse().ok())
-            .unwrap_or(position)];
-        match parse(
-            &SourceText::new("workflow.yaml", text.as_str()),
-            use_,
-            &config,
-        ) {
-            Ok((workflow, _)) => workflow,
-            Err(diagnostics) => panic!("{}\n{text}", diagnostics.render(false)),
-        }
-    });
-    let workflows = workflows.collect();
-    let zone = zoo::zone(
-        apex,
-        "$TTL 300\n@ SOA ns h 1 2 3 4 60\n@ NS ns.elsewhere.\n",
-    );
-    let (image, _) = Image::build(&[zone], &config).unwrap_or_else(|wrong| panic!("{wrong}"));
-    Setup::new(
-        config,
-        image,
-        workflows,
-        Vec::new(),
-        pointsman_update_eval::evaluate,
-    )
-    .armed(Arc::default(), None)
 }

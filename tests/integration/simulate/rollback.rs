@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_sim::etcd::Store;
 use pointsman_store_protocol::{Changes, Head};
+use pointsman_testbed::faulty_store::FaultyStore;
 
 use super::rules::Broken;
 use super::site::Site;
@@ -44,7 +44,7 @@ pub struct Rollback {
     pub restored: usize,
 }
 
-fn head_of(store: &Store) -> Option<Head> {
+fn head_of(store: &FaultyStore) -> Option<Head> {
     serde_json::from_str(store.text("head")?).ok()
 }
 
@@ -54,7 +54,7 @@ fn on_disk(site: &Site) -> Option<Head> {
 
 impl Rollback {
     /// The store was restored, wiped or replaced.
-    pub fn went_back(&mut self, store: &Store) {
+    pub fn went_back(&mut self, store: &FaultyStore) {
         self.is_behind |= head_of(store) != self.newest;
     }
 
@@ -65,7 +65,7 @@ impl Rollback {
 
     /// A site's copy never goes backwards, unless an operator has chosen another one.
     pub fn look(&mut self, nth: usize, site: &Site) -> Result<(), Broken> {
-        let Some(daemon) = &site.daemon else {
+        let Some(daemon) = site.daemon() else {
             return Ok(());
         };
 
@@ -89,7 +89,7 @@ impl Rollback {
         &mut self,
         nth: usize,
         sites: &[Site],
-        store: &Store,
+        store: &FaultyStore,
         changes: &Changes,
     ) -> Result<Outcome, Broken> {
         let marker = changes

@@ -7,8 +7,11 @@ use std::time::Duration;
 use fastrand::Rng;
 use pointsman_base::Mono;
 use pointsman_decide::{Event, Order, OrderKind};
-use pointsman_sim::etcd::{Ask, LEASE, Store};
-use pointsman_store_protocol::{KeyChange, Leader};
+use pointsman_etcd_protocol::EtcdError;
+use pointsman_sim::SiteInput;
+use pointsman_sim::etcd::{FromEtcd, Packet, ToEtcd};
+use pointsman_store_protocol::Leader;
+use pointsman_testbed::faulty_store::{FaultyStore, SITE_LEASE};
 use pointsman_workflow::{Act, Call, Outcome};
 
 use super::end::{agreement, in_force};
@@ -43,8 +46,8 @@ enum Due {
     Compares,
     /// A site receives an input. The number identifies its process.
     Site(usize, u32, News),
-    /// A request arrives at the store.
-    Store(usize, u32, u64, Ask),
+    /// A message that a site has sent at this time arrives at the store.
+    Store(usize, u32, Packet<ToEtcd>, Mono),
     /// A lease may have ended.
     Lease,
     /// A call arrives at its target.
@@ -72,15 +75,14 @@ pub struct Run<'a> {
     rng: Rng,
     queue: BTreeMap<(Mono, u64), Due>,
     planned: u64,
-    store: Store,
+    store: FaultyStore,
     /// Snapshots of the store, by the fault that restores them.
-    snapshots: BTreeMap<usize, Store>,
+    snapshots: BTreeMap<usize, FaultyStore>,
     rollback: Rollback,
     stalls: Stalls,
     refuses: bool,
-    /// What was last sent to each site: over which connection of which process, up to which
-    /// revision, and when it arrives.
-    sent: Vec<((u32, u64), u64, Mono)>,
+    /// The connection that each site has used last, and when etcd's last message to it arrives.
+    links: Vec<(u64, Mono)>,
     sites: Vec<Site>,
     targets: Targets,
     rules: Rules,
@@ -108,12 +110,12 @@ pub fn run(seed: u64, layout: &Layout, troubles: &[Timed], traces: bool) -> Repo
         now: Mono::default(),
         queue: BTreeMap::new(),
         planned: 0,
-        store: Store::default(),
+        store: FaultyStore::default(),
         snapshots: BTreeMap::new(),
         rollback: Rollback::default(),
         stalls: Stalls::default(),
         refuses: false,
-        sent: vec![((0, 0), 0, Mono::default()); layout.sites.len()],
+        links: vec![(0, Mono::default()); layout.sites.len()],
         sites,
         targets: Targets::new(&layout.regions, layout.postgres),
         rules: Rules::default(),
@@ -231,7 +233,7 @@ impl Run<'_> {
             Due::Compares => self.compare(),
             Due::Site(site, life, news) => {
                 let there = &mut self.sites[site];
-                if there.life != life || there.daemon.is_none() {
+                if there.life != life || there.daemon().is_none() {
                     return;
                 }
                 match &mut there.paused {
@@ -239,9 +241,9 @@ impl Run<'_> {
                     None => self.hear(site, news),
                 }
             }
-            Due::Store(site, life, id, ask) => self.at_store(site, life, id, ask),
+            Due::Store(site, life, packet, sent) => self.at_store(site, life, packet, sent),
             Due::Lease => {
-                self.store.expire(self.now);
+                self.store.store.expire(self.now);
                 self.spread();
             }
             Due::Lands(site, life, call) => self.land(site, life, &call),
@@ -260,7 +262,7 @@ impl Run<'_> {
                 let leader = self
                     .sites
                     .iter()
-                    .position(|site| site.daemon.as_ref().is_some_and(|it| it.decides()));
+                    .position(|site| site.daemon().is_some_and(|it| it.decides()));
                 leader.into_iter().for_each(|site| self.kill(site));
             }
             Trouble::Emptied(site) => {
@@ -277,10 +279,10 @@ impl Run<'_> {
             Trouble::Reload(site, variant) => self.reload(site, variant),
             Trouble::Agents(stage, ends) => self.targets.world.agent(&stage, &ends),
             Trouble::Compacts => {
-                self.store.revision += 100;
-                self.store.compacted = self.store.revision;
+                self.spread();
+                self.store.compact();
             }
-            Trouble::Empties => self.restore(&Store::default()),
+            Trouble::Empties => self.restore(&FaultyStore::default()),
             Trouble::Restored => drop(self.snapshots.insert(nth, self.store.clone())),
             Trouble::Deleted => {
                 self.store.delete_prefix();
@@ -289,11 +291,11 @@ impl Run<'_> {
             }
             Trouble::Cloned(site) => {
                 self.store.clone_site(&self.sites[site].name, self.now);
-                self.plan(self.now + LEASE, Due::Lease);
+                self.plan(self.now + SITE_LEASE, Due::Lease);
                 self.spread();
             }
             Trouble::Chooses(site, from) => self.choose(site, from),
-            Trouble::Order(site, say, even_if) if self.sites[site].daemon.is_some() => {
+            Trouble::Order(site, say, even_if) if self.sites[site].daemon().is_some() => {
                 let wall = self.sites[site].now(self.now).wall;
                 let (number, order) = self.orders.give(&say, even_if, self.now, wall);
                 self.line(|| format!("op{number} at s{}: {say}", site + 1));
@@ -310,15 +312,17 @@ impl Run<'_> {
     }
 
     /// Replaces the store. Its connections close, and the messages in flight on them are lost.
-    fn restore(&mut self, snapshot: &Store) {
+    fn restore(&mut self, snapshot: &FaultyStore) {
         self.store.restore(snapshot, self.now);
         self.rollback.went_back(&self.store);
         self.queue.retain(|_, due| !matches!(due, Due::Store(..)));
-        self.plan(self.now + LEASE, Due::Lease);
+        self.plan(self.now + SITE_LEASE, Due::Lease);
         for site in 0..self.sites.len() {
-            self.plan(
-                self.now,
-                Due::Site(site, self.sites[site].life, News::Disconnected),
+            self.sites[site].endpoint = Default::default();
+            self.answer(
+                site,
+                self.sites[site].life,
+                closed(self.links[site].0, "the connection was closed"),
             );
         }
     }
@@ -326,8 +330,7 @@ impl Run<'_> {
     /// An operator at a site chooses the copy of a site.
     fn choose(&mut self, site: usize, from: usize) {
         if self.sites[site]
-            .daemon
-            .as_ref()
+            .daemon()
             .is_some_and(|daemon| daemon.storage().is_recovering())
         {
             self.rollback.is_chosen = true;
@@ -417,7 +420,7 @@ impl Run<'_> {
     fn kill(&mut self, site: usize) {
         let life = self.sites[site].life;
         let durable = self.rng.bool();
-        if self.sites[site].daemon.is_none() {
+        if self.sites[site].daemon().is_none() {
             return;
         }
 
@@ -445,7 +448,7 @@ impl Run<'_> {
 
     fn start(&mut self, site: usize) {
         let dies = |nth: &usize| matches!(self.troubles[*nth].trouble, Trouble::Killed(other) if other == site);
-        if self.sites[site].daemon.is_some() || self.active.iter().any(dies) {
+        if self.sites[site].daemon().is_some() || self.active.iter().any(dies) {
             return;
         }
         self.sites[site].start(self.now);
@@ -489,7 +492,7 @@ impl Run<'_> {
             Due::Attends,
         );
         let there: Vec<usize> = (0..self.sites.len())
-            .filter(|site| self.sites[*site].daemon.is_some())
+            .filter(|site| self.sites[*site].daemon().is_some())
             .collect();
         let Some(site) = self.rng.choice(&there).copied() else {
             return;
@@ -506,7 +509,7 @@ impl Run<'_> {
             calls.any(|call| call.idempotency_key() == key)
         };
 
-        let Some(daemon) = &self.sites[site].daemon else {
+        let Some(daemon) = self.sites[site].daemon() else {
             return;
         };
 
@@ -544,7 +547,7 @@ impl Run<'_> {
         let sites = self.sites.iter().map(|site| agreement(site, self.now));
         let sites: Vec<BTreeMap<String, String>> = sites.collect();
         let differ = sites.iter().position(|other| *other != sites[0]);
-        let decide = |site: &&Site| site.daemon.as_ref().is_some_and(|daemon| daemon.decides());
+        let decide = |site: &&Site| site.daemon().is_some_and(|daemon| daemon.decides());
         let leading = self.sites.iter().filter(decide).count();
         let runs = sites[0]
             .iter()
@@ -552,7 +555,11 @@ impl Run<'_> {
         let explained =
             self.orders
                 .unexplained(&in_force(&self.sites[0]), self.now, self.clocks_lied());
-        let left = self.store.orders();
+        let left = [
+            self.store.keys_below("orders/"),
+            self.store.keys_below("answers/"),
+        ]
+        .concat();
 
         // A recent change may not have reached the other sites yet.
         let unlike = differ.is_some() || explained.is_some() || leading != 1 || !left.is_empty();
@@ -599,8 +606,7 @@ impl Run<'_> {
 
             let withheld = |site: &Site| {
                 let daemon = site
-                    .daemon
-                    .as_ref()
+                    .daemon()
                     .filter(|daemon| daemon.decides() && daemon.storage().has_joined())?;
                 pointsman_report::zones(daemon).first()?.withheld.clone()
             };
@@ -635,7 +641,7 @@ impl Run<'_> {
     // ── between the sites and everything else ──
 
     fn hear(&mut self, site: usize, news: News) {
-        let is_tick = matches!(news, News::Tick);
+        let is_tick = news.is_tick();
         self.sites[site].hear(news, self.now);
         self.collect(site);
         if is_tick {
@@ -668,7 +674,7 @@ impl Run<'_> {
         let out = std::mem::take(&mut self.sites[site].out);
         let life = self.sites[site].life;
         let name = self.sites[site].name.clone();
-        if let Some(daemon) = &self.sites[site].daemon {
+        if let Some(daemon) = self.sites[site].daemon() {
             self.rules.look(&name, daemon, self.now);
         }
 
@@ -705,7 +711,8 @@ impl Run<'_> {
             self.event(&name, event);
         }
 
-        for (id, ask) in out.asks {
+        for packet in out.packets {
+            self.links[site].0 = packet.connection;
             let there = &self.sites[site];
             let at = self.now
                 + match (there.links.0, self.rng.bool()) {
@@ -715,7 +722,7 @@ impl Run<'_> {
                     (false, true) => Duration::from_millis(self.rng.u64(500..15_000)),
                     (false, false) => continue,
                 };
-            self.plan(at, Due::Store(site, life, id, ask));
+            self.plan(at, Due::Store(site, life, packet, self.now));
         }
 
         for (number, output) in out.replies {
@@ -778,22 +785,28 @@ impl Run<'_> {
         }
     }
 
-    fn at_store(&mut self, site: usize, life: u32, id: u64, ask: Ask) {
-        if self.traces && !matches!(ask, Ask::Keep { .. }) {
+    fn at_store(&mut self, site: usize, life: u32, packet: Packet<ToEtcd>, sent: Mono) {
+        // The message of a process that has ended is still served.
+        let mut abandoned = Default::default();
+        let there = &mut self.sites[site];
+        let endpoint = if there.life == life {
+            &mut there.endpoint
+        } else {
+            &mut abandoned
+        };
+        let answer = if self.refuses {
+            closed(packet.connection, "etcdserver: no leader")
+        } else {
+            self.store.receive(endpoint, packet, self.now)
+        };
+
+        if let Some(changes) = self.store.taken.take() {
             self.line(|| {
-                format!("store hears s{}: {ask:?}", site + 1)
+                format!("store takes from s{}: {changes:?}", site + 1)
                     .chars()
                     .take(400)
                     .collect()
             });
-        }
-
-        let answer = if self.refuses {
-            Err("etcdserver: no leader".to_owned())
-        } else {
-            self.store.take(ask, self.now)
-        };
-        if let Some((changes, decided)) = self.store.taken.take() {
             let write = self
                 .rollback
                 .written(site, &self.sites, &self.store, &changes);
@@ -806,59 +819,40 @@ impl Run<'_> {
             if let Ok(Write::Ordinary | Write::Lossy) = write {
                 let kept = self
                     .rules
-                    .shared(&changes, &self.sites[site].setup.config, decided);
+                    .shared(&changes, &self.sites[site].setup.config, sent);
                 self.check(kept);
             }
         }
 
-        if let Some(end) = self.store.expire(self.now) {
+        if let Some(end) = self.store.store.expire(self.now) {
             self.plan(end, Due::Lease);
         }
         if self.sites[site].links.1 {
-            let at = self.now + self.sites[site].delay;
-            self.plan(at, Due::Site(site, life, News::Answer(id, answer)));
+            self.answer(site, life, answer);
         }
-
         self.spread();
     }
 
-    /// Reports changes to the watching sites, each change once and in order.
+    /// etcd's messages to a site arrive in order.
+    fn answer(&mut self, site: usize, life: u32, packet: Packet<FromEtcd>) {
+        let at = (self.now + self.sites[site].delay).max(self.links[site].1);
+        self.links[site].1 = at;
+        self.plan(
+            at,
+            Due::Site(site, life, News::Input(SiteInput::Etcd(packet))),
+        );
+    }
+
+    /// Reports changes to the watching sites.
     fn spread(&mut self) {
         for site in 0..self.sites.len() {
-            let there = &self.sites[site];
-            let watches = there
-                .session
-                .as_ref()
-                .and_then(|session| session.watches_from());
-            let Some((connection, seen)) = watches else {
-                continue;
-            };
-            if !there.links.1 || self.refuses {
-                continue;
+            let there = &mut self.sites[site];
+            if there.links.1
+                && !self.refuses
+                && let Some(changes) = there.endpoint.changes(&self.store.store)
+            {
+                self.answer(site, self.sites[site].life, changes);
             }
-
-            let life = there.life;
-            let (over, sent, arrives) = self.sent[site];
-            let from = if over == (life, connection) {
-                seen.max(sent)
-            } else {
-                seen
-            };
-            if from >= self.store.revision {
-                continue;
-            }
-
-            let begin = self
-                .store
-                .log
-                .partition_point(|change| change.revision <= from);
-            let changes: Vec<KeyChange> = self.store.log[begin..].to_vec();
-            let at = (self.now + there.delay).max(arrives);
-            self.sent[site] = ((life, connection), self.store.revision, at);
-            self.plan(
-                at,
-                Due::Site(site, life, News::Changed(connection, changes)),
-            );
         }
     }
 
@@ -891,8 +885,7 @@ impl Run<'_> {
             && !self.rules.lost_everything
             && self.targets.newest_epoch() > call.token.epoch
             && self.sites[site]
-                .daemon
-                .as_ref()
+                .daemon()
                 .is_some_and(|daemon| daemon.decides())
             && self.sites[site].life == life
         {
@@ -907,12 +900,15 @@ impl Run<'_> {
             let at = self.now + Duration::from_millis(self.rng.u64(1..200));
             self.plan(
                 at,
-                Due::Site(
-                    site,
-                    life,
-                    News::Ended(Box::new(call.clone()), Box::new(outcome)),
-                ),
+                Due::Site(site, life, News::ended(call.clone(), outcome)),
             );
         }
+    }
+}
+
+fn closed(connection: u64, why: &str) -> Packet<FromEtcd> {
+    Packet {
+        connection,
+        body: FromEtcd::Closed(EtcdError::reported(why.to_owned())),
     }
 }

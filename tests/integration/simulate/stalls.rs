@@ -45,7 +45,7 @@ impl Stalls {
     }
 
     pub fn look(&mut self, nth: usize, site: &Site, mono: Mono) -> Result<(), Broken> {
-        let Some(daemon) = site.daemon.as_ref() else {
+        let Some(daemon) = site.daemon() else {
             return Ok(());
         };
         if site.paused.is_some() {

@@ -85,7 +85,7 @@ struct Asked {
 
 impl Asked {
     fn refresh(&mut self, caches: &[Cache]) {
-        if self.answers.0 != self.site.daemon.generation() {
+        if self.answers.0 != self.site.process.daemon.generation() {
             let ask = |cache: &Cache| {
                 self.site
                     .answer(network(10 + cache.home as u8, cache.number))
@@ -95,7 +95,7 @@ impl Asked {
                 .iter()
                 .map(|cache| usize::from(ask(cache).as_bytes()[0] - b'a'))
                 .collect();
-            self.answers = (self.site.daemon.generation(), answers);
+            self.answers = (self.site.process.daemon.generation(), answers);
         }
     }
 }
@@ -196,9 +196,10 @@ fn run(setup: &Arc<Setup>, scenario: Scenario, seed: u64) -> Figures {
             site.events.clear();
             if tick == START - 1 {
                 forecast = site
+                    .process
                     .daemon
                     .balancer()
-                    .loss_forecasts(site.daemon.situation(), site.now.mono)[0]
+                    .loss_forecasts(site.process.daemon.situation(), site.now.mono)[0]
                     .destinations[0]
                     .load
                     .unwrap()

@@ -27,7 +27,7 @@ fn a_broken_health_endpoint_does_not_send_the_world_to_one_region() {
         "re-admitted: only 16 % of the service is in healthy regions, and serve_at_least is 50 %",
     );
     assert_eq!(
-        pointsman_report::status(&site.daemon, true, site.now).regions[3]
+        pointsman_report::status(&site.process.daemon, true, site.now).regions[3]
             .health
             .as_str(),
         "unreachable"
@@ -144,9 +144,10 @@ fn the_floor_holds_whenever_it_can_and_admits_no_excluded_region() {
                 "{context}"
             );
             let serving = site
+                .process
                 .daemon
                 .balancer()
-                .steering_views(site.daemon.setup(), site.daemon.traffic())
+                .steering_views(site.process.daemon.setup(), site.process.daemon.traffic())
                 .iter()
                 .map(|view| view.readmissions)
                 .sum::<usize>();

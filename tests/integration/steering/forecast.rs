@@ -17,9 +17,10 @@ fn loaded(policy: &str, keys: &str, loads: &[f64]) -> Site {
 
 fn forecasts(site: &Site) -> Vec<String> {
     let each = site
+        .process
         .daemon
         .balancer()
-        .loss_forecasts(site.daemon.situation(), site.now.mono)
+        .loss_forecasts(site.process.daemon.situation(), site.now.mono)
         .into_iter();
     each.map(|it| {
         format!(
@@ -42,7 +43,7 @@ fn the_forecast_follows_the_policy_and_not_the_total() {
     ];
     assert_eq!(forecasts(&site), expected);
     let found = problems(
-        &pointsman_report::status(&site.daemon, true, site.now),
+        &pointsman_report::status(&site.process.daemon, true, site.now),
         &[],
         &[],
         &[],
@@ -113,7 +114,7 @@ fn a_drain_that_would_overload_a_region_needs_its_flag() {
     site.order(drain(&site, 'a').overriding(OrderGuard::Overloaded))
         .unwrap();
     assert_has(
-        &pointsman_report::status(&site.daemon, true, site.now).regions[0]
+        &pointsman_report::status(&site.process.daemon, true, site.now).regions[0]
             .duty_why
             .clone()
             .unwrap(),

@@ -156,9 +156,10 @@ fn the_forecast_knows_that_a_loss_ends_a_ramp() {
     let mut site = returning("{sticky: {among: [a, b, c]}}");
     site.report(&[2.0, 69.0, 69.0]);
     let forecast = site
+        .process
         .daemon
         .balancer()
-        .loss_forecasts(site.daemon.situation(), site.now.mono)
+        .loss_forecasts(site.process.daemon.situation(), site.now.mono)
         .remove(1);
     assert_eq!(
         (&*forecast.lost[0], &*forecast.destinations[0].region),

@@ -9,9 +9,9 @@ use std::time::Duration;
 use pointsman_base::{Mono, Now, Prefix, ServiceId, Timestamp};
 use pointsman_check::{Finding, LoadSample, Reading, Sample};
 use pointsman_config::Layer;
-use pointsman_decide::{Daemon, Event, Order, OrderKind, Setup};
+use pointsman_decide::{Event, Order, OrderKind, Setup};
 use pointsman_policy::OverrideKind;
-use pointsman_sim::SimulatedStore;
+use pointsman_sim::{SimulatedSite, SimulatedStore, SiteInput, SiteOutput};
 use pointsman_table::{Client, Drawn};
 use pointsman_wire::RecordType;
 use pointsman_workflow::Op;
@@ -112,7 +112,7 @@ pub enum State {
 }
 
 pub struct Site {
-    pub daemon: Daemon,
+    pub process: SimulatedSite,
     pub now: Now,
     /// By the region's letter; healthy if it is missing.
     pub states: BTreeMap<char, State>,
@@ -123,7 +123,6 @@ pub struct Site {
     pub events: Vec<Event>,
     /// What agents were asked to do. None of them answers.
     pub calls: Vec<Op>,
-    store: SimulatedStore,
 }
 
 impl Site {
@@ -133,17 +132,16 @@ impl Site {
             wall: Timestamp::from_second(1_800_000_000).unwrap(),
         };
         let mut store = SimulatedStore::default();
-        let daemon = store.begin(setup, 1, now);
+        let process = SimulatedSite::of(store.begin(setup, 1, now), store);
         let (states, loads) = Default::default();
         let mut site = Self {
-            daemon,
+            process,
             now,
             states,
             loads,
             load_age: Duration::ZERO,
             events: Vec::new(),
             calls: Vec::new(),
-            store,
         };
         site.tick();
         site
@@ -151,20 +149,21 @@ impl Site {
 
     /// Starts a new process, which answers before it has probed anything.
     pub fn restart(&mut self) {
-        self.daemon = self
-            .store
-            .begin(&Arc::clone(self.daemon.setup()), 1, self.now);
+        self.process.daemon =
+            self.process
+                .store
+                .begin(&Arc::clone(self.process.daemon.setup()), 1, self.now);
         self.decide();
     }
 
     pub fn reload(&mut self, setup: Arc<Setup>) {
-        self.daemon.reconfigure(setup, String::new());
+        self.process.daemon.reconfigure(setup, String::new());
         self.decide();
     }
 
     pub fn tick(&mut self) {
         self.now = self.now.after(TICK);
-        let config = Arc::clone(&self.daemon.setup().config);
+        let config = Arc::clone(&self.process.daemon.setup().config);
         for (check, about) in config.checks.iter() {
             let letter = config
                 .regions
@@ -195,12 +194,12 @@ impl Site {
                 replied,
                 took: Duration::ZERO,
             };
-            self.daemon.sample(&sample, self.now);
+            self.process.daemon.sample(&sample, self.now);
         }
 
         for (letter, &value) in &self.loads {
             let region = config.regions.id(&letter.to_string()).unwrap();
-            self.daemon.load(
+            self.process.daemon.load(
                 LoadSample {
                     region,
                     result: Ok(Reading {
@@ -233,26 +232,22 @@ impl Site {
     }
 
     fn decide(&mut self) {
-        loop {
-            self.calls.extend(
-                self.daemon
-                    .conclude(self.now)
-                    .calls
-                    .into_iter()
-                    .map(|call| call.op),
-            );
-            let deferred_effects = self.daemon.deferred_effects(self.now);
-            self.events.extend(deferred_effects.events);
-            let Some(write) = deferred_effects.write else {
-                break;
-            };
-            let first = self.store.write(write);
-            self.daemon.stored(first, self.now);
+        self.process.decide(self.now);
+        while let Some(output) = self.process.poll_output() {
+            match output {
+                SiteOutput::Call(call) => self.calls.push(call.op),
+                SiteOutput::Event(event) => self.events.push(*event),
+                SiteOutput::Write => {
+                    self.process.handle(SiteInput::Stored(Ok(())), self.now);
+                    self.process.decide(self.now);
+                }
+                _ => {}
+            }
         }
     }
 
     pub fn order(&mut self, what: OrderKind) -> Result<(), String> {
-        let result = self.daemon.order(
+        let result = self.process.daemon.order(
             Order {
                 owner: "ada".into(),
                 reason: "test".into(),
@@ -278,7 +273,13 @@ impl Site {
 
     /// The regions that the table gives a client network, as letters, and the scope of the answer.
     pub fn answer(&self, client: Ipv4Addr) -> (String, u8) {
-        let answers = self.daemon.table().unwrap().answers(ServiceId(0)).unwrap();
+        let answers = self
+            .process
+            .daemon
+            .table()
+            .unwrap()
+            .answers(ServiceId(0))
+            .unwrap();
         let client = Client {
             address: Ipv4Addr::LOCALHOST.into(),
             subnet: Some(Prefix::host(client.into()).shortened(24)),
@@ -316,6 +317,7 @@ impl Site {
     /// The regions that any client may get, as letters.
     pub fn answered(&self) -> String {
         let regions = self
+            .process
             .daemon
             .traffic()
             .choice(ServiceId(0))
@@ -323,7 +325,7 @@ impl Site {
             .regions();
         let mut names: Vec<&str> = regions
             .iter()
-            .map(|id| &**self.daemon.setup().config.regions.name(*id))
+            .map(|id| &**self.process.daemon.setup().config.regions.name(*id))
             .collect();
         names.sort_unstable();
         names.concat()
@@ -333,7 +335,7 @@ impl Site {
     pub fn explained(&self, first: u8) -> String {
         let client = Prefix::host(network(first, 0).into());
         serde_json::to_string(
-            &pointsman_report::explain(&self.daemon, "s", Some(&client), self.now).unwrap(),
+            &pointsman_report::explain(&self.process.daemon, "s", Some(&client), self.now).unwrap(),
         )
         .unwrap()
     }

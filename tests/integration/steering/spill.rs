@@ -201,9 +201,10 @@ fn stale_load_freezes_a_region_and_keeps_further_spill_from_it() {
     site.run(900);
     assert!(site.answers(10) == frozen);
     assert!(
-        site.daemon
+        site.process
+            .daemon
             .balancer()
-            .steering_views(site.daemon.setup(), site.daemon.traffic(),)[0]
+            .steering_views(site.process.daemon.setup(), site.process.daemon.traffic(),)[0]
             .frozen
     );
     site.run(1000);
@@ -234,9 +235,9 @@ fn a_flip_applies_the_forecast_in_the_same_table() {
 
     // The load has collapsed by the time that the loss is detected.
     site.report(&[0.0, 50.0, 45.0]);
-    let generation = site.daemon.generation();
+    let generation = site.process.daemon.generation();
     site.tick();
-    assert!(site.daemon.generation().0 <= generation.0 + 1);
+    assert!(site.process.daemon.generation().0 <= generation.0 + 1);
     assert_near(site.percent(10, 'b'), 100.0 * 80.0 / 105.0);
     assert_eq!(site.percent(10, 'a'), 0.0);
 }
@@ -262,7 +263,8 @@ fn losses_are_anticipated_while_kubernetes_objects_change() {
     site.report(&[30.0, 30.0, 40.0, 0.0]);
     for region in ['a', 'a', 'b', 'b'] {
         site.states.insert(region, State::Dead);
-        site.daemon
+        site.process
+            .daemon
             .redeclare(setup.redeclared(Arc::default()), &setup.image);
         site.tick();
     }

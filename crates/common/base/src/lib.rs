@@ -7,6 +7,7 @@
 
 mod diagnostic;
 mod encoding;
+mod failure;
 mod file_stamp;
 mod hash;
 mod health;
@@ -18,10 +19,12 @@ mod prefix;
 mod redact;
 mod secret;
 mod time;
+mod time_limit;
 mod token;
 
 pub use diagnostic::{Diagnostic, Diagnostics, Located, Severity};
 pub use encoding::{base64, from_base64, hex, percent_encoded};
+pub use failure::{Failure, FailureClass};
 pub use file_stamp::FileStamp;
 pub use hash::{mix, stable_hash};
 pub use health::Health;
@@ -41,6 +44,7 @@ pub use redact::{
 pub use secret::{Secret, SecretRef};
 pub use time::{
     Expiry, Mono, Now, Timestamp, is_span_unit, parse_span, rounded_span, rounded_up_span,
-    show_span,
+    show_measured, show_span,
 };
+pub use time_limit::{Late, TimeLimit, Timer};
 pub use token::Token;

@@ -218,6 +218,15 @@ fn format_rounded(span: Duration, divide: fn(u128, u128) -> u128) -> String {
     }
 }
 
+/// A measured duration for people: whole milliseconds, or microseconds below one millisecond.
+pub fn show_measured(span: Duration) -> String {
+    rounded_span(if span < Duration::from_millis(1) {
+        Duration::from_micros(u64::try_from(span.as_micros()).unwrap_or(u64::MAX))
+    } else {
+        Duration::from_millis(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

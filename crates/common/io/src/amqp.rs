@@ -338,7 +338,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
                 self.heard = true;
                 Ok(())
             }
-            Err(why) => Err(Failure::of_talk(&why, self.peer, self.heard)),
+            Err(why) => Err(failure::of_talk(&why, self.peer, self.heard)),
         }
     }
 
@@ -358,7 +358,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
             self.stream.flush().await
         };
         sent.await
-            .map_err(|why| Failure::of_talk(&why, self.peer, self.heard))
+            .map_err(|why| failure::of_talk(&why, self.peer, self.heard))
     }
 
     fn invalid_response(&self, what: &str) -> Failure {

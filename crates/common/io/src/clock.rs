@@ -1,11 +1,10 @@
 //! The only place that reads clocks. All other code is given a [`Now`], or waits for a
 //! [`Deadline`].
 
-use std::future::Future;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use pointsman_base::{Mono, Now, Timestamp, rounded_span};
+use pointsman_base::{Mono, Now, TimeLimit, Timer, Timestamp};
 
 /// Zero point of this process's monotonic readings. There is one for all, so that readings taken by
 /// different parts of the program can be compared.
@@ -39,8 +38,7 @@ impl Clock {
 
     /// The deadline that lies `span` from now.
     pub fn deadline(self, span: Duration) -> Deadline {
-        let now = self.mono();
-        Deadline { at: now + span }
+        TimeLimit::after(self, span)
     }
 }
 
@@ -54,83 +52,29 @@ fn read_wall() -> Timestamp {
     Timestamp::now()
 }
 
-/// A moment at which waiting ends.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Deadline {
-    at: Mono,
-}
+impl Timer for Clock {
+    type Sleep = tokio::time::Sleep;
 
-/// The deadline passed before the work was done.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the time is up")]
-pub struct Late;
-
-impl Deadline {
-    /// The moment itself.
-    pub fn at(self) -> Mono {
-        self.at
+    fn now(self) -> Now {
+        Clock::now(self)
     }
 
-    /// Time left; zero if the deadline has passed.
-    pub fn left(self) -> Duration {
-        self.at.since(Clock.mono())
+    fn mono(self) -> Mono {
+        Clock::mono(self)
     }
 
-    /// Whether the deadline has passed.
-    pub fn over(self) -> bool {
-        self.left().is_zero()
-    }
-
-    /// This deadline, or `span` from now if that is sooner.
-    pub fn within(self, span: Duration) -> Deadline {
-        self.min(Clock.deadline(span))
-    }
-
-    /// A deadline that lies `span` before this one.
-    pub fn less(self, span: Duration) -> Deadline {
-        Deadline { at: self.at - span }
-    }
-
-    /// A deadline that lies `span` after this one.
-    pub fn plus(self, span: Duration) -> Deadline {
-        Deadline { at: self.at + span }
-    }
-
-    /// Waits for `work`, but not past the deadline.
-    ///
-    /// # Errors
-    /// The deadline passed first; `work` was dropped unfinished.
-    pub async fn bound<T>(self, work: impl Future<Output = T>) -> Result<T, Late> {
-        // `timeout` polls the work before the clock. A loop over work that is always ready, such as
-        // reading from a target that never stops sending, would never time out without this check.
-        if self.over() {
-            return Err(Late);
-        }
-        tokio::time::timeout(self.left(), work)
-            .await
-            .map_err(|_| Late)
-    }
-
-    /// Waits for `span`, but not past the deadline.
-    ///
-    /// # Errors
-    /// The deadline passed first.
-    pub async fn sleep(self, span: Duration) -> Result<(), Late> {
-        self.bound(tokio::time::sleep(span)).await
+    fn sleep(self, span: Duration) -> Self::Sleep {
+        tokio::time::sleep(span)
     }
 }
 
-/// A duration for people: whole milliseconds, or microseconds below one millisecond.
-pub fn show(span: Duration) -> String {
-    rounded_span(if span < Duration::from_millis(1) {
-        Duration::from_micros(u64::try_from(span.as_micros()).unwrap_or(u64::MAX))
-    } else {
-        Duration::from_millis(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
-    })
-}
+/// A moment on this machine's clock at which waiting ends.
+pub type Deadline = TimeLimit<Clock>;
 
 #[cfg(test)]
 mod tests {
+    use pointsman_base::Late;
+
     use super::*;
 
     #[tokio::test]

@@ -330,7 +330,7 @@ impl Contact {
         close: Close,
     ) -> Result<TcpStream, Failure> {
         let connect = async {
-            let of_connect = |error: std::io::Error| Failure::of_connect(&error, peer);
+            let of_connect = |error: std::io::Error| failure::of_connect(&error, peer);
             let socket = if peer.is_ipv4() {
                 TcpSocket::new_v4()
             } else {
@@ -344,7 +344,7 @@ impl Contact {
             if let Some(source) = source {
                 socket
                     .bind((source, 0).into())
-                    .map_err(|error| Failure::of_source(&error, source))?;
+                    .map_err(|error| failure::of_source(&error, source))?;
             }
 
             let stream = socket.connect(peer).await.map_err(of_connect)?;
@@ -403,9 +403,9 @@ impl Contact {
         let stream = stream.map_err(|error| match causes::find::<rustls::Error>(&error) {
             Some(tls) => {
                 self.depends_on_date = failure::is_date_error(tls);
-                Failure::of_tls(tls, peer)
+                failure::of_tls(tls, peer)
             }
-            None => Failure::of_talk(&error, format!("{peer} (TLS)"), false),
+            None => failure::of_talk(&error, format!("{peer} (TLS)"), false),
         })?;
         self.phases.secured = Some(self.took());
         self.identity_expired = trust.identity_expired();

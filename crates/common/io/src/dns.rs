@@ -9,6 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
 
 use super::{Clock, Close, Contact, Deadline, Failure, Net};
+use crate::failure;
 
 /// Payload size announced for UDP: it fits into one packet on any path (DNS flag day 2020).
 const PAYLOAD: u16 = 1232;
@@ -178,11 +179,11 @@ async fn query_over_udp(
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
-    let of_connect = |why: std::io::Error| Failure::of_connect(&why, address);
+    let of_connect = |why: std::io::Error| failure::of_connect(&why, address);
     let socket = UdpSocket::bind((source.unwrap_or(any), 0))
         .await
         .map_err(|why| match source {
-            Some(source) => Failure::of_source(&why, source),
+            Some(source) => failure::of_source(&why, source),
             None => of_connect(why),
         })?;
     socket.connect(address).await.map_err(of_connect)?;

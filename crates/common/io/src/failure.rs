@@ -1,216 +1,128 @@
 //! Classifies connection and protocol errors, in one place for the whole program.
-//!
-//! The class decides what may be concluded. A refusal or a timeout is evidence against the target.
-//! A rejected credential, a busy target or an unexpected response says nothing about its health. A
-//! local failure says nothing about the target at all: a health checker that blames the target for
-//! its own broken uplink takes a whole service down.
 
-use std::borrow::Cow;
 use std::error::Error;
 use std::fmt;
 use std::io;
 
-use pointsman_base::legible;
+pub use pointsman_base::{Failure, FailureClass};
 use rustls::{AlertDescription, CertificateError};
 
 use super::causes::{find, innermost};
 use super::tls_errors::{self, split_identifier};
 
-/// Kind of a failure, which decides what it says about the target.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum FailureClass {
-    /// Failure on this machine: no route, no socket, no name resolution, no secret.
-    Unmeasured,
-    /// The target rejected our credentials, or is too busy to serve us.
-    Denied,
-    /// The target's response violates the protocol.
-    Malformed,
-    /// No answer in time.
-    Silent,
-    /// The target refused the connection, or closed it without sending anything.
-    Refused,
-}
-
-impl FailureClass {
-    /// Name of the class in metric labels.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Unmeasured => "unmeasured",
-            Self::Denied => "denied",
-            Self::Malformed => "rubbish",
-            Self::Silent => "silent",
-            Self::Refused => "refused",
-        }
+/// A failure to bind to the configured source address: always on this machine's side.
+pub(crate) fn of_source(error: &io::Error, source: impl fmt::Display) -> Failure {
+    match error.kind() {
+        io::ErrorKind::AddrNotAvailable => Failure::unmeasured(format!(
+            "cannot connect from {source}: it is not an address of this machine (`source`)"
+        )),
+        _ => Failure::unmeasured(format!("cannot connect from {source}: {error}")),
     }
 }
 
-/// Why a request to a target failed.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{description}")]
-pub struct Failure {
-    /// Kind of the failure.
-    pub class: FailureClass,
-    /// Description for people, which names the target.
-    pub description: String,
+/// A failure to open a connection to `peer`.
+pub(crate) fn of_connect(error: &io::Error, peer: impl fmt::Display) -> Failure {
+    use io::ErrorKind::{
+        ConnectionAborted, ConnectionRefused, ConnectionReset, HostUnreachable, TimedOut,
+    };
+    match error.kind() {
+        ConnectionRefused => Failure::refused(format!("connection refused by {peer}")),
+        ConnectionReset | ConnectionAborted => {
+            Failure::refused(format!("connection reset by {peer}"))
+        }
+        TimedOut => Failure::silent(format!("no answer from {peer}")),
+        // This is how a host that is switched off appears on its own network: ARP gets no
+        // reply, and after three seconds the kernel reports EHOSTUNREACH. A missing route on
+        // this machine is ENETUNREACH instead.
+        HostUnreachable => Failure::silent(format!("nothing answers at {peer} (host unreachable)")),
+        _ => Failure::unmeasured(format!("cannot connect to {peer}: {error}")),
+    }
 }
 
-impl Failure {
-    /// Escapes unprintable characters, because the description may quote the target.
-    fn new(class: FailureClass, detail: impl Into<String>) -> Self {
-        let detail = detail.into();
-        match legible(&detail) {
-            Cow::Owned(detail) => Self {
-                class,
-                description: detail,
-            },
-            Cow::Borrowed(_) => Self {
-                class,
-                description: detail,
-            },
+/// A failure on an open connection to `peer`. `heard`: the peer had sent something before.
+pub fn of_talk(error: &(dyn Error + 'static), peer: impl fmt::Display, heard: bool) -> Failure {
+    if let Some(tls) = find::<rustls::Error>(error) {
+        return of_tls(tls, peer);
+    }
+
+    let Some(io) = find::<io::Error>(error) else {
+        return Failure::malformed(format!(
+            "{peer} sends an invalid response: {}",
+            innermost(error)
+        ));
+    };
+
+    match io.kind() {
+        // This error's own text says only that more bytes were expected.
+        io::ErrorKind::UnexpectedEof if heard => {
+            Failure::malformed(format!("{peer} broke off in the middle of its answer"))
         }
-    }
-
-    /// A failure on this machine.
-    pub fn unmeasured(description: impl Into<String>) -> Self {
-        Self::new(FailureClass::Unmeasured, description)
-    }
-
-    /// The target rejected our credentials, or is too busy to serve us.
-    pub fn denied(description: impl Into<String>) -> Self {
-        Self::new(FailureClass::Denied, description)
-    }
-
-    /// The target's response violates the protocol.
-    pub fn malformed(description: impl Into<String>) -> Self {
-        Self::new(FailureClass::Malformed, description)
-    }
-
-    /// No answer in time.
-    pub fn silent(description: impl Into<String>) -> Self {
-        Self::new(FailureClass::Silent, description)
-    }
-
-    /// The target refused the connection, or closed it without sending anything.
-    pub fn refused(description: impl Into<String>) -> Self {
-        Self::new(FailureClass::Refused, description)
-    }
-
-    /// A failure to bind to the configured source address: always on this machine's side.
-    pub(crate) fn of_source(error: &io::Error, source: impl fmt::Display) -> Self {
-        match error.kind() {
-            io::ErrorKind::AddrNotAvailable => Self::unmeasured(format!(
-                "cannot connect from {source}: it is not an address of this machine (`source`)"
-            )),
-            _ => Self::unmeasured(format!("cannot connect from {source}: {error}")),
+        _ if heard => Failure::malformed(format!(
+            "{peer} broke off in the middle of its answer: {io}"
+        )),
+        io::ErrorKind::TimedOut => Failure::silent(format!("{peer} stopped answering")),
+        io::ErrorKind::ConnectionReset
+        | io::ErrorKind::ConnectionAborted
+        | io::ErrorKind::BrokenPipe
+        | io::ErrorKind::UnexpectedEof
+        | io::ErrorKind::NotConnected => {
+            Failure::refused(format!("{peer} closed the connection without an answer"))
         }
+        io::ErrorKind::HostUnreachable => {
+            Failure::silent(format!("{peer} can no longer be reached"))
+        }
+        // An error without an OS error number comes from the code that parsed the answer.
+        _ if io.raw_os_error().is_none() => {
+            Failure::malformed(format!("{peer} sends an invalid response: {io}"))
+        }
+        _ => Failure::unmeasured(format!("cannot talk to {peer}: {io}")),
     }
+}
 
-    /// A failure to open a connection to `peer`.
-    pub(crate) fn of_connect(error: &io::Error, peer: impl fmt::Display) -> Self {
-        use io::ErrorKind::{
-            ConnectionAborted, ConnectionRefused, ConnectionReset, HostUnreachable, TimedOut,
-        };
-        match error.kind() {
-            ConnectionRefused => Self::refused(format!("connection refused by {peer}")),
-            ConnectionReset | ConnectionAborted => {
-                Self::refused(format!("connection reset by {peer}"))
-            }
-            TimedOut => Self::silent(format!("no answer from {peer}")),
-            // This is how a host that is switched off appears on its own network: ARP gets no
-            // reply, and after three seconds the kernel reports EHOSTUNREACH. A missing route on
-            // this machine is ENETUNREACH instead.
-            HostUnreachable => {
-                Self::silent(format!("nothing answers at {peer} (host unreachable)"))
-            }
-            _ => Self::unmeasured(format!("cannot connect to {peer}: {error}")),
+/// A failure of TLS with `peer`.
+pub(crate) fn of_tls(error: &rustls::Error, peer: impl fmt::Display) -> Failure {
+    use AlertDescription as Alert;
+    match error {
+        // The peer rejects our client certificate, or requires one (RFC 8446 §6.2). OpenSSL
+        // sends DecryptError if the certificate's CA has the same name as a trusted one and
+        // another key.
+        rustls::Error::AlertReceived(
+            alert @ (Alert::BadCertificate
+            | Alert::UnsupportedCertificate
+            | Alert::CertificateRevoked
+            | Alert::CertificateExpired
+            | Alert::CertificateUnknown
+            | Alert::CertificateRequired
+            | Alert::NoCertificate
+            | Alert::UnknownCA
+            | Alert::DecryptError
+            | Alert::AccessDenied),
+        ) => Failure::denied(format!(
+            "{peer} does not accept our certificate ({})",
+            split_identifier(alert)
+        )),
+        rustls::Error::FailedToGetCurrentTime | rustls::Error::FailedToGetRandomBytes => {
+            Failure::unmeasured(format!("cannot talk TLS to {peer}: {error}"))
         }
-    }
-
-    /// A failure on an open connection to `peer`. `heard`: the peer had sent something before.
-    pub fn of_talk(error: &(dyn Error + 'static), peer: impl fmt::Display, heard: bool) -> Self {
-        if let Some(tls) = find::<rustls::Error>(error) {
-            return Self::of_tls(tls, peer);
+        rustls::Error::InvalidCertificate(_) => Failure::malformed(format!(
+            "the certificate of {peer} is not accepted: {}",
+            tls_errors::describe(error)
+        )),
+        _ if tls_errors::is_version_error(error) => {
+            Failure::malformed(format!("{peer} speaks no TLS 1.2 or later"))
         }
-
-        let Some(io) = find::<io::Error>(error) else {
-            return Self::malformed(format!(
-                "{peer} sends an invalid response: {}",
-                innermost(error)
-            ));
-        };
-
-        match io.kind() {
-            // This error's own text says only that more bytes were expected.
-            io::ErrorKind::UnexpectedEof if heard => {
-                Self::malformed(format!("{peer} broke off in the middle of its answer"))
-            }
-            _ if heard => Self::malformed(format!(
-                "{peer} broke off in the middle of its answer: {io}"
-            )),
-            io::ErrorKind::TimedOut => Self::silent(format!("{peer} stopped answering")),
-            io::ErrorKind::ConnectionReset
-            | io::ErrorKind::ConnectionAborted
-            | io::ErrorKind::BrokenPipe
-            | io::ErrorKind::UnexpectedEof
-            | io::ErrorKind::NotConnected => {
-                Self::refused(format!("{peer} closed the connection without an answer"))
-            }
-            io::ErrorKind::HostUnreachable => {
-                Self::silent(format!("{peer} can no longer be reached"))
-            }
-            // An error without an OS error number comes from the code that parsed the answer.
-            _ if io.raw_os_error().is_none() => {
-                Self::malformed(format!("{peer} sends an invalid response: {io}"))
-            }
-            _ => Self::unmeasured(format!("cannot talk to {peer}: {io}")),
+        rustls::Error::AlertReceived(Alert::NoApplicationProtocol) => Failure::malformed(format!(
+            "{peer} supports none of the protocols that we offer (ALPN)"
+        )),
+        rustls::Error::InvalidMessage(_) | rustls::Error::PeerSentOversizedRecord => {
+            Failure::malformed(format!(
+                "{peer} does not speak TLS: is this a clear-text port?"
+            ))
         }
-    }
-
-    /// A failure of TLS with `peer`.
-    pub(crate) fn of_tls(error: &rustls::Error, peer: impl fmt::Display) -> Self {
-        use AlertDescription as Alert;
-        match error {
-            // The peer rejects our client certificate, or requires one (RFC 8446 §6.2). OpenSSL
-            // sends DecryptError if the certificate's CA has the same name as a trusted one and
-            // another key.
-            rustls::Error::AlertReceived(
-                alert @ (Alert::BadCertificate
-                | Alert::UnsupportedCertificate
-                | Alert::CertificateRevoked
-                | Alert::CertificateExpired
-                | Alert::CertificateUnknown
-                | Alert::CertificateRequired
-                | Alert::NoCertificate
-                | Alert::UnknownCA
-                | Alert::DecryptError
-                | Alert::AccessDenied),
-            ) => Self::denied(format!(
-                "{peer} does not accept our certificate ({})",
-                split_identifier(alert)
-            )),
-            rustls::Error::FailedToGetCurrentTime | rustls::Error::FailedToGetRandomBytes => {
-                Self::unmeasured(format!("cannot talk TLS to {peer}: {error}"))
-            }
-            rustls::Error::InvalidCertificate(_) => Self::malformed(format!(
-                "the certificate of {peer} is not accepted: {}",
-                tls_errors::describe(error)
-            )),
-            _ if tls_errors::is_version_error(error) => {
-                Self::malformed(format!("{peer} speaks no TLS 1.2 or later"))
-            }
-            rustls::Error::AlertReceived(Alert::NoApplicationProtocol) => Self::malformed(format!(
-                "{peer} supports none of the protocols that we offer (ALPN)"
-            )),
-            rustls::Error::InvalidMessage(_) | rustls::Error::PeerSentOversizedRecord => {
-                Self::malformed(format!(
-                    "{peer} does not speak TLS: is this a clear-text port?"
-                ))
-            }
-            _ => Self::malformed(format!(
-                "TLS with {peer} fails: {}",
-                tls_errors::describe(error)
-            )),
-        }
+        _ => Failure::malformed(format!(
+            "TLS with {peer} fails: {}",
+            tls_errors::describe(error)
+        )),
     }
 }
 
@@ -236,7 +148,7 @@ mod tests {
     use super::*;
 
     fn os(code: i32) -> FailureClass {
-        Failure::of_connect(&io::Error::from_raw_os_error(code), "x").class
+        of_connect(&io::Error::from_raw_os_error(code), "x").class
     }
 
     #[test]
@@ -263,7 +175,7 @@ mod tests {
 
     #[test]
     fn a_certificate_that_is_refused_is_a_credential() {
-        let alert = |alert| Failure::of_tls(&rustls::Error::AlertReceived(alert), "x").class;
+        let alert = |alert| of_tls(&rustls::Error::AlertReceived(alert), "x").class;
         assert_eq!(
             alert(AlertDescription::CertificateRequired),
             FailureClass::Denied
@@ -281,7 +193,7 @@ mod tests {
 
     #[test]
     fn a_certificate_that_we_refuse_says_nothing_of_health_and_what_to_do() {
-        let refused = |why| Failure::of_tls(&rustls::Error::InvalidCertificate(why), "x");
+        let refused = |why| of_tls(&rustls::Error::InvalidCertificate(why), "x");
         for (why, description) in [
             (
                 CertificateError::UnknownIssuer,
@@ -307,18 +219,9 @@ mod tests {
     fn finds_causes_inside_wrapped_errors() {
         let inner = rustls::Error::AlertReceived(AlertDescription::CertificateRequired);
         let error = io::Error::new(io::ErrorKind::InvalidData, inner);
-        assert_eq!(
-            Failure::of_talk(&error, "x", false).class,
-            FailureClass::Denied
-        );
+        assert_eq!(of_talk(&error, "x", false).class, FailureClass::Denied);
         let eof = io::Error::from(io::ErrorKind::UnexpectedEof);
-        assert_eq!(
-            Failure::of_talk(&eof, "x", false).class,
-            FailureClass::Refused
-        );
-        assert_eq!(
-            Failure::of_talk(&eof, "x", true).class,
-            FailureClass::Malformed
-        );
+        assert_eq!(of_talk(&eof, "x", false).class, FailureClass::Refused);
+        assert_eq!(of_talk(&eof, "x", true).class, FailureClass::Malformed);
     }
 }

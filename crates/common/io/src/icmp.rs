@@ -13,6 +13,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
 
 use super::Failure;
+use crate::failure;
 
 /// Length of an ICMP header: type, code, checksum, identifier, sequence number.
 const HEADER_OCTETS: usize = 8;
@@ -73,7 +74,7 @@ impl Echo {
         if let Some(source) = source {
             socket
                 .bind(&SocketAddr::new(source, 0).into())
-                .map_err(|why| Failure::of_source(&why, source))?;
+                .map_err(|why| failure::of_source(&why, source))?;
         }
 
         // Tokio's `UdpSocket` serves any datagram socket: it only reads and writes.
@@ -82,7 +83,7 @@ impl Echo {
         // The socket is connected so that the kernel drops packets from other addresses, and
         // reports a missing route.
         let connected = socket.connect(SocketAddr::new(peer, 0)).await;
-        connected.map_err(|why| Failure::of_connect(&why, peer))?;
+        connected.map_err(|why| failure::of_connect(&why, peer))?;
         let identifier = u16::from_be_bytes([token[0], token[1]]);
         Ok(Self {
             socket,
@@ -122,7 +123,7 @@ impl Echo {
 
         let sent = self.socket.send(&message).await;
         sent.map(drop)
-            .map_err(|why| Failure::of_connect(&why, self.peer))
+            .map_err(|why| failure::of_connect(&why, self.peer))
     }
 
     /// Waits for a reply to one of our requests, and returns its sequence number.
@@ -133,7 +134,7 @@ impl Echo {
         let mut octets = [0; RECEIVED_OCTETS_MAX];
         loop {
             let received = self.socket.recv(&mut octets).await;
-            let length = received.map_err(|why| Failure::of_connect(&why, self.peer))?;
+            let length = received.map_err(|why| failure::of_connect(&why, self.peer))?;
             let with_header = self.kind == Kind::Raw && self.peer.is_ipv4();
             if let Some(sequence) = read(
                 &octets[..length],

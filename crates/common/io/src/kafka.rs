@@ -374,7 +374,7 @@ impl<S: Wire> Broker<S> {
             self.stream.flush().await
         };
         sent.await
-            .map_err(|why| Failure::of_talk(&why, &self.peer, self.heard))?;
+            .map_err(|why| failure::of_talk(&why, &self.peer, self.heard))?;
         let mut size = [0; 4];
         self.read_exact(&mut size).await?;
         if failure::is_tls(&size) {
@@ -403,7 +403,7 @@ impl<S: Wire> Broker<S> {
     async fn read_exact(&mut self, into: &mut [u8]) -> Result<(), Failure> {
         let read = self.stream.read_exact(into).await;
         read.map(drop)
-            .map_err(|why| Failure::of_talk(&why, &self.peer, self.heard))
+            .map_err(|why| failure::of_talk(&why, &self.peer, self.heard))
     }
 
     fn invalid_response(&self, what: &str) -> Failure {

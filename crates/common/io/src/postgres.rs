@@ -31,6 +31,7 @@ use super::{
     Close, Contact, Deadline, Ending, Failure, Metered, Net, TrustFiles, Verification, causes,
     read_secret, show,
 };
+use crate::failure;
 
 /// Bytes accepted per session. Answers to the queries used here have a few lines.
 const SESSION_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -183,7 +184,7 @@ impl SqlFailure {
         if error.is_closed() {
             Failure::refused(format!("{peer} closed the connection")).into()
         } else {
-            Failure::of_talk(error, peer, heard).into()
+            failure::of_talk(error, peer, heard).into()
         }
     }
 
@@ -307,7 +308,7 @@ impl Session {
         let stream = contact.connect(net, &to, Close::Gracefully).await?;
         let peer = stream
             .peer_addr()
-            .map_err(|error| Failure::of_connect(&error, login.address))?;
+            .map_err(|error| failure::of_connect(&error, login.address))?;
         Self::log_in(contact, net, login, &config, (stream, peer)).await
     }
 

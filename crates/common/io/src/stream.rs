@@ -10,6 +10,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::{Contact, Failure, Meter, Metered, Trust, causes};
+use crate::failure;
 
 /// Any stream of bytes in both directions.
 pub(super) trait Bytes: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
@@ -45,7 +46,7 @@ pub(super) async fn secured(
 /// The failure for an error on an open connection, including one of TLS.
 pub(super) fn talk(error: &std::io::Error, peer: impl fmt::Display, heard: bool) -> Failure {
     match causes::find::<rustls::Error>(error) {
-        Some(tls) => Failure::of_tls(tls, peer),
-        None => Failure::of_talk(error, peer, heard),
+        Some(tls) => failure::of_tls(tls, peer),
+        None => failure::of_talk(error, peer, heard),
     }
 }

@@ -18,6 +18,7 @@ use reqwest::{Client, Method, StatusCode, Url};
 
 use super::wire::Wire;
 use super::{Clock, Contact, Deadline, Failure, Net, Resolver, TrustFiles, causes, http, proxy};
+use crate::failure;
 
 /// Bytes of an answer's body that are kept.
 const BODY_BYTES_MAX: usize = 64 * 1024;
@@ -283,7 +284,7 @@ fn no_answer(error: &reqwest::Error, place: &str) -> NoAnswer {
         )));
     }
 
-    let failed = Failure::of_talk(error, place, false);
+    let failed = failure::of_talk(error, place, false);
     NoAnswer::Lost(Failure {
         description: format!("the request was sent, and then: {}", failed.description),
         ..failed
@@ -298,11 +299,11 @@ fn connect_failure(error: &reqwest::Error, place: &str) -> Failure {
         return Failure::silent(format!("no connection to {place} in time"));
     }
     if let Some(tls) = causes::find::<rustls::Error>(error) {
-        return Failure::of_tls(tls, place);
+        return failure::of_tls(tls, place);
     }
 
     match causes::find::<std::io::Error>(error) {
-        Some(io) => Failure::of_connect(io, place),
+        Some(io) => failure::of_connect(io, place),
         None => Failure::unmeasured(format!(
             "cannot connect to {place}: {}",
             causes::innermost(error)

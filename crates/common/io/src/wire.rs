@@ -6,6 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::stream::{self, secured};
 use super::{Close, Contact, Failure, Net, TrustFiles};
+use crate::failure;
 
 /// An open connection to a server that may send a limited number of bytes.
 pub struct Wire<'a> {
@@ -97,7 +98,7 @@ impl<'a> Wire<'a> {
             self.stream.flush().await
         };
         let sent = contact.bound(sending).await?;
-        sent.map_err(|error| Failure::of_talk(&error, self.to, !self.heard.is_empty()))
+        sent.map_err(|error| failure::of_talk(&error, self.to, !self.heard.is_empty()))
     }
 
     /// The next `length` bytes.
@@ -164,13 +165,13 @@ impl<'a> Wire<'a> {
         match read {
             Ok(0) => {
                 let end = std::io::Error::from(std::io::ErrorKind::UnexpectedEof);
-                Err(Failure::of_talk(&end, self.to, before > 0))
+                Err(failure::of_talk(&end, self.to, before > 0))
             }
             Ok(_) => {
                 contact.heard_at(super::Clock.mono());
                 Ok(())
             }
-            Err(error) => Err(Failure::of_talk(&error, self.to, before > 0)),
+            Err(error) => Err(failure::of_talk(&error, self.to, before > 0)),
         }
     }
 

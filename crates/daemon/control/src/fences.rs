@@ -10,15 +10,11 @@ use pointsman_base::Mono;
 use pointsman_decide::{Daemon, Order, RefusedKind};
 use pointsman_io::Clock;
 use pointsman_log::{error, warn};
-use pointsman_promotion::WriterHistory;
-use pointsman_workflow::{DatabaseOp, NodeFenceRecord, databases};
+use pointsman_workflow::{NodeFenceRecord, databases};
 use tokio::task::JoinSet;
 
 use super::handle::ReplySender;
 
-/// Time that one node has to answer, unless the cluster's `timeout` is longer.
-/// After a start, role changes wait for these answers.
-const ANSWER_WAIT: Duration = Duration::from_secs(2);
 /// Time between two rounds while answers are missing.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
@@ -86,7 +82,8 @@ impl Fences {
             };
 
             let site = config.site.name.clone();
-            reads.spawn(read_database(self.agents.clone(), op, history, site));
+            let agents = self.agents.clone();
+            reads.spawn(async move { agents.read_fences(&op, history.as_ref(), &site).await });
         }
 
         let term = self.term;
@@ -178,44 +175,6 @@ async fn join_reads(
     }
 
     memories.sort_by(|a, b| (&a.cluster, &a.region).cmp(&(&b.cluster, &b.region)));
-    Ok(memories)
-}
-
-/// Reads the fencing state from the nodes of one database. With a `history`, it also rebuilds the
-/// bars on behalf of `site`, which is the leader.
-async fn read_database(
-    agents: Agents,
-    op: DatabaseOp,
-    history: Option<WriterHistory>,
-    site: String,
-) -> Result<Vec<NodeFenceRecord>, String> {
-    let Some(history) = history else {
-        return Ok(agents.remembered(&op, ANSWER_WAIT).await);
-    };
-
-    let describe_failure = |why| {
-        format!(
-            "the bars of `{}` cannot be rebuilt in etcd: {why}",
-            op.cluster
-        )
-    };
-
-    // Read the bars before observing the servers. In the opposite order, a bar that is set between
-    // the two steps would be judged by an observation that is older than the bar.
-    let bars = agents
-        .guards()
-        .bars(&op.cluster, &site)
-        .await
-        .map_err(describe_failure)?;
-    let (memories, servers) = tokio::join!(
-        agents.remembered(&op, ANSWER_WAIT),
-        agents.observed(&op, ANSWER_WAIT)
-    );
-
-    let plan = history.plan_bars(&servers, &memories, op.mysql.is_some());
-    bars.rebuild(plan.as_ref())
-        .await
-        .map_err(describe_failure)?;
     Ok(memories)
 }
 

@@ -39,9 +39,10 @@ pub use batch::{
     Batch, ImportedJournal, NewRecord, ReplayedRecord, StoredRecord, marks, workflow_records,
 };
 pub use error::StoreError;
-pub use etcd::{ProcessIdentity, SharedStore, read_shared};
+pub use etcd::{SharedStore, identify_process, read_shared};
 pub use event::{BatchTicket, WriterEvent};
 pub use import::{Contents, Import};
 pub use open::{EmbeddedStore, Opened};
+pub use pointsman_store_session::ProcessIdentity;
 pub use reader::{JournalBounds, JournalReach, Reader, Verified};
 pub use tables::RECORDS_MAX;

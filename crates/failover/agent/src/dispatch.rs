@@ -4,6 +4,7 @@
 mod several;
 
 use futures_util::future::join_all;
+use pointsman_attempt::ClusterGuards;
 use pointsman_config::Reached;
 use pointsman_io::Deadline;
 use pointsman_workflow::{
@@ -33,8 +34,8 @@ impl Agents {
             if let (None, Some(promotion)) = (own, promotion) {
                 // A rebuilt bar would stop the new writer once it has a guard, and the agent knows
                 // nothing of bars.
-                self.guards
-                    .lift(&promotion.cluster, &promotion.region)
+                ClusterGuards::new(self, &promotion.cluster)
+                    .lift(&promotion.region)
                     .await?;
             }
 
@@ -116,7 +117,7 @@ impl Agents {
         let Some(database) = op.op.database() else {
             return Ok(None);
         };
-        match self.guards.exist(&database.cluster).await {
+        match ClusterGuards::new(self, &database.cluster).exist().await {
             Ok(exist) => Ok(exist.then_some(database)),
             Err(why) => Err(format!(
                 "cannot tell whether `{}` has guards: {why}",

@@ -29,11 +29,12 @@ mod worker;
 pub use bus::{Restart, Taker, Tried, try_agents};
 pub use database::discard;
 pub use guard::{
-    Bars, GuardSettings, GuardedServer, Guards, Reach, Registration, ServerProcess, ServerProgram,
+    GuardSettings, GuardedServer, Guards, Reach, Registration, ServerProcess, ServerProgram,
     Supervisor, forget,
 };
+pub use pointsman_attempt::{HostAnswer, HostOrder};
 pub use pooler::{Pooler, PoolerAnswer, PoolerOrder};
-pub use remote::{HostAnswer, HostOrder, RemoteCall};
+pub use remote::RemoteCall;
 pub use worker::Worker;
 
 use std::collections::BTreeMap;
@@ -42,9 +43,10 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use pointsman_attempt::{CallResult, StageMemory, not_applied, unknown};
 use pointsman_config::{Config, DatabaseHost, OutboundProxy};
 use pointsman_io::{Clock, Net};
-use pointsman_promotion::ObservedServer;
+use pointsman_promotion::WriterHistory;
 use pointsman_workflow::{Call, DatabaseOp, NodeFenceRecord, Op, Outcome, Provider, RetryAdvice};
 
 /// All agents of this process.
@@ -52,8 +54,7 @@ use pointsman_workflow::{Call, DatabaseOp, NodeFenceRecord, Op, Outcome, Provide
 pub struct Agents {
     net: Net,
     proxy: Option<Arc<OutboundProxy>>,
-    pulses: database::Pulses,
-    late_positions: database::LatePositions,
+    memory: StageMemory,
     mails: notify::mail::UnfinishedMails,
     guards: Guards,
     host: Option<Arc<DatabaseHost>>,
@@ -67,8 +68,7 @@ impl Agents {
     pub fn new(net: Net) -> Self {
         Self {
             net,
-            pulses: database::Pulses::default(),
-            late_positions: database::LatePositions::default(),
+            memory: StageMemory::default(),
             mails: notify::mail::UnfinishedMails::default(),
             guards: Guards::default(),
             host: None,
@@ -90,6 +90,10 @@ impl Agents {
             proxy: config.outbound_proxy.clone(),
             ..self.clone()
         }
+    }
+
+    fn net(&self) -> &Net {
+        &self.net
     }
 
     /// Databases, remote agents and the conditions of waits are reached directly, like checks.
@@ -164,18 +168,14 @@ impl Agents {
         Box::pin(database::remembered(self, op, patience))
     }
 
-    /// The current roles of the servers of a database. Changes nothing.
-    pub fn observed<'a>(
+    /// See [`pointsman_attempt::read_fences`].
+    pub fn read_fences<'a>(
         &'a self,
         op: &'a DatabaseOp,
-        patience: Duration,
-    ) -> BoxFuture<'a, Vec<ObservedServer>> {
-        Box::pin(database::observed(self, op, patience))
-    }
-
-    /// The guards that these agents ask.
-    pub fn guards(&self) -> &Guards {
-        &self.guards
+        history: Option<&'a WriterHistory>,
+        site: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<NodeFenceRecord>, String>> {
+        Box::pin(database::read_fences(self, op, history, site))
     }
 
     /// Performs a call. Ends by the call's timeout, plus its [`Call::undo_time`] and a short time
@@ -219,25 +219,11 @@ impl Agents {
     }
 }
 
-/// An intermediate result of a call, or the outcome if the call ends early.
-type CallResult<T> = Result<T, Outcome>;
-
 fn applied(detail: impl Into<String>) -> Outcome {
     Outcome::Applied {
         detail: detail.into(),
         outputs: BTreeMap::new(),
         owed: None,
         also_owed: Vec::new(),
-    }
-}
-
-fn not_applied(reason: impl Into<String>, retry: RetryAdvice) -> Outcome {
-    Outcome::not_applied(reason, retry)
-}
-
-fn unknown(reason: impl Into<String>) -> Outcome {
-    Outcome::Unknown {
-        reason: reason.into(),
-        shut: None,
     }
 }

@@ -17,12 +17,10 @@ use crate::executable::{can_run, missing_interpreter};
 
 /// Time limit for checking one target.
 const TIME_MAX: Duration = Duration::from_secs(10);
-/// The inspection of a database takes many round trips.
-const DATABASE_TIME_MAX: Duration = Duration::from_secs(20);
 
 fn time_limit(op: &Op) -> Duration {
     match op.inner() {
-        Op::Database(op) => DATABASE_TIME_MAX.max(op.context.timeout * 7),
+        Op::Database(op) => pointsman_attempt::readiness_time_limit(op),
         Op::Rejoin(op) => TIME_MAX.max(op.database.context.timeout * 4),
         _ => TIME_MAX,
     }

@@ -14,10 +14,10 @@ use pointsman_workflow::{
 };
 use tokio::sync::{Mutex, Notify, watch};
 
-use crate::remote::host::{HostAnswer, HostFailure, HostOrder};
 use crate::remote::ledger::{CallLog, Entry, Next, State, next};
 use crate::remote::wire::RemoteCall;
 use crate::{Agents, Pooler, PoolerAnswer, PoolerOrder, database};
+use pointsman_attempt::{HostAnswer, HostFailure, HostOrder};
 
 /// Time between two searches for spare copies of old data.
 const TIDY_EVERY: Duration = Duration::from_secs(5);

@@ -3,6 +3,7 @@
 
 use pointsman_check::Finding;
 use pointsman_config::{Match, TcpCheck, TcpTls, shown};
+use pointsman_io::failure;
 use pointsman_io::{Clock, Close, Contact, Failure, Net, TrustFiles, show};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -69,7 +70,7 @@ async fn talk(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     contact: &mut Contact,
 ) -> Finding {
-    let of_talk = |error: &std::io::Error, heard| Failure::of_talk(error, &check.address, heard);
+    let of_talk = |error: &std::io::Error, heard| failure::of_talk(error, &check.address, heard);
     if !check.send.is_empty() {
         contact.note("send", || format!("`{}`", shown(&check.send)));
         match contact.bound(stream.write_all(&check.send)).await {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use pointsman_base::Timestamp;
 use pointsman_check::Finding;
 use pointsman_config::{HostPort, TlsCheck, TlsVersion};
+use pointsman_io::failure;
 use pointsman_io::{
     Clock, Close, Contact, Failure, Late, Net, Phases, TrustFiles, not_after, show,
 };
@@ -114,7 +115,7 @@ pub(super) async fn await_certificate_refusal(
         .saturating_sub(connected.unwrap_or_default());
     let deadline = contact.deadline().within(round_trip + REFUSAL_WAIT);
     match deadline.bound(stream.read(&mut [0; 1])).await {
-        Ok(Err(error)) => Err(Failure::of_talk(&error, format!("{peer} (TLS)"), false)),
+        Ok(Err(error)) => Err(failure::of_talk(&error, format!("{peer} (TLS)"), false)),
         // The peer closed the connection without an alert, or sent data: neither concerns our
         // certificate.
         Ok(Ok(_)) | Err(Late) => Ok(()),

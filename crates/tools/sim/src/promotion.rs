@@ -1,102 +1,257 @@
-//! Lets the real rules answer a scenario's `database` stage, for the servers that the letters of
-//! its group describe.
+//! Runs the agent's own attempt for a scenario's `database` stage, against the servers that the
+//! letters of its group describe.
+//!
+//! The letters do not say how a server reacts to a change. So the attempt runs until it has a plan,
+//! and the plan counts as performed. The scenario says what the servers are afterwards.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::future::pending;
+use std::pin::pin;
+use std::task::Poll;
 use std::time::Duration;
 
-use pointsman_base::Timestamp;
-use pointsman_cluster::{Facts, NodeView};
-use pointsman_promotion::{
-    Absence, AttemptVerdict, Log, ReportedState, Request, Server, Snapshot, Stream, WriteRole,
-    assess, reason_to_yield,
+use pointsman_attempt::{
+    AttemptProgress, CallDeadline, CallResult, Depth, Fencing, GuardStore, NoAnswer, Platform,
+    ProvenFence, Pulse, ServerSession, StageMemory, Task, WriterEntry, perform, unknown,
 };
-use pointsman_workflow::{Call, DatabaseOp, Effect, Outcome, OwedFence, RetryAdvice};
+use pointsman_base::{Failure, Mono, Now, TimeLimit, Timestamp};
+use pointsman_cluster::{DatabaseFacts, Facts, NodeView};
+use pointsman_config::{EtcdStore, HostPort};
+use pointsman_etcd_protocol::{ConnectionChoice, EtcdError, EtcdRequest, EtcdResponse};
+use pointsman_promotion::{
+    AttemptPlan, AttemptVerdict, Counted, Defect, FenceRecord, Log, ReportedState, Stream,
+    WriteRole,
+};
+use pointsman_workflow::{Call, DatabaseNode, DatabaseOp, Outcome, OwedFence, TookOver};
 
-/// The outcome of a call. A plan counts as performed; the script says what the servers are
-/// afterwards.
-pub(super) fn outcome(call: &Call, op: &DatabaseOp, views: &[NodeView], now: Timestamp) -> Outcome {
-    let key = call.idempotency_key();
-    let act = call.act;
-    let token = call.token;
-    let approval = call.approval();
-    let request = Request {
+use crate::clock::VirtualClock;
+
+/// The outcome of a call.
+pub(super) fn outcome(
+    call: &Call,
+    op: &DatabaseOp,
+    views: &[NodeView],
+    wall: Timestamp,
+) -> Outcome {
+    let clock = VirtualClock::new(Now {
+        mono: Mono::default(),
+        wall,
+    });
+    let agents = DryRun {
+        clock: &clock,
+        views,
+        memory: StageMemory::default(),
+        plan: RefCell::default(),
+    };
+    let task = Task {
+        agents: &agents,
+        call,
         op,
-        act,
-        key: &key,
-        token,
-        approval,
-        began: now,
-        done: &[],
-        patient: false,
-    };
-    let refused = |reason| Outcome::NotApplied {
-        reason,
-        retry: RetryAdvice::Backoff,
-        shut: None,
-        effect: Effect::None,
+        deadline: TimeLimit::after(&clock, call.timeout),
     };
 
-    // Under Patroni one server represents its region.
-    let is_passive = |position: usize| {
-        let is_absent = |other: usize| !matches!(views[other], NodeView::Answered(_));
-        let is_absent_there =
-            |other: usize| op.nodes[other].region == op.nodes[position].region && is_absent(other);
-        op.patroni.is_some() && is_absent(position) && (0..position).any(is_absent_there)
-    };
-    let is_primary =
-        |view: &NodeView| matches!(view, NodeView::Answered(Facts::Database(it)) if !it.standby);
-    let misses_writer = !views.iter().any(is_primary);
-    let servers = views.iter().enumerate().map(|(at, view)| {
-        if is_passive(at) {
-            Server::Passive
-        } else {
-            server(view, misses_writer)
+    let mut attempt = pin!(perform::<DescribedServer<'_>>(task));
+    let until_plan = std::future::poll_fn(|context| {
+        let polled = attempt.as_mut().poll(context);
+        match agents.plan.take() {
+            Some(plan) => Poll::Ready(performed(&plan, op, wall)),
+            None => polled,
         }
     });
-    let snapshot = Snapshot::new(servers.collect(), now);
-    if let Some(reason) = reason_to_yield(&snapshot, &request) {
-        return Outcome::yielded(reason);
+    clock
+        .run(until_plan)
+        .unwrap_or_else(|| unknown("the simulated attempt does not end"))
+}
+
+fn performed(plan: &AttemptPlan, op: &DatabaseOp, now: Timestamp) -> Outcome {
+    let owed = plan
+        .unfenced
+        .iter()
+        .map(|id| op.fence_of(&op.nodes[*id], OwedFence::default()));
+    let outputs = plan
+        .loss
+        .map_or_else(BTreeMap::new, |loss| loss.outputs(op.unit(), now));
+    Outcome::applied_owing("done".to_owned(), outputs, owed.collect())
+}
+
+/// The platform of an attempt that changes nothing.
+struct DryRun<'a> {
+    clock: &'a VirtualClock,
+    views: &'a [NodeView],
+    memory: StageMemory,
+    /// The attempt's first plan.
+    plan: RefCell<Option<Box<AttemptPlan>>>,
+}
+
+impl<'a> Platform for DryRun<'a> {
+    type Timer = &'a VirtualClock;
+    type Etcd = NoStore;
+
+    fn timer(&self) -> Self::Timer {
+        self.clock
     }
 
-    match assess(&snapshot, &request) {
-        AttemptVerdict::Go(plan) | AttemptVerdict::Already(plan) => {
-            let owed = plan
-                .unfenced
-                .iter()
-                .map(|id| op.fence_of(&op.nodes[*id], OwedFence::default()));
-            let outputs = plan
-                .loss
-                .map_or_else(BTreeMap::new, |loss| loss.outputs(op.unit(), now));
-            Outcome::applied_owing("done".to_owned(), outputs, owed.collect())
+    fn guard_store(&self) -> Option<&NoStore> {
+        None
+    }
+
+    fn memory(&self) -> &StageMemory {
+        &self.memory
+    }
+
+    fn is_withdrawn(&self) -> bool {
+        false
+    }
+
+    fn note(&self, progress: AttemptProgress<'_>) {
+        if let AttemptProgress::Assessed(AttemptVerdict::Go(plan) | AttemptVerdict::Already(plan)) =
+            progress
+        {
+            self.plan.borrow_mut().get_or_insert_with(|| plan.clone());
         }
-        AttemptVerdict::Ask { question, hazards } => Outcome::Ask {
-            question,
-            hazards,
-            shut: None,
-        },
-        AttemptVerdict::Wait { why, .. } => refused(why),
-        AttemptVerdict::Refuse(refusals) => {
-            refused(refusals.iter().map(ToString::to_string).collect())
+    }
+
+    async fn time_to_connect(&self, _: &HostPort, _: Duration) -> Option<Duration> {
+        pending().await
+    }
+}
+
+/// A scenario knows of no guards.
+enum NoStore {}
+
+impl GuardStore for NoStore {
+    fn settings(&self) -> &EtcdStore {
+        match *self {}
+    }
+
+    async fn send(&self, _: ConnectionChoice, _: EtcdRequest) -> Result<EtcdResponse, EtcdError> {
+        match *self {}
+    }
+
+    fn joined_since(&self) -> Option<Mono> {
+        match *self {}
+    }
+
+    fn doubt_leases(&self, _: Mono) {
+        match *self {}
+    }
+
+    fn doubted_at(&self) -> Mono {
+        match *self {}
+    }
+}
+
+/// A server that answers questions. The attempt is dropped while it waits for a change.
+struct DescribedServer<'a> {
+    facts: &'a DatabaseFacts,
+}
+
+impl<'a> ServerSession for DescribedServer<'a> {
+    type Platform = DryRun<'a>;
+
+    async fn open(
+        task: Task<'_, DryRun<'a>>,
+        spec: &DatabaseNode,
+        _: Duration,
+    ) -> Result<Self, NoAnswer> {
+        let position = task
+            .op
+            .nodes
+            .iter()
+            .position(|node| std::ptr::eq(node, spec));
+        match position.and_then(|position| task.agents.views.get(position)) {
+            Some(NodeView::Answered(Facts::Database(facts))) => Ok(Self { facts }),
+            _ => Err(NoAnswer {
+                failure: Failure::silent("no answer"),
+                soon: false,
+            }),
         }
-        AttemptVerdict::Unreachable(reason) => Outcome::Unreachable { reason, shut: None },
-        AttemptVerdict::Stale(reason) => Outcome::Stale { reason },
+    }
+
+    async fn record(&mut self, _: Task<'_, DryRun<'a>>) -> Result<Option<FenceRecord>, NoAnswer> {
+        Ok(None)
+    }
+
+    async fn read_state(
+        &mut self,
+        task: Task<'_, DryRun<'a>>,
+    ) -> Result<(ReportedState, Option<Pulse>), NoAnswer> {
+        let is_primary = |view: &NodeView| matches!(view, NodeView::Answered(Facts::Database(facts)) if !facts.standby);
+        let misses_writer = !task.agents.views.iter().any(is_primary);
+        Ok((state(self.facts, misses_writer), None))
+    }
+
+    async fn inspect(
+        &mut self,
+        _: Task<'_, DryRun<'a>>,
+        _: &ReportedState,
+        _: Depth,
+    ) -> Result<Vec<Defect>, NoAnswer> {
+        Ok(Vec::new())
+    }
+
+    async fn lock(&mut self, _: Task<'_, DryRun<'a>>) -> CallResult<()> {
+        Ok(())
+    }
+
+    async fn fence(
+        &mut self,
+        _: Task<'_, DryRun<'a>>,
+        _: Fencing,
+        _: &mut Option<Vec<String>>,
+    ) -> CallResult<ProvenFence> {
+        pending().await
+    }
+
+    async fn replay(
+        &mut self,
+        _: Task<'_, DryRun<'a>>,
+        _: &Log,
+        _: CallDeadline<DryRun<'a>>,
+    ) -> CallResult<()> {
+        pending().await
+    }
+
+    async fn promote(&mut self, _: Task<'_, DryRun<'a>>, _: &mut bool) -> CallResult<TookOver> {
+        pending().await
+    }
+
+    async fn cut(&mut self, _: Task<'_, DryRun<'a>>) -> CallResult<TookOver> {
+        pending().await
+    }
+
+    async fn admit(
+        &mut self,
+        _: Task<'_, DryRun<'a>>,
+        _: &WriterEntry<'_>,
+    ) -> CallResult<Vec<String>> {
+        pending().await
+    }
+
+    async fn prove(&mut self, _: Task<'_, DryRun<'a>>, _: &WriterEntry<'_>) -> CallResult<String> {
+        pending().await
+    }
+
+    async fn count(&mut self, _: Task<'_, DryRun<'a>>, _: &TookOver) -> Result<Counted, NoAnswer> {
+        pending().await
+    }
+
+    async fn follow(
+        &mut self,
+        _: Task<'_, DryRun<'a>>,
+        _: (&DatabaseNode, &ReportedState),
+    ) -> Option<String> {
+        pending().await
+    }
+
+    fn unfence(_: &[String]) -> String {
+        String::new()
     }
 }
 
 /// `misses_writer`: a standby that streams does so from a server which does not answer.
-fn server(view: &NodeView, misses_writer: bool) -> Server {
-    let NodeView::Answered(Facts::Database(facts)) = view else {
-        let why = "no answer".to_owned();
-        return Server::Absent(Absence {
-            why,
-            down: true,
-            denied: false,
-            garbled: false,
-            stuck: None,
-            guarded: false,
-        });
-    };
-
+fn state(facts: &DatabaseFacts, misses_writer: bool) -> ReportedState {
     let role = match (facts.standby, facts.fenced) {
         (true, _) => WriteRole::Standby,
         (false, true) => WriteRole::Fenced,
@@ -121,8 +276,8 @@ fn server(view: &NodeView, misses_writer: bool) -> Server {
         replayed,
         forked_at: None,
     };
-    Server::Answers(ReportedState {
+    ReportedState {
         stream,
         ..ReportedState::new(role, log)
-    })
+    }
 }

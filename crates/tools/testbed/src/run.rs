@@ -121,7 +121,7 @@ impl Run<'_> {
     }
 
     fn daemon(&self) -> &Daemon {
-        &self.simulation.sites[SITE].daemon
+        &self.simulation.sites[SITE].process.daemon
     }
 
     fn note(&mut self, happening: Happening) {
@@ -272,6 +272,7 @@ impl Run<'_> {
 
     fn give(&mut self, order: Order) {
         if let Err(refused) = self.simulation.sites[SITE]
+            .process
             .daemon
             .order(order, self.simulation.now)
         {

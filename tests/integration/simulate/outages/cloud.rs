@@ -2,16 +2,10 @@
 //! writer returns.
 
 use fastrand::Rng;
-use pointsman_decide::OrderKind;
 use pointsman_test_support::seeds;
-use pointsman_testbed::database::Fault;
-use pointsman_workflow::{OrderVerb, RequestState, Subject, Survival};
+use pointsman_workflow::{OrderVerb, RequestState, Survival};
 
-use super::installation::{EU, Installation, Layout, US};
-use super::modelled::Modelled;
-use super::{move_to, run_failover};
-
-type Trial = Installation<Modelled>;
+use pointsman_testbed::installation::{Conditions, EU, Fault, Installation, Layout, US};
 
 /// The seconds for which a writer may commit during a request. They include a change of leader.
 const FENCED_WITHIN: u64 = 30;
@@ -20,41 +14,26 @@ const ASKED_WITHIN: u64 = 720;
 /// Seeds that have found defects.
 const FOUND: &[u64] = &[23534];
 
-fn start(layout: Layout, reply: Option<RequestState>, delay: Option<u64>) -> Trial {
+fn start(layout: Layout, reply: Option<RequestState>, delay: Option<u64>) -> Installation {
     let keys =
         "unreachable_writer: promote\n      time_to_truth: 10s\n      promote_with: [promote]";
-    let mut it = Installation::modelled(layout, false, &[("unreachable_writer: ask", keys)]);
-    let cloud = it.database.cloud();
+    let mut it = Installation::new(
+        Conditions::usual(layout, false),
+        &[("unreachable_writer: ask", keys)],
+    );
+    let cloud = &mut it.cloud;
     cloud.reply = reply;
     cloud.delay = delay;
     it
 }
 
-impl Trial {
-    fn steer(&mut self, verb: OrderVerb) -> bool {
-        let of = Subject::Execution(self.executions().pop().unwrap().id);
-        self.try_order(OrderKind::Steer {
-            of,
-            verb,
-            question: None,
-            even_if: Default::default(),
-        })
-        .is_ok()
-    }
+/// Returns whether the order is accepted.
+fn steer(it: &mut Installation, verb: OrderVerb) -> bool {
+    it.try_order(it.steering(verb).unwrap()).unwrap().is_ok()
+}
 
-    fn until_requested(&mut self) {
-        for _ in 0..120 {
-            if self.database.cloud().requests > 0 {
-                return;
-            }
-            self.pass(1);
-        }
-        panic!("no request: {:#?}", self.story);
-    }
-
-    fn gives_role_back(&mut self) -> bool {
-        self.try_order(move_to(EU)).is_ok()
-    }
+fn until_requested(it: &mut Installation) {
+    it.within(120, |it| it.cloud.requests > 0);
 }
 
 #[test]
@@ -74,12 +53,12 @@ fn a_request_is_sent_once_and_ends_with_one_writer() {
         let delay = [5, 40, 120][rng.usize(..3)];
         let mut it = start(layout, Some(reply), Some(delay));
         match rng.u32(..3) {
-            0 => it.order(run_failover()),
-            1 => it.database.set_fault(EU, Some(Fault::Crashed)),
-            _ => it.database.set_fault(EU, Some(Fault::PoweredOff)),
+            0 => it.order(Installation::move_to(US)),
+            1 => it.begin(Fault::ServerCrash(EU)),
+            _ => it.begin(Fault::PowerCut(EU)),
         }
 
-        it.until_requested();
+        until_requested(&mut it);
         let mut when =
             || [0, rng.u64(..delay), rng.u64(delay..delay + 15), u64::MAX][rng.usize(..4)];
         let restart = when();
@@ -92,32 +71,29 @@ fn a_request_is_sent_once_and_ends_with_one_writer() {
                 it.restart(it.leader().unwrap());
             }
             if second == returns {
-                it.database.set_fault(EU, None);
+                it.repair();
             }
 
-            if second >= cancel
-                && !is_cancelled
-                && it.leader().is_some()
-                && it.database.cloud().is_promoting()
+            if second >= cancel && !is_cancelled && it.leader().is_some() && it.cloud.is_promoting()
             {
-                is_cancelled = it.steer(OrderVerb::Cancel);
-                let is_replica = !it.database.is_open(US) && second + 5 < delay;
+                is_cancelled = steer(&mut it, OrderVerb::Cancel);
+                let is_replica = !it.is_open(US) && second + 5 < delay;
                 assert!(
-                    !is_replica || !it.gives_role_back(),
+                    !is_replica || it.try_order(Installation::move_to(EU)).unwrap().is_err(),
                     "seed {seed}: {:#?}",
                     it.story
                 );
             }
 
             it.pass(1);
-            unfenced += u64::from(it.database.commits(EU));
+            unfenced += u64::from(it.can_commit(EU));
         }
 
-        let requests = it.database.cloud().requests;
+        let requests = it.cloud.requests;
         let facts = (
             requests,
-            it.database.commits(EU),
-            it.database.commits(US),
+            it.can_commit(EU),
+            it.can_commit(US),
             unfenced <= FENCED_WITHIN,
         );
         assert_eq!(
@@ -131,9 +107,9 @@ fn a_request_is_sent_once_and_ends_with_one_writer() {
             "seed {seed}: {:#?}",
             it.story
         );
-        it.database.set_fault(EU, None);
+        it.repair();
         it.pass(FENCED_WITHIN);
-        assert!(!it.database.commits(EU), "seed {seed}: {:#?}", it.story);
+        assert!(!it.can_commit(EU), "seed {seed}: {:#?}", it.story);
     }
 }
 
@@ -141,9 +117,9 @@ fn a_request_is_sent_once_and_ends_with_one_writer() {
 fn a_promotion_may_outlast_every_timeout() {
     let mut it = start(Layout::OneSite, Some(RequestState::Accepted), Some(200));
     it.edit("stages:", "timeout: 90s\nstages:");
-    it.order(run_failover());
-    it.until_requested();
-    it.within(260, Trial::serves);
+    it.order(Installation::move_to(US));
+    until_requested(&mut it);
+    it.within(260, Installation::serves);
 }
 
 #[test]
@@ -153,45 +129,45 @@ fn a_request_without_effect_is_repeated_only_by_an_operator() {
         (RequestState::Unconfirmed, 10),
     ] {
         let mut it = start(Layout::ThreeSites, Some(reply), None);
-        it.database.set_fault(EU, Some(Fault::PoweredOff));
-        it.until_requested();
+        it.begin(Fault::PowerCut(EU));
+        until_requested(&mut it);
         it.within(asked_within, |it| {
             it.was_paged("only if the provider shows")
         });
-        assert!(!it.steer(OrderVerb::Skip) && !it.steer(OrderVerb::Applied));
-        it.steer(OrderVerb::Retry);
+        assert!(!steer(&mut it, OrderVerb::Skip) && !steer(&mut it, OrderVerb::Applied));
+        steer(&mut it, OrderVerb::Retry);
         it.pass(300);
         assert_eq!(
             (
-                it.database.cloud().requests,
+                it.cloud.requests,
                 it.times_paged("only if the provider shows")
             ),
             (1, 1)
         );
-        it.database.cloud().delay = Some(20);
-        assert!(it.steer(OrderVerb::NotApplied));
-        it.within(120, Trial::serves);
+        it.cloud.delay = Some(20);
+        assert!(steer(&mut it, OrderVerb::NotApplied));
+        it.within(120, Installation::serves);
     }
 }
 
 #[test]
 fn a_resolved_request_leaves_a_returning_writer_alone() {
     let mut it = start(Layout::OneSite, Some(RequestState::Unconfirmed), None);
-    it.database.set_fault(EU, Some(Fault::Crashed));
-    it.until_requested();
+    it.begin(Fault::ServerCrash(EU));
+    until_requested(&mut it);
     it.pass(5);
-    assert!(it.steer(OrderVerb::Cancel) && it.steer(OrderVerb::NotApplied));
-    it.database.set_fault(EU, None);
+    assert!(steer(&mut it, OrderVerb::Cancel) && steer(&mut it, OrderVerb::NotApplied));
+    it.repair();
     it.pass(60);
-    assert!(it.serves() && it.clients() == EU, "{:#?}", it.story);
+    assert!(it.serves() && it.clients() == Some(EU), "{:#?}", it.story);
 }
 
 #[test]
 fn a_refused_request_gives_the_role_back() {
     let mut it = start(Layout::OneSite, None, None);
-    it.order(run_failover());
+    it.order(Installation::move_to(US));
     it.within(300, |it| !it.executions()[0].decisions.is_empty());
-    assert!(it.serves() && it.clients() == EU, "{:#?}", it.story);
+    assert!(it.serves() && it.clients() == Some(EU), "{:#?}", it.story);
 }
 
 #[test]
@@ -199,35 +175,36 @@ fn the_predicted_time_includes_the_provider() {
     let mut it = start(Layout::OneSite, Some(RequestState::Accepted), Some(550));
     let rehearsal = it
         .rehearse()
+        .unwrap()
         .into_iter()
         .find(|it| it.lost.writer_of.is_some())
         .unwrap();
     assert_eq!(rehearsal.result, Survival::Recovers, "{rehearsal:?}");
-    it.database.set_fault(EU, Some(Fault::PoweredOff));
-    it.within(rehearsal.within_seconds.unwrap(), Trial::serves);
+    it.begin(Fault::PowerCut(EU));
+    it.within(rehearsal.within_seconds.unwrap(), Installation::serves);
 }
 
 #[test]
 fn a_failover_outwaits_a_busy_provider() {
     let mut it = start(Layout::OneSite, None, Some(5));
-    it.database.set_fault(EU, Some(Fault::Crashed));
+    it.begin(Fault::ServerCrash(EU));
     it.pass(300);
-    it.database.cloud().reply = Some(RequestState::Accepted);
-    it.within(90, Trial::serves);
+    it.cloud.reply = Some(RequestState::Accepted);
+    it.within(90, Installation::serves);
 }
 
 #[test]
 fn a_promotion_by_hand_completes_a_failover_that_has_given_up() {
     let mut it = start(Layout::OneSite, None, None);
-    it.database.set_fault(EU, Some(Fault::Crashed));
+    it.begin(Fault::ServerCrash(EU));
     it.within(2 * ASKED_WITHIN, |it| it.was_paged("given up"));
-    it.database.cloud().promote_unasked(US);
+    it.cloud.promote_unasked(US);
 
     // Nothing has bounded the loss of that promotion.
     it.within(90, |it| it.was_paged("promote is asking"));
-    assert!(it.steer(OrderVerb::Approve));
-    it.within(90, Trial::serves);
-    it.database.set_fault(EU, None);
+    assert!(steer(&mut it, OrderVerb::Approve));
+    it.within(90, Installation::serves);
+    it.repair();
     it.pass(FENCED_WITHIN);
-    assert!(!it.database.commits(EU), "{:#?}", it.story);
+    assert!(!it.can_commit(EU), "{:#?}", it.story);
 }

@@ -1,29 +1,31 @@
 //! Which sites commit heartbeats, and what follows while none arrives.
 
-use pointsman_testbed::database::Fault;
+use pointsman_testbed::installation::Layout::{OneSite, ThreeSites};
+use pointsman_testbed::installation::{
+    Conditions, EU, FRA, Fault, Installation, LON, NYC, Partition,
+};
 
-use super::modelled::Modelled;
-use super::*;
+use super::UNATTENDED;
 
-fn senders(it: &mut Installation<Modelled>) -> Vec<usize> {
+fn senders(it: &mut Installation) -> Vec<usize> {
     it.pass(15);
-    it.heartbeats.clear();
+    it.heartbeat_senders.clear();
     it.pass(6);
-    it.heartbeats.keys().map(|(site, _)| *site).collect()
+    it.heartbeat_senders.iter().copied().collect()
 }
 
 #[test]
 fn only_current_sites_commit_heartbeats_and_only_if_all_know_them() {
-    let mut it = Installation::modelled(ThreeSites, false, &[]);
+    let mut it = Installation::new(Conditions::usual(ThreeSites, false), &[]);
     assert_eq!(senders(&mut it), [NYC, FRA, LON]);
     let older = it
-        .store
+        .store()
         .text("sites/lon1")
         .unwrap()
         .replace("knows_heartbeats", "other");
-    it.sites[LON].links = (false, false);
+    it.begin(Fault::cut(Partition::SiteFromEtcd(LON)));
     assert_eq!(senders(&mut it), [NYC, FRA]);
-    it.store.set("sites/lon1", Some(&older));
+    it.store().set("sites/lon1", Some(&older));
     assert!(senders(&mut it).is_empty());
     it.within(60, |it| it.was_paged("lon1 must be upgraded"));
 }
@@ -31,13 +33,14 @@ fn only_current_sites_commit_heartbeats_and_only_if_all_know_them() {
 #[test]
 fn a_heartbeat_without_a_result_ends_no_outage_even_after_a_restart() {
     for restarts in [false, true] {
-        let mut it = Installation::modelled(OneSite, false, &[UNATTENDED]);
-        it.database.set_fault(EU, Some(Fault::Stuck));
+        let mut it = Installation::new(Conditions::usual(OneSite, false), &[UNATTENDED]);
+        it.begin(Fault::DiskHang(EU));
         it.within(60, |it| it.asking().is_some());
 
         // A hang that keeps beginning again never lasts long enough for a result.
         for second in 0..25 {
-            it.database.set_fault(EU, Some(Fault::Stuck));
+            it.repair();
+            it.begin(Fault::DiskHang(EU));
             if restarts && second == 0 {
                 it.restart(NYC);
             }
@@ -45,18 +48,18 @@ fn a_heartbeat_without_a_result_ends_no_outage_even_after_a_restart() {
         }
 
         assert!(!it.executions()[0].state.is_over(), "{:#?}", it.story);
-        it.database.set_fault(EU, None);
+        it.repair();
         it.within(30, |it| it.executions()[0].state.is_over());
     }
 }
 
 #[test]
 fn hangs_that_end_within_the_hold_down_add_up() {
-    let mut it = Installation::modelled(OneSite, false, &[UNATTENDED]);
+    let mut it = Installation::new(Conditions::usual(OneSite, false), &[UNATTENDED]);
     for _ in 0..7 {
-        it.database.set_fault(EU, Some(Fault::Stuck));
+        it.begin(Fault::DiskHang(EU));
         it.pass(21);
-        it.database.set_fault(EU, None);
+        it.repair();
         it.pass(15);
     }
 

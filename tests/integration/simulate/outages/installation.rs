@@ -1,46 +1,22 @@
-//! The installation that `init` writes, on virtual time: its sites, their store, and two regions
-//! with a database.
+//! Sites and their store, in a world whose servers do whatever a test says. The tests with real
+//! promotions and guards use `pointsman_testbed::installation` instead.
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use pointsman_base::Mono;
 use pointsman_decide::{Daemon, Order, OrderKind, Reply};
-use pointsman_sim::etcd::{LEASE, Store};
+use pointsman_sim::SiteInput;
+use pointsman_testbed::faulty_store::FaultyStore;
+pub use pointsman_testbed::installation::{EU, FRA, LON, Layout, NYC, REGIONS, US};
+use pointsman_testbed::installation::{SITES, WORKFLOW, setup};
 use pointsman_workflow::{ExecutionView, NodeFenceRecord, OrderVerb, Subject};
 
 use super::scripted::Scripted;
-use crate::simulate::layout::load;
 use crate::simulate::site::{News, Site};
 
-/// Without the way back, because the worlds have no remote agents.
-pub static CONFIGURATION: LazyLock<&str> = LazyLock::new(|| {
-    include_str!("../../../../config/two-data-centres/pointsman.yaml")
-        .split_once("    # The failback")
-        .unwrap()
-        .0
-});
-pub const WORKFLOW: &str = include_str!("../../../../config/two-data-centres/failover.yaml");
-const CHANNEL: &str = "channels: {on-call: {webhook: {url: \"http://192.0.2.9/\"}}}\n";
 pub const ROUND_TRIP: Duration = Duration::from_millis(80);
-
-pub const REGIONS: [&str; 2] = ["eu-west", "us-east"];
-pub const EU: usize = 0;
-pub const US: usize = 1;
-const SITES: [&str; 3] = ["nyc1", "fra1", "lon1"];
-/// The first leader.
-pub const NYC: usize = 0;
-pub const FRA: usize = 1;
-pub const LON: usize = 2;
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Layout {
-    OneSite,
-    ThreeSites,
-    TwoDataCentres,
-}
 
 /// A server of a region, as the end of a network path.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -54,17 +30,14 @@ pub trait World {
     /// Sets what a site's probes find now.
     fn show(&mut self, number: usize, site: &mut Site);
 
-    /// Takes a site's calls and heartbeats.
+    /// Takes a site's calls.
     fn perform(&mut self, number: usize, site: &mut Site, now: Mono);
-
-    /// Lets a second begin.
-    fn tick(&mut self, _sites: &mut [Site], _store: &mut Store, _now: Mono) {}
 }
 
 pub struct Installation<W = Scripted> {
     world: W,
     pub pages: Vec<String>,
-    pub store: Store,
+    pub store: FaultyStore,
     pub sites: Vec<Site>,
     text: String,
     workflow: String,
@@ -72,8 +45,7 @@ pub struct Installation<W = Scripted> {
     /// Inputs by their time and number, each with its site and process.
     queue: BTreeMap<(Mono, u64), (usize, u32, News)>,
     planned: u64,
-    /// The last revision that was sent to a site's process over a connection.
-    sent: BTreeMap<(usize, u32, u64), u64>,
+
     reply: Option<Reply>,
 }
 
@@ -94,18 +66,7 @@ impl<W> DerefMut for Installation<W> {
 impl<W: World> Installation<W> {
     /// `edits`: replacements in the configuration.
     pub fn in_world(world: W, layout: Layout, edits: &[(&str, &str)]) -> Self {
-        let part = |from: &str, to: &str| {
-            &CONFIGURATION[CONFIGURATION.find(from).unwrap()..CONFIGURATION.find(to).unwrap()]
-        };
-        let mut text = match layout {
-            Layout::OneSite => {
-                CONFIGURATION.replace(part("\nsites:", "\nlisten:"), "\nsites: [nyc1]")
-            }
-            Layout::ThreeSites => {
-                CONFIGURATION.replace(part("\nsites:", "\nstore:"), "\nsites: [nyc1, fra1, lon1]")
-            }
-            Layout::TwoDataCentres => CONFIGURATION.to_owned(),
-        } + CHANNEL;
+        let mut text = layout.configuration();
         for (from, to) in edits {
             assert!(text.contains(from), "{from}");
             text = text.replace(from, to);
@@ -116,11 +77,11 @@ impl<W: World> Installation<W> {
 
     /// `workflow`: the files, separated by lines of `---`.
     pub fn of_files(world: W, layout: Layout, text: String, workflow: &str) -> Self {
-        let names = &SITES[..if layout == Layout::OneSite { 1 } else { 3 }];
+        let names = &SITES[..layout.sites()];
         let mut this = Self {
             world,
             pages: Vec::new(),
-            store: Store::new(LEASE),
+            store: FaultyStore::default(),
             sites: (1..)
                 .zip(names)
                 .map(|(seed, name)| Site::new(name, setup(name, &text, workflow), seed))
@@ -130,7 +91,6 @@ impl<W: World> Installation<W> {
             now: Mono(Duration::from_secs(1)),
             queue: BTreeMap::new(),
             planned: 0,
-            sent: BTreeMap::new(),
             reply: None,
         };
         for site in 0..names.len() {
@@ -167,7 +127,6 @@ impl<W: World> Installation<W> {
 
     pub fn pass(&mut self, seconds: u64) {
         for _ in 0..seconds {
-            self.world.tick(&mut self.sites, &mut self.store, self.now);
             (0..self.sites.len()).for_each(|site| self.carry_out(site));
             self.pass_until(self.now + Duration::from_secs(1));
         }
@@ -178,7 +137,7 @@ impl<W: World> Installation<W> {
             let ((at, _), (site, life, news)) = next.remove_entry();
             self.now = at;
             if self.sites[site].life == life {
-                if matches!(news, News::Probe(_)) {
+                if news.is_probe() {
                     self.world.show(site, &mut self.sites[site]);
                 }
                 self.sites[site].hear(news, at);
@@ -207,7 +166,7 @@ impl<W: World> Installation<W> {
     pub fn leader(&self) -> Option<usize> {
         self.sites
             .iter()
-            .position(|site| site.links.1 && site.daemon.as_ref().is_some_and(Daemon::decides))
+            .position(|site| site.links.1 && site.daemon().is_some_and(Daemon::decides))
     }
 
     /// The region to which DNS sends clients. After SERVFAIL, a resolver asks the next site.
@@ -221,7 +180,7 @@ impl<W: World> Installation<W> {
             .into_iter()
             .flat_map(move |has_store| self.sites.iter().filter(move |it| it.links.1 == has_store));
         sites.filter_map(|site| {
-            let daemon = site.daemon.as_ref()?;
+            let daemon = site.daemon()?;
             let shop = daemon.setup().config.services.id("shop").unwrap();
             let region = daemon
                 .traffic()
@@ -232,7 +191,7 @@ impl<W: World> Installation<W> {
                 .map(|region| region.0 as usize);
             assert!(
                 region.is_some() || site.may_doubt_dials(),
-                "only a missed promotion or an isolation excuses a SERVFAIL"
+                "only an isolation excuses a SERVFAIL"
             );
             Some(region)
         })
@@ -299,12 +258,11 @@ impl<W: World> Installation<W> {
 
     /// A site that runs, and if possible one that reaches the store.
     pub fn daemon(&self) -> &Daemon {
-        let running = self.sites.iter().filter(|site| site.daemon.is_some());
+        let running = self.sites.iter().filter(|site| site.daemon().is_some());
         running
             .min_by_key(|site| !site.links.1)
             .unwrap()
-            .daemon
-            .as_ref()
+            .daemon()
             .unwrap()
     }
 
@@ -335,53 +293,22 @@ impl<W: World> Installation<W> {
             self.plan(site, later, News::Memories(REGIONS.map(memory).into()));
         }
 
-        self.store.expire(self.now);
-        let is_linked = self.sites[site].links.0;
-        if is_linked {
-            for (id, ask) in out.asks {
-                let answer = self.store.take(ask, self.now);
-                self.plan(site, later, News::Answer(id, answer));
+        self.store.store.expire(self.now);
+        if self.sites[site].links.0 {
+            for packet in out.packets {
+                let answer = self
+                    .store
+                    .receive(&mut self.sites[site].endpoint, packet, self.now);
+                self.plan(site, later, News::Input(SiteInput::Etcd(answer)));
             }
         }
 
         for site in 0..self.sites.len() {
-            let Site {
-                session,
-                life,
-                links,
-                ..
-            } = &self.sites[site];
-            let Some((connection, seen)) = session.as_ref().and_then(|it| it.watches_from()) else {
-                continue;
-            };
-            if !links.1 {
-                continue;
-            }
-
-            let sent = self
-                .sent
-                .insert((site, *life, connection), self.store.revision)
-                .unwrap_or(seen);
-            let changes = &self.store.log[self
-                .store
-                .log
-                .partition_point(|change| change.revision <= sent)..];
-            if !changes.is_empty() {
-                self.plan(site, later, News::Changed(connection, changes.to_vec()));
+            if self.sites[site].links.1
+                && let Some(changes) = self.sites[site].endpoint.changes(&self.store.store)
+            {
+                self.plan(site, later, News::Input(SiteInput::Etcd(changes)));
             }
         }
     }
-}
-
-pub fn setup(site: &str, text: &str, workflow: &str) -> std::sync::Arc<pointsman_decide::Setup> {
-    load(
-        site,
-        text,
-        &Vec::from_iter(
-            workflow
-                .split("---\n")
-                .map(|it| format!("name: failover\n{it}")),
-        ),
-        "gtm.example.com",
-    )
 }

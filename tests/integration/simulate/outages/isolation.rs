@@ -57,7 +57,7 @@ impl Installation {
     }
 
     fn named_by(&self, site: usize, service: &str) -> Vec<usize> {
-        let daemon = self.sites[site].daemon.as_ref().unwrap();
+        let daemon = self.sites[site].daemon().unwrap();
         let id = daemon.setup().config.services.id(service).unwrap();
         let regions = daemon.traffic().choice(id).unwrap().regions();
         assert_eq!(crate::pools::answered(daemon, id).len(), regions.len());
@@ -65,7 +65,7 @@ impl Installation {
     }
 
     fn told_to_proxies(&self, service: &str) -> [State; 2] {
-        let states = ServingState::of(self.sites[FRA].daemon.as_ref().unwrap());
+        let states = ServingState::of(self.sites[FRA].daemon().unwrap());
         let ask = |region| {
             states.answer(&Question {
                 service,
@@ -108,8 +108,7 @@ fn it_stops_naming_its_broken_region_before_the_failover_ends() {
         assert_eq!(it.told_to_proxies("www"), [State::Down, State::Serving]);
         let advice = |site: usize| {
             it.sites[site]
-                .daemon
-                .as_ref()
+                .daemon()
                 .unwrap()
                 .anycast()
                 .announcement()

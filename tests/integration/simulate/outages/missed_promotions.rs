@@ -3,23 +3,22 @@
 use pointsman_base::ServiceId;
 use pointsman_decide::OrderKind;
 use pointsman_report::serving::{Question, ServingState, State};
-use pointsman_testbed::database::Fault;
 
 use super::UNATTENDED;
-use super::installation::Layout::ThreeSites;
-use super::installation::{EU, Installation, LON, REGIONS};
-use super::modelled::Modelled;
+use pointsman_testbed::installation::Layout::ThreeSites;
+use pointsman_testbed::installation::{
+    Conditions, EU, Fault, Installation, LON, Partition, REGIONS,
+};
 
 const OUTDATED: [State; 2] = [State::Down, State::Unknown];
 const IN_EU: [State; 2] = [State::Serving, State::Down];
 const IN_US: [State; 2] = [State::Down, State::Serving];
 
-fn start() -> Installation<Modelled> {
+fn start() -> Installation {
     let transfer = ".zone, serial: increment, primary: lon1, transfer: {allow: [{prefix: \
                     127.0.0.0/8}], dynamic_names: current_answer}}";
-    Installation::modelled(
-        ThreeSites,
-        false,
+    Installation::new(
+        Conditions::usual(ThreeSites, false),
         &[
             UNATTENDED,
             (".zone}", transfer),
@@ -29,8 +28,8 @@ fn start() -> Installation<Modelled> {
 }
 
 /// What the third site tells proxies about the regions. DNS and transfers must agree.
-fn states(it: &Installation<Modelled>) -> [State; 2] {
-    let daemon = it.sites[LON].daemon.as_ref().unwrap();
+fn states(it: &Installation) -> [State; 2] {
+    let daemon = it.daemon_of(LON).unwrap();
     let ask = |region| {
         ServingState::of(daemon).answer(&Question {
             service: "shop",
@@ -59,7 +58,7 @@ fn states(it: &Installation<Modelled>) -> [State; 2] {
     states
 }
 
-fn run(it: &mut Installation<Modelled>, from: &str) {
+fn run(it: &mut Installation, from: &str) {
     let workflow = "failover".to_owned();
     let deactivate = from.to_owned();
     let order = OrderKind::Run {
@@ -75,31 +74,31 @@ fn run(it: &mut Installation<Modelled>, from: &str) {
 #[test]
 fn it_stops_naming_the_old_writer_until_it_reconnects() {
     let mut it = start();
-    it.sites[LON].links = (false, false);
+    it.begin(Fault::cut(Partition::SiteFromEtcd(LON)));
     it.pass(40);
     assert_eq!(states(&it), IN_EU);
 
-    it.database.set_fault(EU, Some(Fault::PoweredOff));
+    it.begin(Fault::PowerCut(EU));
     it.within(90, Installation::serves);
     it.within(10, |it| states(it) == OUTDATED);
     it.within(10, |it| it.was_paged("pointsman dial shop us-east=100"));
 
-    it.distortions.unmeasured = Some(LON);
+    it.begin(Fault::Unmeasured(LON));
     it.restart(LON);
     it.pass(2);
     assert_eq!(states(&it), OUTDATED);
-    it.sites[LON].links = (true, true);
+    it.end(Fault::cut(Partition::SiteFromEtcd(LON)));
     it.within(30, |it| states(it) == IN_US);
 }
 
 #[test]
 fn a_missed_failback_makes_its_copy_right_again() {
     let mut it = start();
-    it.sites[LON].links = (false, false);
+    it.begin(Fault::cut(Partition::SiteFromEtcd(LON)));
     it.pass(40);
     run(&mut it, "eu-west");
     it.within(90, |it| states(it) == OUTDATED);
-    it.database.rebuild(EU);
+    it.rebuild(EU);
     it.pass(40);
     run(&mut it, "us-east");
     it.within(90, |it| states(it) == IN_EU);
@@ -109,8 +108,8 @@ fn a_missed_failback_makes_its_copy_right_again() {
 fn a_copy_that_ends_during_the_promotion_is_outdated_too() {
     let mut it = start();
     run(&mut it, "eu-west");
-    it.within(90, |it| !it.first_steps.is_empty());
-    it.sites[LON].links = (false, false);
+    it.within(90, Installation::has_acted);
+    it.begin(Fault::cut(Partition::SiteFromEtcd(LON)));
     it.within(60, |it| states(it) == OUTDATED);
 }
 
@@ -124,19 +123,17 @@ fn a_promotion_that_the_copy_has_contradicts_nothing() {
     run(&mut it, "eu-west");
     it.within(90, |it| it.asking().as_deref() == Some("sure"));
     it.pass(2);
-    it.sites
-        .iter_mut()
-        .for_each(|site| site.links = (false, false));
+    it.begin(Fault::EtcdDown);
     it.pass(60);
     assert_eq!(states(&it), IN_EU);
 }
 
 #[test]
 fn a_question_names_the_site_that_would_miss_the_promotion() {
-    let mut it = Installation::modelled(ThreeSites, false, &[]);
-    it.sites[LON].links = (false, false);
+    let mut it = Installation::new(Conditions::usual(ThreeSites, false), &[]);
+    it.begin(Fault::cut(Partition::SiteFromEtcd(LON)));
     it.pass(40);
-    it.database.set_fault(EU, Some(Fault::Crashed));
+    it.begin(Fault::ServerCrash(EU));
     it.within(60, |it| {
         it.asking().is_some() && it.was_paged("old region after a move: lon1")
     });

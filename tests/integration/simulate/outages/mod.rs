@@ -4,11 +4,10 @@
 mod cloud;
 mod grey;
 mod heartbeats;
-mod histories;
 mod installation;
 mod isolation;
 mod missed_promotions;
-mod modelled;
+mod promotions;
 mod rehearsals;
 mod scripted;
 mod teams;
@@ -18,7 +17,6 @@ use std::time::Duration;
 use fastrand::Rng;
 use pointsman_decide::{EvenIf, OrderGuard, OrderKind, Write};
 use pointsman_test_support::seeds;
-use pointsman_testbed::database::Fault;
 use pointsman_workflow::OrderVerb;
 
 use self::installation::Host::{Database, Web};
@@ -117,38 +115,6 @@ fn a_moved_database_is_not_shown_as_protected_before_the_rejoin() {
 
     it.servers[EU] = Standby;
     it.within(10, is_protected);
-}
-
-#[test]
-fn an_outage_soon_after_a_failback_fails_over_only_to_a_standby() {
-    for has_rejoined in [true, false] {
-        let mut it = Installation::modelled(TwoDataCentres, true, &[]);
-        it.order(run_failover());
-        it.within(60, |it| it.serves() && it.clients() == US);
-        it.database.rebuild(EU);
-        it.pass(70);
-        it.order(move_to(EU));
-        it.within(60, |it| it.serves() && it.clients() == EU);
-        if has_rejoined {
-            it.database.rebuild(US);
-        }
-
-        it.pass(30);
-        it.pages.clear();
-        it.database.set_fault(EU, Some(Fault::PoweredOff));
-        it.pass(90);
-        assert_eq!(
-            [it.serves(), it.database.is_open(US)],
-            [has_rejoined; 2],
-            "{:#?}",
-            it.story
-        );
-        assert!(
-            has_rejoined || it.was_paged("start or repair the last writer"),
-            "{:#?}",
-            it.pages
-        );
-    }
 }
 
 #[test]
@@ -262,45 +228,6 @@ fn an_upgrade_during_the_outage_does_not_hide_it() {
     });
     it.restart(NYC);
     it.within(STARTS_WITHIN, |it| it.commits_in(US));
-}
-
-#[test]
-fn a_rewind_that_release_3c1bba51_has_stored_outlasts_the_standbys_next_connection() {
-    const KEY: &str = "position/db";
-    for was_rewound in [false, true] {
-        let mut it = Installation::modelled(OneSite, false, &[UNATTENDED]);
-        it.sites[NYC].kill(true);
-        let at = it.sites[NYC].now(it.now).wall;
-        let pointsman_cluster::NodeView::Answered(pointsman_cluster::Facts::Database(writer)) =
-            it.database.round([false; 2]).views.remove(EU)
-        else {
-            panic!("the writer answers");
-        };
-
-        let stored = serde_json::json!({
-            "system": writer.system, "timeline": writer.timeline, "marks": [{"position": 0, "at": at}], "at": at,
-            "server": EU, "rewound": was_rewound,
-        });
-        it.sites[NYC].kept.write(Write {
-            state: vec![(KEY.to_owned(), Some(stored))],
-            ..Write::default()
-        });
-        it.restart(NYC);
-        it.pass(30);
-        assert_eq!(
-            it.rehearse()[0].label(),
-            if was_rewound { "asks" } else { "recovers" }
-        );
-        it.database
-            .set_fault(EU, Some(pointsman_testbed::database::Fault::Crashed));
-        it.within(STARTS_WITHIN, |it| {
-            if was_rewound {
-                it.asking().is_some()
-            } else {
-                it.serves()
-            }
-        });
-    }
 }
 
 #[test]

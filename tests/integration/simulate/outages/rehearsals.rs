@@ -2,59 +2,58 @@
 
 use pointsman_decide::{ChannelTest, OrderKind, TrafficConditions};
 use pointsman_diff::{ConfigChange, HazardKind, ProposedChange, compare_configs, hazards};
-use pointsman_testbed::database::Fault;
 use pointsman_workflow::Rehearsal;
 
 use super::UNATTENDED;
-use super::installation::Layout::{OneSite, ThreeSites, TwoDataCentres};
-use super::installation::{
-    CONFIGURATION, EU, FRA, Host, Installation, LON, NYC, US, WORKFLOW, setup,
+use pointsman_testbed::installation::Layout::{OneSite, ThreeSites, TwoDataCentres};
+use pointsman_testbed::installation::{
+    CONFIGURATION, Conditions, EU, FRA, Fault, Installation, LON, NYC, Node, Partition, US,
+    WORKFLOW, setup,
 };
-use super::modelled::{Modelled, Web};
 
 const PROMOTE: &str = "  promote: {agent: database, spec: {cluster: db, role: writer}}\n";
 const AT_RISK: &str = "at risk in the next outage";
 
-impl Installation<Modelled> {
-    /// `labels`: for the loss of the region and of the writer's host. `words` must be in the worst
-    /// reason.
-    #[track_caller]
-    fn predicts(&mut self, labels: [&str; 2], words: &str) -> Vec<Rehearsal> {
-        let all = self.rehearse();
-        assert!(
-            all.iter().map(Rehearsal::label).eq(labels)
-                && Rehearsal::worst(&all).unwrap().why.contains(words),
-            "{all:#?}"
-        );
-        all
-    }
+/// `labels`: for the loss of the region and of the writer's host. `words` must be in the worst
+/// reason.
+#[track_caller]
+fn predicts(it: &mut Installation, labels: [&str; 2], words: &str) -> Vec<Rehearsal> {
+    let all = it.rehearse().unwrap();
+    assert!(
+        all.iter().map(Rehearsal::label).eq(labels)
+            && Rehearsal::worst(&all).unwrap().why.contains(words),
+        "{all:#?}"
+    );
+    all
 }
 
 #[test]
 fn the_prediction_follows_a_failover_through_quarantine_and_cooldown() {
-    let mut it = Installation::modelled(TwoDataCentres, true, &[]);
-    let seconds = it.predicts(["recovers"; 2], "")[1].within_seconds.unwrap();
-    it.database.set_fault(EU, Some(Fault::PoweredOff));
+    let mut it = Installation::new(Conditions::usual(TwoDataCentres, true), &[]);
+    let seconds = predicts(&mut it, ["recovers"; 2], "")[1]
+        .within_seconds
+        .unwrap();
+    it.begin(Fault::PowerCut(EU));
     it.within(seconds, Installation::serves);
     it.pass(10);
     assert_eq!(
-        it.predicts(["fails"; 2], "eu-west")[0].lost.region,
+        predicts(&mut it, ["fails"; 2], "eu-west")[0].lost.region,
         "us-east"
     );
 
-    it.database.set_fault(EU, None);
-    it.database.rebuild(EU);
+    it.repair();
+    it.rebuild(EU);
     it.pass(70);
-    assert!(it.predicts(["asks"; 2], "cooldown")[0].by_design);
+    assert!(predicts(&mut it, ["asks"; 2], "cooldown")[0].by_design);
     it.order(OrderKind::Release {
         region: "eu-west".to_owned(),
     });
-    it.predicts(["recovers"; 2], "");
+    predicts(&mut it, ["recovers"; 2], "");
 }
 
 #[test]
 fn a_planned_move_leaves_the_next_failover_unattended() {
-    let mut it = Installation::modelled(TwoDataCentres, true, &[]);
+    let mut it = Installation::new(Conditions::usual(TwoDataCentres, true), &[]);
     it.order(OrderKind::Run {
         workflow: "failover".to_owned(),
         activate: None,
@@ -62,13 +61,15 @@ fn a_planned_move_leaves_the_next_failover_unattended() {
         parameters: [].into(),
         even_if: Default::default(),
     });
-    it.within(60, |it| it.clients() == US);
-    it.database.rebuild(EU);
+    it.within(60, |it| it.clients() == Some(US));
+    it.rebuild(EU);
     it.pass(70);
 
-    let seconds = it.predicts(["recovers"; 2], "")[1].within_seconds.unwrap();
-    it.database.set_fault(US, Some(Fault::PoweredOff));
-    it.within(seconds, |it| it.serves() && it.clients() == EU);
+    let seconds = predicts(&mut it, ["recovers"; 2], "")[1]
+        .within_seconds
+        .unwrap();
+    it.begin(Fault::PowerCut(US));
+    it.within(seconds, |it| it.serves() && it.clients() == Some(EU));
 }
 
 #[test]
@@ -131,16 +132,16 @@ fn each_configuration_gets_the_result_that_its_clients_would_see() {
             "same server",
         ),
     ] {
-        let mut it = Installation::modelled(OneSite, false, &[UNATTENDED]);
+        let mut it = Installation::new(Conditions::usual(OneSite, false), &[UNATTENDED]);
         it.edit(from, &to);
         it.pass(5);
-        it.predicts(labels, words);
+        predicts(&mut it, labels, words);
     }
 }
 
 #[test]
 fn a_wait_lengthens_the_time_and_a_hook_is_taken_on_trust() {
-    let mut it = Installation::modelled(OneSite, false, &[UNATTENDED]);
+    let mut it = Installation::new(Conditions::usual(OneSite, false), &[UNATTENDED]);
     it.edit(
         PROMOTE,
         &format!(
@@ -148,7 +149,7 @@ fn a_wait_lengthens_the_time_and_a_hook_is_taken_on_trust() {
              hook: {{agent: http, spec: {{url: 'http://ops/'}}}}\n{PROMOTE}"
         ),
     );
-    let rehearsal = it.predicts(["recovers"; 2], "").remove(0);
+    let rehearsal = predicts(&mut it, ["recovers"; 2], "").remove(0);
     assert!(
         rehearsal.within_seconds > Some(210) && rehearsal.trusted.concat().contains("`hook`"),
         "{rehearsal:?}"
@@ -157,57 +158,62 @@ fn a_wait_lengthens_the_time_and_a_hook_is_taken_on_trust() {
 
 #[test]
 fn every_site_that_may_lead_counts_and_so_do_the_votes() {
-    let mut it = Installation::modelled(TwoDataCentres, true, &[]);
+    let mut it = Installation::new(Conditions::usual(TwoDataCentres, true), &[]);
 
     // This site is lost with its region, but not with the writer's host.
-    it.distortions.cut.insert((FRA, Host::Database(US)));
+    it.begin(Fault::cut(Partition::SiteFrom(FRA, Node::Database(US))));
     it.pass(20);
-    it.predicts(["recovers", "fails"], "fra1");
+    predicts(&mut it, ["recovers", "fails"], "fra1");
 
-    it.distortions.cut = [(LON, Host::Web(US))].into();
+    it.repair();
+    it.begin(Fault::cut(Partition::SiteFrom(LON, Node::Web(US))));
     it.pass(20);
-    it.predicts(["recovers"; 2], "");
+    predicts(&mut it, ["recovers"; 2], "");
 
     // This site could not tell the loss of its last region from that of its uplink.
-    it.distortions.cut.insert((LON, Host::Database(US)));
+    it.begin(Fault::cut(Partition::SiteFrom(LON, Node::Database(US))));
     it.pass(20);
-    it.predicts(["fails"; 2], "lon1");
+    predicts(&mut it, ["fails"; 2], "lon1");
 
-    it.distortions.cut.clear();
-    it.sites[LON].kill(true);
+    it.repair();
+    it.begin(Fault::SiteKill(LON));
     it.pass(20);
-    it.predicts(["fails"; 2], "lon1");
+    predicts(&mut it, ["fails"; 2], "lon1");
 }
 
 #[test]
 fn the_channels_hear_once_of_a_lasting_risk_and_of_its_end_whichever_site_leads() {
-    let mut it = Installation::modelled(ThreeSites, true, &[]);
-    let change = |it: &mut Installation<Modelled>, web, seconds| {
-        it.web[US] = web;
+    let mut it = Installation::new(Conditions::usual(ThreeSites, true), &[]);
+    let change = |it: &mut Installation, fails, seconds| {
+        if fails {
+            it.begin(Fault::ApplicationFails(US));
+        } else {
+            it.end(Fault::ApplicationFails(US));
+        }
         it.pass(15);
-        it.rehearse();
+        it.rehearse().unwrap();
         it.pass(seconds);
         [it.times_paged(AT_RISK), it.times_paged("The risk to")]
     };
 
-    assert_eq!(change(&mut it, Web::Fails, 60), [0, 0]);
-    assert_eq!(change(&mut it, Web::Serves, 15), [0, 0]);
-    assert_eq!(change(&mut it, Web::Fails, 200), [1, 0]);
-    it.sites[NYC].kill(true);
-    assert_eq!(change(&mut it, Web::Fails, 30), [1, 0]);
-    assert_eq!(change(&mut it, Web::Serves, 90), [1, 1]);
+    assert_eq!(change(&mut it, true, 60), [0, 0]);
+    assert_eq!(change(&mut it, false, 15), [0, 0]);
+    assert_eq!(change(&mut it, true, 200), [1, 0]);
+    it.begin(Fault::SiteKill(NYC));
+    assert_eq!(change(&mut it, true, 30), [1, 0]);
+    assert_eq!(change(&mut it, false, 90), [1, 1]);
 }
 
 #[test]
 fn a_question_is_news_only_after_an_unattended_recovery_was_predicted() {
-    let mut it = Installation::modelled(OneSite, false, &[]);
+    let mut it = Installation::new(Conditions::usual(OneSite, false), &[]);
     for (from, to, pages) in [
         (UNATTENDED.0, UNATTENDED.0, 0),
         (UNATTENDED.0, UNATTENDED.1, 0),
         (UNATTENDED.1, UNATTENDED.0, 1),
     ] {
         it.edit(from, to);
-        it.rehearse();
+        it.rehearse().unwrap();
         it.pass(200);
         assert_eq!(it.times_paged(AT_RISK), pages);
     }
@@ -215,21 +221,18 @@ fn a_question_is_news_only_after_an_unattended_recovery_was_predicted() {
 
 #[test]
 fn only_the_other_channel_hears_of_one_that_fails_at_a_follower() {
-    let mut it = Installation::modelled(
-        ThreeSites,
-        false,
+    let mut it = Installation::new(
+        Conditions::usual(ThreeSites, false),
         &[(
             "channels: {on-call: {webhook",
             "channels: {pager: {webhook: 'http://pager/'}, on-call: {webhook",
         )],
     );
     for (result, pages) in [(Err("refused".to_owned()), 1), (Ok(()), 2)] {
-        it.sites[LON].daemon.as_mut().unwrap().note_channel(
-            "pager",
-            ChannelTest::Connection,
-            result,
-        );
-        it.rehearse();
+        it.change_daemon(LON, move |daemon, _| {
+            daemon.note_channel("pager", ChannelTest::Connection, result);
+        });
+        it.rehearse().unwrap();
         it.pass(65);
         assert_eq!(it.times_paged("`pager`"), pages, "{:#?}", it.pages);
     }
@@ -237,9 +240,8 @@ fn only_the_other_channel_hears_of_one_that_fails_at_a_follower() {
 
 #[test]
 fn a_restart_neither_repeats_nor_forgets_the_incident_of_a_channel() {
-    let mut it = Installation::modelled(
-        OneSite,
-        false,
+    let mut it = Installation::new(
+        Conditions::usual(OneSite, false),
         &[(
             "channels: {on-call: {webhook",
             "channels: {pager: {webhook: 'http://pager/'}, on-call: {webhook",
@@ -248,11 +250,13 @@ fn a_restart_neither_repeats_nor_forgets_the_incident_of_a_channel() {
     for (result, pages) in [(Err("refused"), 1), (Err("refused"), 1), (Ok(()), 2)] {
         it.restart(NYC);
         it.pass(5);
-        it.sites[NYC].daemon.as_mut().unwrap().note_channel(
-            "pager",
-            ChannelTest::Connection,
-            result.map_err(str::to_owned),
-        );
+        it.change_daemon(NYC, move |daemon, _| {
+            daemon.note_channel(
+                "pager",
+                ChannelTest::Connection,
+                result.map_err(str::to_owned),
+            );
+        });
         it.pass(65);
         assert_eq!(it.times_paged("`pager`"), pages, "{:#?}", it.pages);
     }
@@ -312,11 +316,11 @@ fn a_change_that_ends_the_recovery_is_a_hazard_except_at_a_start() {
 
 #[test]
 fn the_channels_hear_of_a_promotion_that_does_not_end() {
-    let mut it = Installation::modelled(OneSite, false, &[UNATTENDED]);
-    it.agents_hang = true;
-    it.database.set_fault(EU, Some(Fault::Crashed));
+    let mut it = Installation::new(Conditions::usual(OneSite, false), &[UNATTENDED]);
+    it.begin(Fault::AgentsHang);
+    it.begin(Fault::ServerCrash(EU));
     it.within(100, |it| it.was_paged("has not promoted `db`"));
-    it.agents_hang = false;
+    it.end(Fault::AgentsHang);
     it.within(100, |it| {
         it.serves() && it.was_paged("no longer waits for a promotion")
     });

@@ -85,10 +85,10 @@ impl World for Scripted {
     fn perform(&mut self, site: usize, caller: &mut Site, now: Mono) {
         for call in std::mem::take(&mut caller.out.calls) {
             let outcome = self.outcome(site, caller, &call, now);
-            caller.out.plans.push((
-                now + self.stages_take,
-                News::Ended(Box::new(call), Box::new(outcome)),
-            ));
+            caller
+                .out
+                .plans
+                .push((now + self.stages_take, News::ended(call, outcome)));
         }
     }
 }

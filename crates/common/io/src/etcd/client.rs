@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use hyper::http::uri::PathAndQuery;
 use pointsman_config::{Access, EtcdStore};
+use pointsman_etcd_protocol::{CONNECT_WAIT, EtcdRequest, EtcdResponse, REQUEST_WAIT, STAGGER};
 use prost::Message;
 use rustls::client::danger::ServerCertVerifier;
 use tokio::sync::mpsc;
@@ -16,26 +17,18 @@ use tonic::client::Grpc;
 use tonic::codec::Streaming;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Channel, ClientTlsConfig, Identity};
-use tonic::{Request, Status};
+use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
 
 use super::messages::{
-    Compact, Done, Found, Grant, Granted, Keep, LogIn, LoggedIn, MemberStatus, Nothing, Page,
-    Range, Transaction, Watch, WatchFrom, Watched,
+    Compact, Done, Found, Grant, Granted, Keep, LogIn, LoggedIn, MemberStatus, Nothing, Range,
+    Transaction, Watch, WatchFrom, Watched,
 };
-use super::{EtcdError, EtcdErrorKind};
+use super::{EtcdError, EtcdErrorKind, below};
 use crate::{Clock, Trust, read_secret};
 
-/// Timeout of one request. Shorter than the 7 s after which etcd gives up on a write without a
-/// quorum, so that another member is tried sooner.
-const REQUEST_WAIT: Duration = Duration::from_secs(2);
-const CONNECT_WAIT: Duration = Duration::from_secs(1);
-/// Time between the attempts to connect to two members.
-pub(super) const STAGGER: Duration = Duration::from_millis(50);
 /// Delay before a failed member is tried again, while attempts at other members are still pending.
 const AGAIN: Duration = Duration::from_millis(200);
-/// How long one page of a large range may take. Its size is limited only by its number of keys.
-const PAGE_WAIT: Duration = Duration::from_secs(10);
 /// Largest answer that is read, in octets.
 const ANSWER_MAX: usize = 512 << 20;
 
@@ -47,21 +40,6 @@ pub(super) type LoginToken = MetadataValue<Ascii>;
 pub struct Client {
     channel: Channel,
     token: Option<LoginToken>,
-}
-
-/// The range of all keys with this prefix.
-pub fn below(prefix: &str) -> Range {
-    let mut end = prefix.as_bytes().to_vec();
-
-    // A prefix ends with a slash, so incrementing its last byte cannot overflow.
-    if let Some(last) = end.last_mut() {
-        *last += 1;
-    }
-
-    Range {
-        key: prefix.into(),
-        end,
-    }
 }
 
 impl Client {
@@ -217,27 +195,40 @@ impl Client {
         self.ask("etcdserverpb.KV/Range", range).await
     }
 
-    /// Reads one page of a range.
-    pub async fn page(&self, page: Page) -> Result<Found, EtcdError> {
-        let wait = if page.end.is_empty() {
-            REQUEST_WAIT
-        } else {
-            PAGE_WAIT
-        };
-        self.ask_within("etcdserverpb.KV/Range", page, wait).await
+    /// Sends a request, and waits for its response for at most [`EtcdRequest::time_limit`].
+    pub async fn send(&self, request: EtcdRequest) -> Result<EtcdResponse, EtcdError> {
+        let time_limit = request.time_limit();
+        Ok(match request {
+            EtcdRequest::Range(range) => EtcdResponse::Found(self.all(range).await?),
+            EtcdRequest::Page(page) => EtcdResponse::Found(
+                self.ask_within("etcdserverpb.KV/Range", page, time_limit)
+                    .await?,
+            ),
+            EtcdRequest::Transaction(transaction) => {
+                EtcdResponse::Done(self.transact(transaction).await?)
+            }
+            EtcdRequest::Grant(span) => EtcdResponse::Granted(self.grant(span).await?),
+            EtcdRequest::Renew(lease) => EtcdResponse::Renewed {
+                exists: self.renew_once(lease).await?,
+            },
+            EtcdRequest::Revoke(lease) => {
+                self.revoke(lease).await?;
+                EtcdResponse::Empty
+            }
+            EtcdRequest::Status => EtcdResponse::Status(self.status().await?),
+            EtcdRequest::Compact(revision) => {
+                let Nothing {} = self
+                    .ask("etcdserverpb.KV/Compact", Compact { revision })
+                    .await?;
+                EtcdResponse::Empty
+            }
+        })
     }
 
     /// The status of the member that answers.
     pub async fn status(&self) -> Result<MemberStatus, EtcdError> {
         self.ask("etcdserverpb.Maintenance/Status", Nothing {})
             .await
-    }
-
-    /// Discards the history before a revision.
-    pub async fn compact(&self, revision: i64) -> Result<(), EtcdError> {
-        self.ask("etcdserverpb.KV/Compact", Compact { revision })
-            .await
-            .map(|Nothing {}| ())
     }
 
     /// Runs a transaction.
@@ -398,8 +389,17 @@ async fn limited<T>(
     request: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, EtcdError> {
     match tokio::time::timeout(wait, request).await {
-        Ok(answer) => answer.map_err(EtcdError::from),
+        Ok(answer) => answer.map_err(|status| status_error(&status)),
         Err(_) => Err(EtcdError::other("no answer in time")),
+    }
+}
+
+/// The error that a gRPC status stands for.
+pub fn status_error(status: &Status) -> EtcdError {
+    match (status.code(), status.message()) {
+        (Code::Ok | Code::Unknown, "") => EtcdError::other("the connection was closed"),
+        (code, "") => EtcdError::other(format!("{code:?}")),
+        (_, message) => EtcdError::reported(message.to_owned()),
     }
 }
 

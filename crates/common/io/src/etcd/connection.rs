@@ -1,22 +1,14 @@
 //! A connection that is kept between requests, and replaced as soon as another member answers
-//! sooner.
-//!
-//! After a partition, a connection with unacknowledged data is in TCP's exponential backoff: if the
-//! partition lasted 7 s, the next retransmission can be 6 s away. A new connection works at once.
-//! So a request that is overdue is also sent over new connections, again and again, and the first
-//! answer counts.
+//! sooner. [`pointsman_etcd_protocol::Repetition`] decides when other members are tried.
 
-use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
-use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use pointsman_base::Mono;
 use pointsman_config::EtcdStore;
+use pointsman_etcd_protocol::{ConnectionChoice, EtcdAnswer, EtcdRequest, STAGGER};
 
-use super::client::{LoginToken, STAGGER};
+use super::client::LoginToken;
 use super::{Client, EtcdError, EtcdErrorKind};
 use crate::{Clock, Deadline};
 
@@ -37,7 +29,7 @@ pub struct Connection {
 #[derive(Clone, Debug, Default)]
 struct Kept {
     /// The connection that has answered last.
-    current: Option<MemberClient>,
+    current: Option<Arc<MemberClient>>,
     /// The result of the last login. Every member accepts it.
     token: Option<LoginToken>,
 }
@@ -49,31 +41,22 @@ struct MemberClient {
     client: Client,
 }
 
+impl MemberClient {
+    /// `began`: when the caller asked for the request to be sent.
+    async fn send(&self, request: EtcdRequest, began: Mono) -> Result<EtcdAnswer, EtcdError> {
+        let sent_after = Clock.mono().since(began);
+        let response = self.client.send(request).await?;
+        Ok(EtcdAnswer {
+            response,
+            sent_after,
+        })
+    }
+}
+
 #[derive(Debug)]
 struct Rejection {
     error: EtcdError,
     until: Deadline,
-}
-
-/// A request that may be sent any number of times, and its attempts that are under way.
-pub struct RepeatedRequest<'a, T> {
-    connection: &'a Connection,
-    send: &'a SendRequest<'a, T>,
-    attempts: FuturesUnordered<BoxFuture<'a, Attempt<T>>>,
-    /// When the newest attempt began; `None` if the next one is due at once.
-    last_began: Option<Mono>,
-}
-
-type SendRequest<'a, T> = dyn Fn(Client) -> BoxFuture<'a, Result<T, EtcdError>> + Sync + 'a;
-
-enum Attempt<T> {
-    Answered(MemberClient, T),
-    /// The connection that was kept has failed, which says little about its member.
-    KeptFailed,
-    Failed {
-        member: usize,
-        error: EtcdError,
-    },
 }
 
 impl Connection {
@@ -91,78 +74,88 @@ impl Connection {
         }
     }
 
-    /// Begins a request that does no harm if several members get it, even late.
-    pub fn repeat<'a, T: Send + 'a>(
-        &'a self,
-        send: &'a SendRequest<'a, T>,
-    ) -> RepeatedRequest<'a, T> {
-        let mut request = RepeatedRequest {
-            connection: self,
-            send,
-            attempts: FuturesUnordered::new(),
-            last_began: None,
-        };
-
-        if let Some(current) = self.kept().current.clone() {
-            let attempt = async move {
-                self.send_over(current, send)
-                    .await
-                    .unwrap_or(Attempt::KeptFailed)
-            };
-            request.attempts.push(attempt.boxed());
-            request.last_began = Some(Clock.mono());
-        }
-
-        request
+    /// The settings of the cluster.
+    pub fn store(&self) -> &EtcdStore {
+        &self.store
     }
 
-    /// The connection that has just answered a repeated request, for a request that must be sent
-    /// only once.
+    /// Sends a request once. The connection that answers is kept for later requests.
     ///
     /// # Errors
-    /// The last repeated request has failed.
-    pub fn current(&self) -> Result<Client, EtcdError> {
-        let current = self.kept().current.clone();
-        current
-            .map(|it| it.client)
-            .ok_or_else(|| EtcdError::other("no member of etcd is connected"))
+    /// The member cannot be reached, refuses the request, or does not answer in time.
+    pub async fn send(
+        &self,
+        connection: ConnectionChoice,
+        request: EtcdRequest,
+    ) -> Result<EtcdAnswer, EtcdError> {
+        let began = Clock.mono();
+        match connection {
+            ConnectionChoice::Kept => self.send_over_kept(request, began).await,
+            ConnectionChoice::KeptForWrite => self.current()?.send(request, began).await,
+            ConnectionChoice::New(member) => self.send_over_new(member, request, began).await,
+        }
     }
 
     fn kept(&self) -> MutexGuard<'_, Kept> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn send_over_new<'a, T>(&self, member: usize, send: &SendRequest<'a, T>) -> Attempt<T> {
-        // The nearest member is listed first, and gets a head start.
+    fn current(&self) -> Result<Arc<MemberClient>, EtcdError> {
+        let current = self.kept().current.clone();
+        current.ok_or_else(|| EtcdError::other("no member of etcd is connected"))
+    }
+
+    async fn send_over_kept(
+        &self,
+        request: EtcdRequest,
+        began: Mono,
+    ) -> Result<EtcdAnswer, EtcdError> {
+        let current = self.current()?;
+
+        let sent = self
+            .send_over(MemberClient::clone(&current), request, began)
+            .await;
+        if let Err(error) = &sent
+            && matches!(error.kind(), EtcdErrorKind::Other | EtcdErrorKind::NoQuorum)
+        {
+            // Another request may have found a better connection meanwhile.
+            self.kept()
+                .current
+                .take_if(|kept| Arc::ptr_eq(kept, &current));
+        }
+        sent
+    }
+
+    async fn send_over_new(
+        &self,
+        member: usize,
+        request: EtcdRequest,
+        began: Mono,
+    ) -> Result<EtcdAnswer, EtcdError> {
         tokio::time::sleep(STAGGER * u32::try_from(member).unwrap_or(u32::MAX)).await;
 
         let url = self.store.endpoints[member].as_str().trim_end_matches('/');
-        let client = match Client::dial(&self.store, url).await {
-            Ok(client) => client.with_token(self.kept().token.clone()),
-            Err(why) => {
-                return Attempt::Failed {
-                    member,
-                    error: EtcdError::other(why),
-                };
-            }
-        };
+        let client = Client::dial(&self.store, url)
+            .await
+            .map_err(EtcdError::other)?;
+        let client = client.with_token(self.kept().token.clone());
 
-        let sent = self.send_over(MemberClient { member, client }, send).await;
-        sent.unwrap_or_else(|why| Attempt::Failed {
-            member,
-            error: EtcdError::other(format!("{url}: {why}")),
-        })
+        let sent = self
+            .send_over(MemberClient { member, client }, request, began)
+            .await;
+        sent.map_err(|why| EtcdError::other(format!("{url}: {why}")))
     }
 
     /// Sends a request. Logs in only if there is no token yet, or the member rejects it.
-    async fn send_over<'a, T>(
+    async fn send_over(
         &self,
         mut to: MemberClient,
-        send: &SendRequest<'a, T>,
-    ) -> Result<Attempt<T>, EtcdError> {
+        request: EtcdRequest,
+        began: Mono,
+    ) -> Result<EtcdAnswer, EtcdError> {
         if to.client.token().is_some() {
-            match send(to.client.clone()).await {
-                Ok(value) => return Ok(Attempt::Answered(to, value)),
+            match to.send(request.clone(), began).await {
+                Ok(answer) => return Ok(self.keep(to, answer)),
                 Err(error) if error.kind() == EtcdErrorKind::LoginExpired => {}
                 Err(error) => return Err(error),
             }
@@ -170,8 +163,13 @@ impl Connection {
 
         let token = self.log_in(&to).await?;
         to.client = to.client.with_token(token);
-        let value = send(to.client.clone()).await?;
-        Ok(Attempt::Answered(to, value))
+        let answer = to.send(request, began).await?;
+        Ok(self.keep(to, answer))
+    }
+
+    fn keep(&self, answering: MemberClient, answer: EtcdAnswer) -> EtcdAnswer {
+        self.kept().current = Some(Arc::new(answering));
+        answer
     }
 
     /// Returns a token that is newer than the one which the member has rejected; `None` if etcd
@@ -200,64 +198,5 @@ impl Connection {
         }
 
         token
-    }
-}
-
-impl<'a, T: Send + 'a> RepeatedRequest<'a, T> {
-    /// Waits for the first answer. Whenever the newest attempt is `overdue_after` old, the request
-    /// is also sent to all members over new connections.
-    ///
-    /// # Errors
-    /// Every member has failed, or none has answered by the deadline. The attempts that are under
-    /// way continue in the next call.
-    pub async fn first_answer(
-        &mut self,
-        deadline: Deadline,
-        overdue_after: impl Fn() -> Duration,
-    ) -> Result<T, EtcdError> {
-        let mut failures = BTreeMap::new();
-
-        while failures.len() < self.connection.store.endpoints.len() && !deadline.over() {
-            let waited = self
-                .last_began
-                .map_or(Duration::MAX, |began| Clock.mono().since(began));
-            let due_in = overdue_after().saturating_sub(waited);
-            if due_in.is_zero() {
-                self.try_all_members();
-                continue;
-            }
-
-            let ended = tokio::select! {
-                Some(ended) = self.attempts.next() => ended,
-                () = tokio::time::sleep(due_in.min(deadline.left())) => continue,
-            };
-            match ended {
-                Attempt::Answered(from, value) => {
-                    self.connection.kept().current = Some(from);
-                    return Ok(value);
-                }
-                Attempt::KeptFailed => self.last_began = None,
-                Attempt::Failed { member, error } => {
-                    failures.insert(member, String::from(error));
-                }
-            }
-        }
-
-        self.connection.kept().current = None;
-        if failures.is_empty() {
-            return Err(EtcdError::other("etcd does not answer in time"));
-        }
-
-        Err(EtcdError::other(
-            failures.into_values().collect::<Vec<_>>().join("; "),
-        ))
-    }
-
-    fn try_all_members(&mut self) {
-        for member in 0..self.connection.store.endpoints.len() {
-            self.attempts
-                .push(self.connection.send_over_new(member, self.send).boxed());
-        }
-        self.last_began = Some(Clock.mono());
     }
 }

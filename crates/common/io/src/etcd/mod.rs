@@ -2,9 +2,7 @@
 
 mod client;
 mod connection;
-mod error;
-pub mod messages;
 
-pub use client::{Client, below};
-pub use connection::{Connection, RepeatedRequest};
-pub use error::{EtcdError, EtcdErrorKind};
+pub use client::{Client, status_error};
+pub use connection::Connection;
+pub use pointsman_etcd_protocol::{EtcdError, EtcdErrorKind, below, messages};

@@ -21,6 +21,7 @@ use super::types::{
     AGENT, Answer, CLOSE_REASON_WAIT, ENCODING, Exchange, HEADER_BYTES_MAX, LINES_MAX, Request,
     host, persistence, target, too_long,
 };
+use crate::failure;
 use crate::{Clock, Contact, Failure};
 
 /// Bytes read at once: more than most heads have.
@@ -92,8 +93,8 @@ where
         if let Err(error) = send(&mut stream, message).await {
             // The peer's reason for closing is often still readable, such as a TLS alert.
             return Err(match timeout(CLOSE_REASON_WAIT, stream.read_u8()).await {
-                Ok(Err(deeper)) => Failure::of_talk(&deeper, to, false),
-                _ => Failure::of_talk(&error, to, false),
+                Ok(Err(deeper)) => failure::of_talk(&deeper, to, false),
+                _ => failure::of_talk(&error, to, false),
             });
         }
 
@@ -109,7 +110,7 @@ where
                     Ok(read)
                 }
             });
-            read.map_err(|error| Failure::of_talk(&error, to, first_at.is_some()))?;
+            read.map_err(|error| failure::of_talk(&error, to, first_at.is_some()))?;
             first_at.get_or_insert_with(|| Clock.mono());
             while is_worth_parsing(&heard, seen) {
                 match parse(&heard) {

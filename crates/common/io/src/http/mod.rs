@@ -28,6 +28,7 @@ use self::types::{CLOSE_REASON_WAIT, HEADER_BYTES_MAX, host, persistence, target
 use super::held::{Offer, Parting};
 use super::{Contact, Failure, Late, Meter, Metered, Net, causes};
 pub use crate::authority::authority;
+use crate::failure;
 
 /// Bytes of a body that a peer may send over HTTP/2 before they are read.
 const WINDOW_BYTES: u32 = 64 * 1024 - 1;
@@ -284,7 +285,7 @@ fn failure_of(error: &hyper::Error, peer: &HostPort, heard: bool, what: &str) ->
     // An error in HTTP/2 itself. I/O errors below it are classified as for any other connection.
     if let Some(h2) = causes::find::<h2::Error>(error) {
         return match h2.get_io() {
-            Some(io) => Failure::of_talk(io, peer, heard),
+            Some(io) => failure::of_talk(io, peer, heard),
             None => Failure::malformed(format!(
                 "{peer} aborts the connection, or does not speak {what}: {h2}"
             )),
@@ -294,12 +295,12 @@ fn failure_of(error: &hyper::Error, peer: &HostPort, heard: bool, what: &str) ->
     // TLS errors are checked first: a rejected certificate also ends in a closed connection, like
     // many other failures.
     if let Some(tls) = causes::find::<rustls::Error>(error) {
-        return Failure::of_tls(tls, peer);
+        return failure::of_tls(tls, peer);
     }
 
     let closed = error.is_incomplete_message() || error.is_closed() || error.is_canceled();
     if !closed {
-        Failure::of_talk(error, peer, heard)
+        failure::of_talk(error, peer, heard)
     } else if heard {
         Failure::malformed(format!("{peer} broke off in the middle of its answer"))
     } else {

@@ -13,7 +13,7 @@ use pointsman_io::{Clock, Net};
 use pointsman_log::{error, info, warn};
 use pointsman_probe::Probes;
 use pointsman_query::Counts;
-use pointsman_store::{ProcessIdentity, SharedStore, StoreError, WriterEvent};
+use pointsman_store::{SharedStore, StoreError, WriterEvent, identify_process};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -240,7 +240,7 @@ fn connect_shared_store(
         name
     });
 
-    let identity = ProcessIdentity::of(config, instance);
+    let identity = identify_process(config, instance);
     Some(SharedStore::connect(etcd, identity))
 }
 

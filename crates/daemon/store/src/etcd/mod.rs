@@ -5,33 +5,27 @@
 //!      ▲                                    │
 //!      └── joined, changed, elected, … ◄────┘
 //! ```
-//! One lease holds the keys that must disappear with this site: its report, its orders, and its
-//! leadership. The epoch of a leader is the revision at which it took the key `leader`; every write
-//! of a leader is a transaction that compares this revision, so etcd itself refuses a deposed
-//! leader. A write whose answer was lost is sent again: it also compares the key `head`, which each
-//! write replaces by a value of its own, so that it is applied at most once. The decisions are in
-//! [`pointsman_store_protocol::Feed`].
+//! The decisions are in [`StoreSession`].
 
 mod identity;
-mod own;
-mod read;
 mod session;
-mod upkeep;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use pointsman_config::EtcdStore;
+use pointsman_etcd_protocol::EtcdRequest;
 use pointsman_io::Clock;
 use pointsman_io::etcd::Client;
 use pointsman_store_protocol::{Changes, LeaderWrite, SharedEvent};
+use pointsman_store_session::{PagedRead, ProcessIdentity, SessionInput, StoreSession};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use self::session::{Request, Session};
+use self::session::SessionTask;
 
-pub use self::identity::ProcessIdentity;
+pub use self::identity::identify_process;
 
 /// Reads the values of all keys below a prefix, once.
 ///
@@ -42,8 +36,20 @@ pub async fn read_shared(
     prefix: &str,
 ) -> Result<BTreeMap<String, String>, String> {
     let prefix = format!("{}{prefix}", options.prefix);
-    let mut limit = read::PageLimit::NONE;
-    let (_, found) = read::all(&Client::connect(options).await?, &prefix, &mut limit).await?;
+    let client = Client::connect(options).await?;
+
+    let mut read = PagedRead::new(&prefix, None);
+    let found = loop {
+        let sent = Clock.mono();
+        let page = client
+            .send(EtcdRequest::Page(read.next_page()))
+            .await?
+            .found()?;
+        if let Some((_, found)) = read.add(&page, Clock.mono().since(sent)) {
+            break found;
+        }
+    };
+
     Ok(found
         .into_iter()
         .filter_map(|change| Some((change.key, change.text?)))
@@ -53,7 +59,7 @@ pub async fn read_shared(
 /// A running connection.
 #[derive(Debug)]
 pub struct SharedStore {
-    requests: mpsc::UnboundedSender<Request>,
+    requests: mpsc::UnboundedSender<SessionInput>,
     events: mpsc::UnboundedReceiver<SharedEvent>,
     task: JoinHandle<()>,
     stands: bool,
@@ -70,8 +76,13 @@ impl SharedStore {
         let (notify, events) = mpsc::unbounded_channel();
         let leads_until = Arc::default();
         let joined_since = Arc::default();
-        let shown = (Arc::clone(&leads_until), Arc::clone(&joined_since));
-        let session = Session::new(options, identity, notify, shown.0, shown.1);
+        let session = SessionTask {
+            session: StoreSession::new(options.clone(), identity),
+            options,
+            events: notify,
+            leads_until: Arc::clone(&leads_until),
+            joined_since: Arc::clone(&joined_since),
+        };
         let task = tokio::spawn(session.run(inbox));
         Self {
             requests,
@@ -106,33 +117,33 @@ impl SharedStore {
 
     /// Hands over the leader's next write. There is one at a time.
     pub fn write(&self, write: LeaderWrite) {
-        self.ask(Request::Write(write));
+        self.ask(SessionInput::Write(write));
     }
 
     /// Sets keys of this site's own; a later value replaces an earlier one that was not written
     /// yet.
     pub fn own(&self, changes: Changes) {
         if !changes.is_empty() {
-            self.ask(Request::Own(changes));
+            self.ask(SessionInput::Own(changes));
         }
     }
 
     /// Says whether this site is fit to lead.
     pub fn stands(&mut self, stands: bool) {
         if std::mem::replace(&mut self.stands, stands) != stands {
-            self.ask(Request::Stands(stands));
+            self.ask(SessionInput::Stands(stands));
         }
     }
 
     /// Closes the connection. `leaves`: another site should become the leader at once; otherwise
     /// this site will reconnect shortly.
     pub async fn end(self, leaves: bool) {
-        self.ask(Request::End(leaves));
+        self.ask(SessionInput::End { leaves });
         // The task ends soon, because each request has a time limit.
         let _ = self.task.await;
     }
 
-    fn ask(&self, request: Request) {
+    fn ask(&self, request: SessionInput) {
         // An error means that the task has ended, which the caller notices from the closed event
         // channel.
         let _ = self.requests.send(request);

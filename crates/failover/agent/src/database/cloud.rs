@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use pointsman_io::Deadline;
 use pointsman_io::program::{self, NotRun};
-use pointsman_promotion::{Concern, Defect, Server, ServerId, Snapshot, replicas_follow};
+use pointsman_promotion::{ServerId, replicas_follow};
 use pointsman_workflow::{Call, Outcome, RejoinOp, RetryAdvice};
 
-use super::driver::ended_by;
 use super::postgres::Node;
 use super::rejoin::Terms;
-use super::survey::Survey;
 use super::task::Task;
 use crate::{Agents, CallResult, applied, exec, not_applied, unknown};
+use pointsman_attempt::Survey;
+use pointsman_attempt::ended_by;
 
 /// No returning writer is fenced while the program runs.
 const PROGRAM_TIME_MAX: Duration = Duration::from_secs(60);
@@ -32,27 +31,6 @@ pub(super) async fn test(task: Task<'_>, id: ServerId) -> Result<(), String> {
     run(task, id, "ready")
         .await
         .map_err(|why| format!("{name} cannot be promoted: {}", why.kind_and_text().1))
-}
-
-/// Gives each replica that fails [`test()`] a defect.
-pub(super) async fn test_replicas(task: Task<'_>, snapshot: &mut Snapshot) {
-    let each = snapshot
-        .servers
-        .iter_mut()
-        .enumerate()
-        .map(|(id, server)| async move {
-            if let Server::Answers(state) = server
-                && !state.is_primary()
-            {
-                state.defects.extend(
-                    test(task, id)
-                        .await
-                        .err()
-                        .map(|what| Defect::new(Concern::Promotion, what)),
-                );
-            }
-        });
-    join_all(each).await;
 }
 
 async fn run(task: Task<'_>, id: ServerId, verb: &str) -> CallResult<()> {

@@ -14,14 +14,14 @@ use pointsman_base::base64;
 use pointsman_config::{HostPort, PatroniRest};
 use pointsman_io::http::{Answer, Request, exchange};
 use pointsman_io::{Contact, Failure, TrustFiles, read_secret};
-use pointsman_promotion::{Concern, Defect, Members, ReportedState, Server, ServerId, Snapshot};
+use pointsman_promotion::{Concern, Defect, Members, ReportedState, Server, Snapshot};
 use pointsman_workflow::{DatabaseNode, Outcome, RetryAdvice};
 use reqwest::Url;
 use serde::Deserialize;
 
-use super::server::Depth;
 use super::task::Task;
 use crate::{CallResult, not_applied, unknown};
+use pointsman_attempt::{Depth, RegionLeaders};
 
 /// Time limit of one request. Patroni asks its store before it answers some of them.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
@@ -30,16 +30,8 @@ const CONFIGURATION_BYTES_MAX: usize = 256 * 1024;
 /// The key in Patroni's dynamic configuration that holds the phase of an unfinished rejoin.
 pub(super) const REJOIN_KEY: &str = "pointsman_rejoin";
 
-/// Which servers represent their regions.
-pub(super) struct Leadership {
-    /// For each server, whether another one of its region leads.
-    pub passive: Vec<bool>,
-    /// One server of each region whose Patroni answers and has no leader.
-    pub leaderless: Vec<(ServerId, Failure)>,
-}
-
 /// Finds the leader of each region, if each has a Patroni cluster of its own.
-pub(super) async fn leadership(task: Task<'_>) -> Leadership {
+pub(super) async fn leadership(task: Task<'_>) -> RegionLeaders {
     let nodes = &task.op.nodes;
     let mut says = vec![None; nodes.len()];
     if let Some(rest) = task
@@ -56,7 +48,7 @@ pub(super) async fn leadership(task: Task<'_>) -> Leadership {
 }
 
 /// `says`: whether each server leads, if its Patroni answers.
-fn among(nodes: &[DatabaseNode], says: &[Option<bool>]) -> Leadership {
+fn among(nodes: &[DatabaseNode], says: &[Option<bool>]) -> RegionLeaders {
     let first = |region: &str, wanted: bool| {
         nodes
             .iter()
@@ -76,7 +68,7 @@ fn among(nodes: &[DatabaseNode], says: &[Option<bool>]) -> Leadership {
              any time"
         ))
     };
-    Leadership {
+    RegionLeaders {
         passive: passive.collect(),
         leaderless: leaderless
             .map(|(id, node)| (id, failure(&node.region)))
@@ -407,7 +399,7 @@ pub(super) async fn ask(
         body_bytes_max: CONFIGURATION_BYTES_MAX,
         ..Request::new(method, &url, &trust)
     };
-    exchange(&mut contact, task.net(), request).await
+    exchange(&mut contact, task.agents.net(), request).await
 }
 
 #[cfg(test)]
@@ -435,7 +427,7 @@ mod tests {
     /// The hosts that are inspected, and the regions without a leader.
     fn picked(says: &[Option<bool>]) -> (Vec<String>, Vec<String>) {
         let nodes = nodes(&["east", "east", "west", "west"]);
-        let Leadership {
+        let RegionLeaders {
             passive,
             leaderless,
         } = among(&nodes, says);

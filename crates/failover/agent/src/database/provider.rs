@@ -56,7 +56,7 @@ pub(super) async fn observe(
         } else {
             PATIENCE
         });
-        let declared = cloudnative_pg::observe(task.net(), object(task, id)?, until).await?;
+        let declared = cloudnative_pg::observe(task.agents.net(), object(task, id)?, until).await?;
         let has_system = |own| {
             snapshot
                 .reachable()
@@ -87,7 +87,7 @@ pub(super) async fn request(
         .as_ref()
         .map_err(|why| not_applied(why, RetryAdvice::Backoff))?;
     cloudnative_pg::request(
-        task.net(),
+        task.agents.net(),
         object,
         seen,
         change,

@@ -9,10 +9,10 @@ use pointsman_promotion::rejoin::{self, Action, Course, Turn};
 use pointsman_promotion::{Request, ServerId, Snapshot};
 use pointsman_workflow::{Act, Call, DatabaseOp, LostCommits, Outcome, RejoinOp, RetryAdvice};
 
-use super::driver::ended_by;
-use super::server::{Depth, Server};
-use super::survey::Survey;
 use crate::{CallResult, not_applied};
+use pointsman_attempt::Survey;
+use pointsman_attempt::ended_by;
+use pointsman_attempt::{Depth, ServerSession};
 
 /// Part of the time limit that a wait leaves. An observation that runs out of time would find no
 /// writer, and hide the reason for the wait.
@@ -181,7 +181,7 @@ impl<'a> Terms<'a> {
     }
 
     /// Observes the servers and asks the rules again, immediately before a change.
-    pub async fn recheck<S: Server>(
+    pub async fn recheck<S: ServerSession<Platform = crate::Agents>>(
         &self,
         survey: &mut Survey<'_, S>,
         followers: &[ServerId],

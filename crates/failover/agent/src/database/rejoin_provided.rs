@@ -7,14 +7,14 @@ use pointsman_io::Deadline;
 use pointsman_promotion::provider::{Rejoin, rejoin};
 use pointsman_workflow::{Call, Outcome, ReadinessFinding, RejoinOp, RetryAdvice};
 
-use super::driver::ended_by;
 use super::postgres::Node;
 use super::provider;
 use super::rejoin::{Terms, patience};
-use super::server::Depth;
-use super::survey::Survey;
 use super::task::{Task, inspection};
 use crate::{Agents, CallResult, not_applied};
+use pointsman_attempt::Depth;
+use pointsman_attempt::Survey;
+use pointsman_attempt::ended_by;
 
 const OBSERVE_EVERY: Duration = Duration::from_millis(500);
 

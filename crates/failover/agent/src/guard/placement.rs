@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pointsman_base::Mono;
+use pointsman_guard::ServerPlacement;
 use tokio::sync::watch;
 
 use super::now;
@@ -12,9 +14,9 @@ use super::supervisor::{Reach, Supervisor};
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// Where the server runs.
+/// Where the server runs: a [`ServerPlacement`], with the process that the guard may have to kill.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Placement {
+pub(super) enum Location {
     /// Not known yet.
     Unknown,
     Stopped,
@@ -24,7 +26,7 @@ pub(super) enum Placement {
     Unverified(Option<ServerProcess>, String),
 }
 
-impl Placement {
+impl Location {
     pub fn process(&self) -> Option<ServerProcess> {
         match self {
             Self::Inside(process) => Some(*process),
@@ -33,7 +35,19 @@ impl Placement {
         }
     }
 
-    /// Keeps the placement current for as long as a receiver exists. A hanging disk blocks only its
+    pub fn into_placement(self) -> ServerPlacement {
+        match self {
+            Self::Unknown => ServerPlacement::Unknown,
+            Self::Stopped => ServerPlacement::Stopped,
+            Self::Inside(_) => ServerPlacement::Inside,
+            Self::Unverified(process, why) => ServerPlacement::Unverified {
+                has_process: process.is_some(),
+                why,
+            },
+        }
+    }
+
+    /// Keeps the location current for as long as a receiver exists. A hanging disk blocks only its
     /// own thread. `beat`: how often the service manager is asked about an unchanged process.
     pub fn watch(
         server: GuardedServer,
@@ -68,24 +82,24 @@ struct Search {
     supervisor: Arc<dyn Supervisor>,
     beat: Duration,
     /// Since when no process has been found.
-    missing_since: Option<Duration>,
+    missing_since: Option<Mono>,
     /// For which process the service manager was asked last, and when.
-    asked: Option<(Option<ServerProcess>, Duration)>,
+    asked: Option<(Option<ServerProcess>, Mono)>,
     /// Its last answer that had the server inside.
     verified: Reach,
 }
 
 impl Search {
     /// `None` if nothing new is known.
-    fn look(&mut self, seen: &Observation) -> Option<Placement> {
+    fn look(&mut self, seen: &Observation) -> Option<Location> {
         if let (None, Some(why)) = (&seen.pid_file, &seen.failure) {
             self.asked = None;
             return Some(match self.supervisor.reach() {
-                Reach::Units { names, groups } if groups.is_empty() => Placement::Unverified(
+                Reach::Units { names, groups } if groups.is_empty() => Location::Unverified(
                     None,
                     format!("{names} is stopped, but a server may be running: {why}"),
                 ),
-                _ => Placement::Unknown,
+                _ => Location::Unknown,
             });
         }
 
@@ -93,7 +107,7 @@ impl Search {
             Ok(process) => process,
             Err(why) => {
                 self.asked = None;
-                return Some(Placement::Unverified(None, why));
+                return Some(Location::Unverified(None, why));
             }
         };
 
@@ -110,13 +124,13 @@ impl Search {
         };
         let why = match (reach, process) {
             (Reach::Nothing(why), _) => why,
-            (_, None) => return Some(Placement::Stopped),
+            (_, None) => return Some(Location::Stopped),
             (Reach::Unknown, _) => "systemd does not answer".to_owned(),
             (Reach::Units { names, groups }, Some(found)) => {
                 let own = found.control_group()?;
                 if groups.iter().any(|group| own.starts_with(group)) {
                     self.verified = Reach::Units { names, groups };
-                    return Some(Placement::Inside(found));
+                    return Some(Location::Inside(found));
                 }
 
                 // The unit of a server that has just ended has no control group any more.
@@ -131,7 +145,7 @@ impl Search {
             }
         };
 
-        Some(Placement::Unverified(process, why))
+        Some(Location::Unverified(process, why))
     }
 
     fn find(&mut self, seen: &Observation) -> Result<Option<ServerProcess>, String> {

@@ -1,19 +1,15 @@
 //! Determines whether the guarded server may accept writes.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
+use pointsman_base::Mono;
 use pointsman_config::{HostPort, MysqlLogin};
+use pointsman_guard::GuardedRole;
 use pointsman_io::mysql::{Login, MysqlFailure, Session};
 use pointsman_io::{Contact, FailureClass, Net, TrustFiles};
 use tokio::sync::watch;
 
 use super::now;
-
-/// Time between two questions to a server.
-const ASK_EVERY: Duration = Duration::from_millis(250);
-/// Time limit of one question.
-const ASK_MAX: Duration = Duration::from_secs(2);
 
 /// The server that a guard protects.
 #[derive(Clone, Debug)]
@@ -24,57 +20,12 @@ pub enum GuardedServer {
     Mysql(HostPort, MysqlLogin),
 }
 
-/// What is known of a server's role.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Role {
-    /// It accepts writes, or would once it runs.
-    Writer,
-    Reader,
-    /// It was a reader, or did not run, at this time, and has not answered since.
-    ReaderAt(Duration),
-    /// The server runs, but does not report its role, for this reason.
-    Unknown(String),
-}
-
-impl Role {
-    /// Whether the server may accept writes. `leased_until`: the end of the guard's last lease. A
-    /// server whose guard has no lease is never promoted.
-    pub fn writes(&self, leased_until: Duration) -> bool {
-        match self {
-            Self::Writer | Self::Unknown(_) => true,
-            Self::Reader => false,
-            Self::ReaderAt(time) => *time < leased_until,
-        }
-    }
-
-    /// The role after a question that was sent at `asked`; `before`: `None` for the first one.
-    fn after(before: Option<Self>, read_only: Result<bool, MysqlFailure>, asked: Duration) -> Self {
-        match (read_only, before) {
-            (Ok(true), _) => Self::Reader,
-            (Ok(false), _) => Self::Writer,
-            (Err(error), _) if error.failure.class == FailureClass::Denied => {
-                Self::Unknown(error.to_string())
-            }
-            (Err(_), Some(Self::Reader)) => {
-                Self::ReaderAt(asked.saturating_sub(ASK_EVERY + ASK_MAX))
-            }
-            (Err(error), None | Some(Self::Unknown(_)))
-                if error.failure.class == FailureClass::Refused =>
-            {
-                Self::ReaderAt(asked)
-            }
-            (Err(error), None) => Self::Unknown(error.to_string()),
-            (Err(_), Some(known)) => known,
-        }
-    }
-}
-
 /// What the server has shown.
 #[derive(Clone, Debug)]
 pub(super) struct Observation {
-    pub role: Role,
+    pub role: GuardedRole,
     /// The PID file that MySQL has named last, and when it was asked for it.
-    pub pid_file: Option<(PathBuf, Duration)>,
+    pub pid_file: Option<(PathBuf, Mono)>,
     /// Why MySQL does not answer, unless it refuses connections.
     pub failure: Option<String>,
 }
@@ -87,7 +38,7 @@ impl GuardedServer {
         let (report, seen) = watch::channel(self.observe(&net, &mut session, None).await);
         tokio::spawn(async move {
             while !report.is_closed() {
-                tokio::time::sleep(ASK_EVERY).await;
+                tokio::time::sleep(GuardedRole::ASK_EVERY).await;
                 let before = report.borrow().clone();
                 report.send_replace(self.observe(&net, &mut session, Some(before)).await);
             }
@@ -105,8 +56,8 @@ impl GuardedServer {
         let mut failure = None;
         let role = match self {
             // PostgreSQL removes the file when it is promoted, before it accepts any write.
-            Self::Postgres(data) if data.join("standby.signal").exists() => Role::Reader,
-            Self::Postgres(_) => Role::Writer,
+            Self::Postgres(data) if data.join("standby.signal").exists() => GuardedRole::Reader,
+            Self::Postgres(_) => GuardedRole::Writer,
             Self::Mysql(address, login) => {
                 let asked = now();
                 let read_only = ask(net, address, login, session)
@@ -120,7 +71,7 @@ impl GuardedServer {
                     .err()
                     .filter(|it| it.failure.class != FailureClass::Refused)
                     .map(ToString::to_string);
-                Role::after(role, read_only, asked)
+                GuardedRole::after(role, read_only.map_err(|error| error.failure), asked)
             }
         };
 
@@ -140,7 +91,7 @@ async fn ask(
     login: &MysqlLogin,
     kept: &mut Option<Session>,
 ) -> Result<(bool, PathBuf), MysqlFailure> {
-    let mut contact = Contact::new(ASK_MAX);
+    let mut contact = Contact::new(GuardedRole::ASK_MAX);
     let mut session = match kept.take() {
         Some(session) => session,
         None => {
@@ -169,46 +120,4 @@ async fn ask(
 
     // The PID file may be relative to the data directory.
     Ok((read_only, values.collect()))
-}
-
-#[cfg(test)]
-mod tests {
-    use pointsman_io::Failure;
-
-    use super::*;
-
-    /// Whether a server counts as a writer after these answers, ten seconds apart from second 10
-    /// on: `r`ead-only, `w`ritable, `c`onnection refused, `s`ilent, `d`enied.
-    fn writes(answers: &str, leased_until: u64) -> bool {
-        let role = answers
-            .chars()
-            .zip(1..)
-            .fold(None, |before, (answer, nth)| {
-                let failed = |class| {
-                    Err(Failure {
-                        class,
-                        ..Failure::refused("no")
-                    }
-                    .into())
-                };
-
-                let answer = match answer {
-                    'r' | 'w' => Ok(answer == 'r'),
-                    'c' => failed(FailureClass::Refused),
-                    's' => failed(FailureClass::Silent),
-                    _ => failed(FailureClass::Denied),
-                };
-                Some(Role::after(before, answer, Duration::from_secs(10 * nth)))
-            });
-        role.unwrap().writes(Duration::from_secs(leased_until))
-    }
-
-    #[test]
-    fn a_server_that_does_not_answer_is_a_writer_if_it_could_have_been_promoted() {
-        // Without a lease it may start, however long that takes, as long as it starts read-only.
-        assert!(!writes("css", 0) && !writes("csr", 0) && writes("csw", 0));
-        assert!(writes("s", 0) && writes("cd", 0) && writes("ws", 0) && writes("wc", 0));
-        assert!(!writes("wr", 99) && !writes("rs", 5));
-        assert!(writes("rss", 25) && writes("cc", 25));
-    }
 }

@@ -10,10 +10,10 @@ use pointsman_workflow::{
 use reqwest::Method;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 
-use super::host::{HostAnswer, HostFailure, HostOrder};
 use super::wire::{RemoteCall, serialize_op};
 use crate::web::{unexpected, url};
 use crate::{CallResult, not_applied, unknown};
+use pointsman_attempt::{HostAnswer, HostFailure, HostOrder};
 
 /// Where an agent takes calls.
 #[derive(Clone, Copy)]

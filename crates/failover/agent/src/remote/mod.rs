@@ -11,10 +11,8 @@
 //! such a check is refused.
 
 mod client;
-pub(crate) mod host;
 pub(crate) mod ledger;
 pub(crate) mod wire;
 
 pub(super) use client::{Place, ask, ask_host, perform, ready};
-pub use host::{HostAnswer, HostOrder};
 pub use wire::RemoteCall;

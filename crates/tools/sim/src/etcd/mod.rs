@@ -1,7 +1,10 @@
-//! A model of the etcd cluster that sites share, and of a site's session with it.
+//! A model of the etcd cluster that sites share, and of the gRPC connection to it. The session that
+//! uses the connection is the daemon's own.
 
-mod session;
+mod client;
+mod endpoint;
 mod store;
 
-pub use session::{Out, Session};
-pub use store::{Answer, Ask, LEASE, Store};
+pub(crate) use client::Client;
+pub use endpoint::{Endpoint, FromEtcd, Packet, ToEtcd};
+pub use store::Store;

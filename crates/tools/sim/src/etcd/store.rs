@@ -1,356 +1,350 @@
-//! A model of the sites' shared etcd cluster: it serves requests one at a time, and has leases and
-//! a history of all changes.
+//! A model of etcd's keys, leases and history. It serves one request at a time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::Mono;
-use pointsman_store_protocol::{Attempt, Campaign, Changes, KeyChange};
-
-/// How long a lease lasts without being renewed, by default.
-pub const LEASE: Duration = Duration::from_secs(5);
-/// Maximum number of operations in one etcd transaction.
-const OPERATIONS_MAX: usize = 128;
-const REQUEST_OCTETS_MAX: usize = 3 << 19;
-/// The error of a store that has reached its quota.
-pub(super) const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
-
-/// A key, and its value at some revision.
-type Witness = (String, Option<KeyChange>);
-
-/// A site's request to the store.
-#[derive(Clone, Debug)]
-#[allow(missing_docs, reason = "the names are those of the real session")]
-pub enum Ask {
-    /// Reads the content unless the store had these keys at this revision, uses this lease or gets
-    /// a new one, and claims the site's name. `replaces`: also from another lease of the same
-    /// instance.
-    Begin {
-        witnesses: Option<(u64, Vec<Witness>)>,
-        lease: Option<i64>,
-        site: String,
-        instance: String,
-        replaces: bool,
-    },
-    Keep {
-        lease: i64,
-    },
-    /// Writes keys that end with the lease.
-    Own {
-        lease: i64,
-        changes: Changes,
-    },
-    Campaign {
-        lease: i64,
-        campaign: Campaign,
-    },
-    /// `decided`: when the site decided on it.
-    Write {
-        attempt: Attempt,
-        decided: Mono,
-    },
-}
-
-/// The store's answer to a request.
-#[derive(Clone, Debug)]
-#[allow(missing_docs, reason = "the names are those of the real session")]
-pub enum Answer {
-    /// `content`: everything, with its revision, if it was read. `claimed`: the revision of the
-    /// site's name.
-    Begun {
-        lease: i64,
-        content: Option<(u64, Vec<KeyChange>)>,
-        claimed: u64,
-    },
-    /// Whether the lease was still there.
-    Kept(bool),
-    Done,
-    /// The value of `head` afterwards.
-    Written(Option<String>),
-}
+use pointsman_etcd_protocol::messages::{
+    Compare, Done, Event, Expected, Found, Header, MemberStatus, Nothing, Operation, Page, Pair,
+    Range, ResponseOp, Result as StepResult, Transaction, Watched,
+};
+use pointsman_etcd_protocol::{EtcdError, EtcdRequest, EtcdResponse};
 
 /// The keys, leases and history of the cluster.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Store {
-    /// The newest revision.
-    pub revision: u64,
+    revision: i64,
     /// The revision before which the history was discarded.
-    pub compacted: u64,
-    /// It has raised the alarm NOSPACE: it refuses puts and new leases, and renews the old ones.
-    pub is_full: bool,
-    keys: BTreeMap<String, KeyChange>,
-    leases: BTreeMap<i64, Mono>,
-    granted: i64,
-    /// `None`: [`LEASE`].
-    lease: Option<Duration>,
+    compacted: i64,
+    keys: BTreeMap<Vec<u8>, Key>,
     /// All changes, in order.
-    pub log: Vec<KeyChange>,
-    /// A request that a real etcd would always refuse.
-    pub wrong: Option<String>,
-    /// The newest accepted write of a leader, for the rules to check.
-    pub taken: Option<(Changes, Mono)>,
+    history: Vec<Change>,
+    leases: BTreeMap<i64, Lease>,
+    last_lease: i64,
+}
+
+#[derive(Clone, Debug)]
+struct Key {
+    pair: Pair,
+    /// The number of writes since the key was created.
+    version: i64,
+}
+
+#[derive(Clone, Debug)]
+struct Change {
+    pair: Pair,
+    exists: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Lease {
+    length: Duration,
+    ends: Mono,
+}
+
+impl Default for Store {
+    /// An empty etcd has the revision 1.
+    fn default() -> Self {
+        Self {
+            revision: 1,
+            compacted: 0,
+            keys: BTreeMap::new(),
+            history: Vec::new(),
+            leases: BTreeMap::new(),
+            last_lease: 0,
+        }
+    }
 }
 
 impl Store {
-    /// An empty store whose leases last this long.
-    pub fn new(lease: Duration) -> Self {
-        Self {
-            lease: Some(lease),
-            ..Self::default()
-        }
+    /// The newest revision.
+    pub fn revision(&self) -> i64 {
+        self.revision
     }
 
-    fn lease(&self) -> Duration {
-        self.lease.unwrap_or(LEASE)
-    }
-
-    /// The value of a key.
-    pub fn text(&self, key: &str) -> Option<&str> {
-        self.keys.get(key).and_then(|value| value.text.as_deref())
-    }
-
-    /// Orders and answers that have not been consumed yet.
-    pub fn orders(&self) -> Vec<&String> {
-        self.keys
-            .keys()
-            .filter(|key| key.starts_with("orders/") || key.starts_with("answers/"))
-            .collect()
-    }
-
-    fn revision_of(&self, key: &str) -> u64 {
-        self.keys.get(key).map_or(0, |value| value.revision)
-    }
-
-    /// Replaces the store by a snapshot. As in etcd, its leases begin again, and its revisions are
-    /// used a second time.
-    pub fn restore(&mut self, snapshot: &Self, now: Mono) {
-        let leases = snapshot
-            .leases
-            .keys()
-            .map(|lease| (*lease, now + self.lease()))
-            .collect();
-        *self = Self {
-            granted: self.granted,
-            leases,
-            ..snapshot.clone()
+    /// The keys of a range, in order.
+    pub fn pairs<'a>(&'a self, range: &Range) -> impl Iterator<Item = &'a Pair> + use<'a> {
+        let keys = if range.end.is_empty() {
+            self.keys.range(range.key.clone()..=range.key.clone())
+        } else {
+            self.keys.range(range.key.clone()..range.end.clone())
         };
+        keys.map(|(_, key)| &key.pair)
     }
 
-    /// Deletes all keys in one revision. The leases stay.
-    pub fn delete_prefix(&mut self) {
-        self.commit(
-            &self
-                .keys
-                .keys()
-                .map(|key| (key.clone(), None))
-                .collect::<Changes>(),
-            0,
-        );
+    /// Executes a request.
+    ///
+    /// # Errors
+    /// The request names a lease or a revision that the store does not have.
+    pub fn serve(&mut self, request: EtcdRequest, now: Mono) -> Result<EtcdResponse, EtcdError> {
+        self.expire(now);
+        Ok(match request {
+            EtcdRequest::Range(range) => EtcdResponse::Found(self.find(&range)),
+            EtcdRequest::Page(page) => EtcdResponse::Found(self.page(page)?),
+            EtcdRequest::Transaction(transaction) => {
+                EtcdResponse::Done(self.transact(transaction)?)
+            }
+            EtcdRequest::Grant(length) => {
+                self.last_lease += 1;
+                self.leases.insert(
+                    self.last_lease,
+                    Lease {
+                        length,
+                        ends: now + length,
+                    },
+                );
+                EtcdResponse::Granted(self.last_lease)
+            }
+            EtcdRequest::Renew(lease) => EtcdResponse::Renewed {
+                exists: self.renew(lease, now).is_some(),
+            },
+            EtcdRequest::Revoke(lease) => {
+                self.leases.get(&lease).ok_or_else(no_such_lease)?;
+                self.end_lease(lease);
+                EtcdResponse::Empty
+            }
+            EtcdRequest::Status => EtcdResponse::Status(MemberStatus::default()),
+            EtcdRequest::Compact(revision) => {
+                self.check_revision(revision)?;
+                self.compacted = revision;
+                EtcdResponse::Empty
+            }
+        })
     }
 
-    /// Writes or deletes a key as another program would, such as a guard.
-    pub fn set(&mut self, key: &str, text: Option<&str>) {
-        self.commit(&[(key.to_owned(), text.map(str::to_owned))], 0);
-    }
-
-    /// A clone of a site's running machine claims the site's name, and then stops responding.
-    pub fn clone_site(&mut self, site: &str, now: Mono) {
-        let key = format!("names/{site}");
-        if let Some(instance) = self.text(&key).map(str::to_owned) {
-            let lease = self.grant(now);
-            self.commit(&[(key, Some(instance))], lease);
-        }
-    }
-
-    fn grant(&mut self, now: Mono) -> i64 {
-        self.granted += 1;
-        self.leases.insert(self.granted, now + self.lease());
-        self.granted
-    }
-
-    /// Whether a key had this value at a revision.
-    fn had(&self, revision: u64, key: &str, expected: Option<&KeyChange>) -> bool {
-        let then = self
-            .log
-            .iter()
-            .rev()
-            .find(|change| change.key == key && change.revision <= revision);
-        (self.compacted..=self.revision).contains(&revision)
-            && then.filter(|then| then.text.is_some()) == expected
+    /// Renews a lease. Returns its length; `None` if it has ended.
+    pub fn renew(&mut self, lease: i64, now: Mono) -> Option<Duration> {
+        self.expire(now);
+        let lease = self.leases.get_mut(&lease)?;
+        lease.ends = now + lease.length;
+        Some(lease.length)
     }
 
     /// Removes the keys of expired leases. Returns when the next lease expires.
     pub fn expire(&mut self, now: Mono) -> Option<Mono> {
-        let over: Vec<i64> = self
-            .leases
+        while let Some((&id, _)) = self.leases.iter().find(|(_, lease)| lease.ends <= now) {
+            self.end_lease(id);
+        }
+        self.leases.values().map(|lease| lease.ends).min()
+    }
+
+    /// Continues in place of another store, or of itself, under a new leader. As in etcd, every
+    /// lease begins again, and no lease gets the ID of an earlier one.
+    pub fn take_over(&mut self, last_lease: i64, now: Mono) {
+        self.last_lease = self.last_lease.max(last_lease);
+        for lease in self.leases.values_mut() {
+            lease.ends = now + lease.length;
+        }
+    }
+
+    /// The ID of the newest lease.
+    pub fn last_lease(&self) -> i64 {
+        self.last_lease
+    }
+
+    /// What a watch on a range reports from a revision on; `None` if nothing has changed there.
+    pub(super) fn watch(&self, range: &Range, from: i64) -> Option<Watched> {
+        if from < self.compacted {
+            return Some(Watched {
+                compacted: self.compacted,
+                cancelled: true,
+                ..Watched::default()
+            });
+        }
+
+        let first = self
+            .history
+            .partition_point(|change| change.pair.revision < from);
+        let changes = self.history[first..]
             .iter()
-            .filter(|(_, end)| **end <= now)
-            .map(|(id, _)| *id)
+            .filter(|change| contains(range, &change.pair.key));
+        let events: Vec<Event> = changes
+            .map(|change| Event::new(change.pair.clone(), change.exists))
             .collect();
-        for lease in over {
-            self.leases.remove(&lease);
-            let bound = self.keys.iter().filter(|(_, value)| value.lease == lease);
-            let bound: Changes = bound.map(|(key, _)| (key.clone(), None)).collect();
-            self.commit(&bound, 0);
-        }
-
-        self.leases.values().min().copied()
+        (!events.is_empty()).then(|| Watched {
+            header: self.header(),
+            events,
+            ..Watched::default()
+        })
     }
 
-    /// Executes a request, or returns the reason for refusing it.
-    pub fn take(&mut self, ask: Ask, now: Mono) -> Result<Answer, String> {
-        self.expire(now);
-        let lost = || "requested lease not found".to_owned();
-        match ask {
-            Ask::Begin { .. } | Ask::Own { .. } | Ask::Campaign { .. } | Ask::Write { .. }
-                if self.is_full =>
-            {
-                Err(NO_SPACE.to_owned())
-            }
-            Ask::Begin {
-                witnesses,
-                lease,
-                site,
-                instance,
-                replaces,
-            } => {
-                let continues = witnesses.is_some_and(|(revision, keys)| {
-                    keys.iter()
-                        .all(|(key, expected)| self.had(revision, key, expected.as_ref()))
-                });
-                let content =
-                    (!continues).then(|| (self.revision, self.keys.values().cloned().collect()));
-                let key = format!("names/{site}");
-                let is_free = |holder: &KeyChange| Some(holder.lease) == lease || replaces;
-                self.keys
-                    .get(&key)
-                    .is_none_or(is_free)
-                    .then_some(())
-                    .ok_or("another daemon has the name")?;
-                let lease = match lease {
-                    Some(lease) => self.leases.get(&lease).map(|_| lease).ok_or_else(lost)?,
-                    None => self.grant(now),
-                };
-                self.commit(&[(key, Some(instance))], lease);
-                Ok(Answer::Begun {
-                    lease,
-                    content,
-                    claimed: self.revision,
-                })
-            }
-            Ask::Keep { lease } => {
-                let renewed = now + self.lease();
-                Ok(Answer::Kept(
-                    self.leases
-                        .get_mut(&lease)
-                        .map(|end| *end = renewed)
-                        .is_some(),
-                ))
-            }
-            Ask::Own { lease, changes } => {
-                self.leases.get(&lease).ok_or_else(lost)?;
-                self.commit(&changes, lease);
-                Ok(Answer::Done)
-            }
-            Ask::Campaign { lease, campaign } => {
-                self.leases.get(&lease).ok_or_else(lost)?;
-                let (expected, value) = match campaign {
-                    Campaign::Stand { before, value } => (before, Some(value)),
-                    Campaign::Resign(term) => (term, None),
-                };
-                if self.revision_of("leader") == expected {
-                    self.commit(&[("leader".to_owned(), value)], lease);
-                }
+    fn header(&self) -> Option<Header> {
+        Some(Header {
+            revision: self.revision,
+        })
+    }
 
-                Ok(Answer::Done)
-            }
-            Ask::Write {
-                attempt:
-                    Attempt {
-                        term,
-                        head,
-                        changes,
-                    },
-                decided,
-            } => {
-                if self.revision_of("leader") == term && self.revision_of("head") == head {
-                    self.check(&changes);
-                    self.commit(&changes, 0);
-                    self.taken = Some((changes, decided));
-                }
-                Ok(Answer::Written(self.text("head").map(str::to_owned)))
-            }
+    fn find(&self, range: &Range) -> Found {
+        Found {
+            header: self.header(),
+            pairs: self.pairs(range).cloned().collect(),
+            more: false,
         }
     }
 
-    /// A transaction must not be too large, nor touch a key twice.
-    fn check(&mut self, changes: &Changes) {
-        let octets: usize = changes
+    fn page(
+        &self,
+        Page {
+            key,
+            end,
+            limit,
+            revision,
+        }: Page,
+    ) -> Result<Found, EtcdError> {
+        let range = Range { key, end };
+        let mut found = self.find(&range);
+        if revision != 0 && revision != self.revision {
+            self.check_revision(revision)?;
+            found.pairs = self.pairs_at(&range, revision);
+        }
+
+        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+        found.more = found.pairs.len() > limit;
+        found.pairs.truncate(limit);
+        Ok(found)
+    }
+
+    fn pairs_at(&self, range: &Range, revision: i64) -> Vec<Pair> {
+        let known = self
+            .history
             .iter()
-            .map(|(key, text)| key.len() + text.as_ref().map_or(0, String::len))
-            .sum();
-        if changes.len() > OPERATIONS_MAX || octets > REQUEST_OCTETS_MAX {
-            self.wrong = Some(format!(
-                "a write has {} operations and {octets} octets",
-                changes.len()
-            ));
-        }
-
-        for (nth, (key, text)) in changes.iter().enumerate() {
-            let below = |other: &str| {
-                text.is_none() && key.ends_with('/') && other.starts_with(key.as_str())
-            };
-            let mut others = changes
-                .iter()
-                .enumerate()
-                .filter(|(other, _)| *other != nth);
-            if others.any(|(_, (other, _))| other == key || below(other)) {
-                self.wrong = Some(format!("a write touches {key} twice"));
-            }
-        }
+            .take_while(|change| change.pair.revision <= revision);
+        let last_changes: BTreeMap<&[u8], &Change> = known
+            .filter(|change| contains(range, &change.pair.key))
+            .map(|change| (change.pair.key.as_slice(), change))
+            .collect();
+        last_changes
+            .into_values()
+            .filter(|change| change.exists)
+            .map(|change| change.pair.clone())
+            .collect()
     }
 
-    fn commit(&mut self, changes: &[(String, Option<String>)], lease: i64) {
+    fn check_revision(&self, revision: i64) -> Result<(), EtcdError> {
+        if revision < self.compacted {
+            return Err(reported("mvcc: required revision has been compacted"));
+        }
+        if revision > self.revision {
+            return Err(reported("mvcc: required revision is a future revision"));
+        }
+        Ok(())
+    }
+
+    fn transact(&mut self, transaction: Transaction) -> Result<Done, EtcdError> {
+        let succeeded = transaction.when.iter().all(|compare| self.holds(compare));
+        let steps = if succeeded {
+            transaction.then
+        } else {
+            transaction.otherwise
+        };
+        let operations: Vec<Operation> = steps
+            .into_iter()
+            .filter_map(|step| step.operation)
+            .collect();
+
+        for operation in &operations {
+            if let Operation::Put(put) = operation
+                && put.lease != 0
+            {
+                self.leases.get(&put.lease).ok_or_else(no_such_lease)?;
+            }
+        }
+
         let revision = self.revision + 1;
-        for (key, text) in changes {
-            let mut log = |key: &str, text: Option<String>| {
-                self.revision = revision;
-                self.log.push(KeyChange {
-                    revision,
-                    key: key.to_owned(),
-                    text,
-                    lease,
-                });
-            };
-            match text {
-                Some(text) => {
-                    log(key, Some(text.clone()));
-                    self.keys.insert(
-                        key.clone(),
-                        KeyChange {
-                            key: key.clone(),
-                            text: Some(text.clone()),
-                            revision,
-                            lease,
-                        },
-                    );
-                }
-                None => {
-                    let is_gone = |known: &str| {
-                        known == key || (key.ends_with('/') && known.starts_with(key))
-                    };
-                    let gone: Vec<String> = self
-                        .keys
-                        .keys()
-                        .filter(|known| is_gone(known))
-                        .cloned()
-                        .collect();
-                    for key in gone {
-                        self.keys.remove(&key);
-                        log(&key, None);
-                    }
-                }
+        let mut steps = Vec::new();
+        for operation in operations {
+            steps.push(ResponseOp {
+                result: Some(self.apply(operation, revision)?),
+            });
+        }
+        Ok(Done {
+            header: self.header(),
+            succeeded,
+            steps,
+        })
+    }
+
+    fn holds(&self, compare: &Compare) -> bool {
+        let key = self.keys.get(&compare.key);
+        match &compare.expected {
+            Some(Expected::Version(version)) => key.map_or(0, |key| key.version) == *version,
+            Some(Expected::Revision(revision)) => {
+                key.map_or(0, |key| key.pair.revision) == *revision
             }
+            Some(Expected::Value(value)) => key.is_some_and(|key| key.pair.value == *value),
+            None => false,
         }
     }
+
+    /// All changes of a transaction get the same `revision`.
+    fn apply(&mut self, operation: Operation, revision: i64) -> Result<StepResult, EtcdError> {
+        Ok(match operation {
+            Operation::Get(range) => StepResult::Found(self.find(&range)),
+            Operation::Put(put) => {
+                let pair = Pair {
+                    key: put.key,
+                    revision,
+                    value: put.value,
+                    lease: put.lease,
+                };
+                let version = self.keys.get(&pair.key).map_or(0, |key| key.version) + 1;
+                self.keys.insert(
+                    pair.key.clone(),
+                    Key {
+                        pair: pair.clone(),
+                        version,
+                    },
+                );
+                self.history.push(Change { pair, exists: true });
+                self.revision = revision;
+                StepResult::Put(Nothing {})
+            }
+            Operation::Delete(range) => {
+                self.delete(
+                    self.pairs(&range).map(|pair| pair.key.clone()).collect(),
+                    revision,
+                );
+                StepResult::Deleted(Nothing {})
+            }
+            Operation::Transaction(_) => {
+                return Err(reported("the model has no nested transactions"));
+            }
+        })
+    }
+
+    fn end_lease(&mut self, lease: i64) {
+        self.leases.remove(&lease);
+        let bound = self.keys.values().filter(|key| key.pair.lease == lease);
+        self.delete(
+            bound.map(|key| key.pair.key.clone()).collect(),
+            self.revision + 1,
+        );
+    }
+
+    fn delete(&mut self, keys: Vec<Vec<u8>>, revision: i64) {
+        for key in keys {
+            self.keys.remove(&key);
+            self.history.push(Change {
+                pair: Pair {
+                    key,
+                    revision,
+                    ..Pair::default()
+                },
+                exists: false,
+            });
+            self.revision = revision;
+        }
+    }
+}
+
+fn contains(range: &Range, key: &[u8]) -> bool {
+    key == range.key || (key > range.key.as_slice() && key < range.end.as_slice())
+}
+
+fn reported(message: &str) -> EtcdError {
+    EtcdError::reported(format!("etcdserver: {message}"))
+}
+
+fn no_such_lease() -> EtcdError {
+    reported("requested lease not found")
 }

@@ -262,7 +262,7 @@ fn trigger_of(daemon: &Daemon, workflow: usize, now: Mono) -> (WorkflowState, St
 
 impl History {
     pub fn new(simulation: &Simulation, observer: usize) -> Self {
-        let daemon = &simulation.sites[observer].daemon;
+        let daemon = &simulation.sites[observer].process.daemon;
         let setup = daemon.setup();
         let zero = simulation.now.mono;
         let workflows =
@@ -307,7 +307,7 @@ impl History {
     /// Records one step of the simulation.
     pub fn record(&mut self, simulation: &Simulation, happenings: Vec<(usize, Happening)>) {
         self.at = simulation.now.mono.since(self.zero);
-        let daemon = &simulation.sites[self.observer].daemon;
+        let daemon = &simulation.sites[self.observer].process.daemon;
         let has_news = !happenings.is_empty();
         let config = &daemon.setup().config;
 
@@ -430,12 +430,12 @@ impl History {
     }
 
     fn record_workflows(&mut self, simulation: &Simulation) {
-        let observer = &simulation.sites[self.observer].daemon;
+        let observer = &simulation.sites[self.observer].process.daemon;
         let mut running = simulation
             .sites
             .iter()
             .filter(|site| !site.is_stopped)
-            .map(|site| &site.daemon);
+            .map(|site| &site.process.daemon);
         let leader = Some(observer)
             .filter(|it| it.decides())
             .or_else(|| running.find(|it| it.decides()));

@@ -34,7 +34,8 @@ pub use self::rehearsal::{Evidence, rehearse};
 pub use self::report::{Prediction, RegionOutcome, ServiceOutcome, WorkflowOutcome};
 use super::etcd::Store;
 use super::kept::SimulatedStore;
-use super::simulation::{INSTANT, Simulation};
+use super::simulation::Simulation;
+use super::site::INSTANT;
 
 /// The longest time that is simulated after the loss.
 pub const HORIZON: Duration = Duration::from_secs(3600);
@@ -87,7 +88,7 @@ pub(crate) struct Played {
 
 impl Played {
     pub fn daemon(&self) -> &Daemon {
-        &self.simulation.sites[self.observer].daemon
+        &self.simulation.sites[self.observer].process.daemon
     }
 }
 
@@ -126,11 +127,7 @@ pub(crate) fn play(
         Duration::ZERO
     });
     simulation.now.mono = began;
-    simulation.etcd = config
-        .store
-        .etcd
-        .as_ref()
-        .map(|etcd| Store::new(etcd.lease));
+    simulation.etcd = config.store.etcd.as_ref().map(|_| Store::default());
     for name in &names {
         let kept = SimulatedStore::with_state(
             present
@@ -160,6 +157,7 @@ pub(crate) fn play(
     if let Some(present) = present {
         for site in 0..names.len() {
             run.simulation.sites[site]
+                .process
                 .daemon
                 .assume(present, loads, run.simulation.now);
             run.simulation.wake(site);
@@ -170,13 +168,13 @@ pub(crate) fn play(
     let zero = began + quiet + INSTANT;
     run.run_before(zero)?;
 
-    let daemon = &run.simulation.sites[observer].daemon;
+    let daemon = &run.simulation.sites[observer].process.daemon;
     let mut not_modelled = limits::unlike_start(daemon, present);
     let leader = run
         .simulation
         .sites
         .iter()
-        .position(|site| site.daemon.decides());
+        .position(|site| site.process.daemon.decides());
     let leader = if config.store.etcd.is_some() {
         leader.map(|site| names[site])
     } else {
@@ -290,8 +288,8 @@ impl Run {
             for site in 0..self.simulation.sites.len() {
                 let now = self.simulation.now;
                 let there = &mut self.simulation.sites[site];
-                if !there.is_stopped && there.daemon.wants_fences() {
-                    there.daemon.fences_read(&[], now);
+                if !there.is_stopped && there.process.daemon.wants_fences() {
+                    there.process.daemon.fences_read(&[], now);
                     self.simulation.wake(site);
                 }
             }
@@ -330,7 +328,7 @@ impl Run {
     /// The longest time for which a region that has recovered may still wait for its automatic
     /// failback, or for the end of its ramp.
     fn failback_wait(&self) -> Duration {
-        let daemon = &self.simulation.sites[self.observer].daemon;
+        let daemon = &self.simulation.sites[self.observer].process.daemon;
         let config = &daemon.setup().config;
         let held = config
             .regions
@@ -354,6 +352,7 @@ impl Run {
 
     fn lose_store(&mut self) {
         let shares = self.simulation.sites[self.observer]
+            .process
             .daemon
             .setup()
             .config

@@ -1,15 +1,14 @@
 //! The servers of one database, the network between them, and their guards.
 
+use std::time::Duration;
+
 use pointsman_promotion::DemotionToken;
 
 use super::log::{Change, Entry, Product, SERVERS_MAX};
 use super::server::{Connection, Power, Server};
 
-/// After this many seconds without a message a standby closes its connection.
-pub(super) const STREAM_TIMEOUT: u64 = 8;
-
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Region {
+pub(crate) struct Region {
     /// The daemon cannot reach it.
     pub is_hidden: bool,
     /// Servers of other regions cannot reach it.
@@ -20,7 +19,7 @@ pub(super) struct Region {
 
 /// The `Cluster` object of a server under CloudNativePG.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Object {
+pub(crate) struct Object {
     pub primary: usize,
     pub source: usize,
     /// Its API server does not answer, and its operator does nothing.
@@ -44,7 +43,7 @@ impl Object {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     pub product: Product,
     pub servers: Vec<Server>,
     pub regions: Vec<Region>,
@@ -53,8 +52,11 @@ pub(super) struct Cluster {
     pub has_guards: bool,
     /// MySQL: the configuration says `read_only = ON`.
     pub starts_read_only: bool,
-    /// Seconds since the beginning.
+    /// The time since the beginning, in units of `tick`.
     pub now: u64,
+    pub tick: Duration,
+    /// After this time without a message a standby closes its connection.
+    pub stream_timeout: Duration,
     /// The last number that an entry or a replication ID has got.
     last_id: u32,
 }
@@ -94,6 +96,8 @@ impl Cluster {
             has_guards: rng.u32(..5) == 0 && product != Product::Valkey,
             starts_read_only: product == Product::Mysql || rng.bool(),
             now: 0,
+            tick: Duration::from_secs(1),
+            stream_timeout: Duration::from_secs(8),
             last_id: 0,
         }
     }
@@ -113,16 +117,22 @@ impl Cluster {
         }
     }
 
-    /// A PostgreSQL writer and its standby, in two regions.
-    pub fn pair(rng: &mut fastrand::Rng) -> Self {
+    /// A PostgreSQL writer in the first region, and a standby in each other one. Time is counted in
+    /// milliseconds.
+    pub fn one_in_each_region(regions: usize, stream_timeout: Duration) -> Self {
+        let servers =
+            (0..regions).map(|at| Server::new(Product::Postgres, at, (at > 0).then_some(0)));
         Self {
             product: Product::Postgres,
-            servers: vec![
-                Server::new(Product::Postgres, 0, None),
-                Server::new(Product::Postgres, 1, Some(0)),
-            ],
-            regions: vec![Region::default(); 2],
-            ..Self::new(rng)
+            servers: servers.collect(),
+            regions: vec![Region::default(); regions],
+            objects: Vec::new(),
+            has_guards: false,
+            starts_read_only: false,
+            now: 0,
+            tick: Duration::from_millis(1),
+            stream_timeout,
+            last_id: 0,
         }
     }
 
@@ -191,6 +201,7 @@ impl Cluster {
         server.is_paused = false;
         server.is_filtered = false;
         server.is_detached = false;
+        server.retired_by = None;
         if self.product == Product::Postgres {
             server.forked_at = Some(server.log.end().position);
             self.write(at, Change::Timeline);
@@ -238,6 +249,7 @@ impl Cluster {
         server.forked_at = None;
         server.is_read_only = true;
         server.is_detached = false;
+        server.retired_by = None;
     }
 
     pub fn notice_stop(&mut self, standby: usize, stopped: usize) {
@@ -287,7 +299,7 @@ impl Cluster {
         if !self.are_linked(at, from) || source.power == Power::Dead {
             connection = standby
                 .connection
-                .filter(|open| self.now - open.heard_at < STREAM_TIMEOUT);
+                .filter(|open| self.age(open.heard_at) < self.stream_timeout);
         } else if is_accepted {
             // A MySQL replica passes on only what it has applied.
             let sent = if self.product.has_gtids() {

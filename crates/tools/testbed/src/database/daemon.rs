@@ -4,6 +4,7 @@ mod world;
 
 use std::collections::BTreeMap;
 
+use pointsman_attempt::StageMemory;
 use pointsman_base::Token;
 use pointsman_cluster::{Rewinds, WriterLog};
 use pointsman_config::{
@@ -13,6 +14,7 @@ use pointsman_workflow::{
     Act, ApplicationOp, DatabaseContext, DatabaseNode, DatabaseOp, DatabaseRole, Hazard, MysqlOp,
 };
 
+use super::agents::host_agents;
 use super::cluster::Cluster;
 use super::log::Product;
 use super::observe::server_of;
@@ -34,11 +36,21 @@ pub(super) struct Daemon {
     pub promotion: Option<(usize, Token)>,
     pub execution: Option<Execution>,
     pub obligations: Vec<Obligation>,
-    /// When each stage first saw each standby connected to a server that does not answer.
-    pub pulses: BTreeMap<(String, usize), u64>,
+    pub stages: OwnStageMemory,
     token: Token,
     is_calling: bool,
     superseded_since: Option<u64>,
+}
+
+/// What the agents of this daemon remember. A copy of the world begins without it, because the two
+/// would otherwise share it.
+#[derive(Default)]
+pub(super) struct OwnStageMemory(pub StageMemory);
+
+impl Clone for OwnStageMemory {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
 }
 
 /// What the probes have shown.
@@ -124,7 +136,7 @@ impl Daemon {
             lost_writer: None,
             writer_health: None,
             context: Box::default(),
-            rejoins: Vec::new(),
+            rejoins: host_agents(cluster),
             poolers: Vec::new(),
             may_commit_alone: false,
             promoted: None,
@@ -140,7 +152,7 @@ impl Daemon {
             promotion: None,
             execution: None,
             obligations: Vec::new(),
-            pulses: BTreeMap::new(),
+            stages: OwnStageMemory::default(),
             token: Token { epoch: 1, index: 0 },
             is_calling: false,
             superseded_since: None,
@@ -157,7 +169,7 @@ impl Daemon {
         self.is_running = false;
         self.memory = self.stored.clone();
         self.superseded_since = None;
-        self.pulses.clear();
+        self.stages = OwnStageMemory::default();
     }
 
     /// The operation that promotes a server, with the daemon's history.

@@ -60,9 +60,6 @@ impl World {
 
     /// What happens between two steps of an attempt. The attempt ends if the daemon crashes.
     pub fn interfere(&mut self) -> Result<(), End> {
-        if self.is_joined {
-            return Ok(());
-        }
         if self.rng.u32(..4) == 0 {
             self.work();
         }

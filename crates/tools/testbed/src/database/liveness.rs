@@ -164,7 +164,7 @@ impl World {
         let mut copy = self.copy("a readiness test and a move");
         let op = copy.daemon.op_for(0);
         let mut inspection = Attempt::new(&mut copy, op, Act::Observe, String::new(), Vec::new());
-        inspection.observe(&mut copy, true);
+        inspection.observe(&mut copy);
         let findings =
             promotion::readiness(&inspection.snapshot, &inspection.snapshot, &inspection.op);
         trace!(copy, "{findings:?}");

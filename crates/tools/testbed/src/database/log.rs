@@ -7,13 +7,13 @@ use pointsman_cluster::GtidSet;
 use pointsman_promotion::FenceRecord;
 
 /// Maximum number of servers of a cluster.
-pub(super) const SERVERS_MAX: usize = 7;
+pub(crate) const SERVERS_MAX: usize = 7;
 
 /// A set of acknowledged commits, with one bit for each.
-pub(super) type Commits = u128;
+pub(crate) type Commits = u128;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Product {
+pub(crate) enum Product {
     Postgres,
     Mysql,
     Mariadb,
@@ -38,9 +38,11 @@ impl Product {
 
 /// What an entry changes.
 #[derive(Clone, Debug)]
-pub(super) enum Change {
+pub(crate) enum Change {
     /// The acknowledged commit with this number.
     Commit(usize),
+    /// An application's transaction that is known by the ID of its entry.
+    Transaction,
     /// The fence record. PostgreSQL changes the applications' login in the same transaction.
     Record {
         record: Arc<FenceRecord>,
@@ -58,7 +60,7 @@ pub(super) enum Change {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Entry {
+pub(crate) struct Entry {
     /// Unique among all logs. No observer sees it.
     pub id: u32,
     pub change: Change,
@@ -71,7 +73,7 @@ pub(super) struct Entry {
 
 /// The state of a database after some entries.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Contents {
+pub(crate) struct Contents {
     pub position: u64,
     /// PostgreSQL's timeline, less one.
     pub forks: u32,
@@ -88,7 +90,7 @@ pub(super) struct Contents {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Log {
+pub(crate) struct Log {
     entries: Vec<Entry>,
     /// The contents before the first entry, and after each.
     contents: Vec<Contents>,
@@ -138,7 +140,7 @@ impl Log {
             }
             Change::Login => next.is_shut = false,
             Change::Timeline => next.forks += 1,
-            Change::Proof | Change::Checkpoint => {}
+            Change::Transaction | Change::Proof | Change::Checkpoint => {}
         }
 
         self.entries.push(entry);
@@ -249,6 +251,7 @@ impl std::fmt::Display for Entry {
                     record.token.index
                 )
             }
+            Change::Transaction => write!(f, "t{}", self.id),
             Change::Login => f.write_str("login"),
             Change::Proof => f.write_str("proof"),
             Change::Checkpoint => f.write_str("."),

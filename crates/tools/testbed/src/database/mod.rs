@@ -5,16 +5,15 @@
 //! |---|---|
 //! | `log`, `server`, `cluster` | the database: logs, timelines, GTIDs, replication, the network and guards |
 //! | `observe` | what agents and probes see of it |
-//! | `attempt`, `steps` | the agent: asks the rules and performs their steps, as `agent::database` does |
+//! | `session`, `statements` | a session at a server, and what its statements do there |
+//! | `attempt`, `agents` | run [`pointsman_attempt::perform`] against the model, and show its steps to the checks |
 //! | `rejoin` | the `role: standby` stages of PostgreSQL and Valkey, and what they must never do |
 //! | `operator`, `provided` | CloudNativePG, and the steps that change its objects |
-//! | `cloud` | a provider that promotes on request; it needs the real engine, so only `joined` has it |
 //! | `valkey` | replication IDs and resynchronisation |
 //! | `daemon` | executions, approvals, obligations, probes and crashes |
 //! | `events` | what a seed lets happen, also between two steps of an attempt |
 //! | `truth`, `safety` | the acknowledged commits, and what must never happen to them |
 //! | `liveness` | what must succeed |
-//! | `joined` | the servers and the agent alone, for the simulation of whole daemons |
 //!
 //! The checks use only the ground truth, never a conclusion of the rules. Where no observer could
 //! know the truth, a comment that begins with "Unknowable" says what is exempt. Patroni is not
@@ -30,31 +29,29 @@ macro_rules! trace {
     };
 }
 
+mod agents;
 mod attempt;
-mod cloud;
-mod cluster;
+pub(crate) mod cluster;
 mod daemon;
 mod events;
 mod faults;
-mod joined;
 mod liveness;
-mod log;
-mod observe;
+pub(crate) mod log;
+pub(crate) mod observe;
 mod operator;
 mod provided;
 mod rejoin;
 mod safety;
-mod server;
-mod steps;
+pub(crate) mod server;
+pub(crate) mod session;
+mod statements;
 mod truth;
 mod valkey;
 
 use std::collections::BTreeMap;
 
-pub use cloud::Cloud;
 use cluster::Cluster;
 use daemon::Daemon;
-pub use joined::{Agent, Database, Fault, Unreached};
 use truth::Truth;
 
 /// How many events a seed has.
@@ -102,7 +99,6 @@ fn play(mut world: World) -> Report {
 #[derive(Clone)]
 struct World {
     cluster: Cluster,
-    cloud: Cloud,
     daemon: Daemon,
     truth: Truth,
     /// The `role: standby` stages, by server.
@@ -112,8 +108,7 @@ struct World {
     faults: Vec<faults::Fault>,
     /// The chance of a fault between two steps of an attempt, in percent.
     interference: u32,
-    /// Another simulation supplies the time, the faults and the oracle.
-    is_joined: bool,
+
     violation: Option<String>,
     story: Option<Vec<String>>,
     reached: BTreeMap<&'static str, u64>,
@@ -126,11 +121,9 @@ impl World {
         let mut world = Self {
             daemon: Daemon::new(&cluster, &mut rng),
             truth: Truth::default(),
-            cloud: Cloud::default(),
             rejoins: BTreeMap::new(),
             faults: faults::choose_faults(&mut rng),
             interference: [0, 4, 12][rng.usize(..3)],
-            is_joined: false,
             cluster,
             rng,
             violation: None,
@@ -169,9 +162,6 @@ impl World {
 
     /// Lets time pass: servers replicate, and the daemon probes them.
     fn pass(&mut self, seconds: u64) {
-        if self.is_joined {
-            return self.cluster.all().for_each(|at| self.cluster.replicate(at));
-        }
         for _ in 0..seconds {
             self.cluster.tick();
             self.truth.tick(&self.cluster);

@@ -9,7 +9,7 @@ use pointsman_promotion::{
 };
 use pointsman_workflow::{DatabaseNode, NodeRole};
 
-use super::cluster::{Cluster, STREAM_TIMEOUT};
+use super::cluster::Cluster;
 use super::log::Product;
 use super::server::{Connection, Power, Privileged};
 
@@ -17,17 +17,17 @@ use super::server::{Connection, Power, Privileged};
 const SYSTEM: u64 = 7;
 
 /// The wall clock at a time of the model.
-pub(super) fn wall(seconds: u64) -> Timestamp {
+pub(crate) fn wall(seconds: u64) -> Timestamp {
     Timestamp::from_second(1_800_000_000 + seconds.cast_signed()).unwrap_or_default()
 }
 
 /// The server that a node of an operation stands for: its port ends with the server's number.
-pub(super) fn server_of(node: &DatabaseNode) -> usize {
+pub(crate) fn server_of(node: &DatabaseNode) -> usize {
     usize::from(node.target.address.port) % 10
 }
 
 /// Host and port of a server.
-pub(super) fn address(server: usize) -> String {
+pub(crate) fn address(server: usize) -> String {
     format!("db:{server}")
 }
 
@@ -36,8 +36,12 @@ impl Cluster {
         self.product == Product::Postgres
     }
 
-    fn age(&self, at: u64) -> Duration {
-        Duration::from_secs(self.now - at)
+    pub fn wall(&self) -> Timestamp {
+        wall(0) + self.age(0)
+    }
+
+    pub fn age(&self, at: u64) -> Duration {
+        self.tick * u32::try_from(self.now - at).unwrap_or(u32::MAX)
     }
 
     pub fn absent(&self) -> Server {
@@ -67,7 +71,7 @@ impl Cluster {
                 connection.map(|it| self.age(it.heard_at))
             },
             active: false,
-            timeout: Duration::from_secs(STREAM_TIMEOUT),
+            timeout: self.stream_timeout,
             setting: "timeout",
         }
     }
@@ -180,7 +184,7 @@ impl Cluster {
         Round::of(GroupId(0), self.all().map(view).collect())
     }
 
-    fn facts(&self, at: usize, role: NodeRole) -> DatabaseFacts {
+    pub fn facts(&self, at: usize, role: NodeRole) -> DatabaseFacts {
         let server = &self.servers[at];
         let heard = if self.is_postgres() {
             server.connection

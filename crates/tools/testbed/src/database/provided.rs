@@ -6,41 +6,34 @@
 //! | 9 | The current writer's cluster is never fenced. A settled obligation leaves no replaced primary declared. |
 
 use pointsman_promotion::provider::{self, Rejoin};
-use pointsman_promotion::{AttemptPlan, ProviderChange};
+use pointsman_promotion::{ProviderChange, Snapshot};
 use pointsman_workflow::{Act, Hazard};
 
 use super::World;
 use super::attempt::{Attempt, End};
-use super::steps::cut;
 
 impl Attempt {
     pub fn ask_operator(
         &mut self,
         world: &mut World,
-        plan: &AttemptPlan,
+        seen: &Snapshot,
         at: usize,
         change: &ProviderChange,
     ) -> Result<(), End> {
-        let seen = self.snapshot.declarations[at]
-            .as_ref()
-            .map(|it| &it.version);
+        let seen = seen.declarations[at].as_ref().map(|it| &it.version);
         if !world
             .cluster
             .declaration(at)
             .is_ok_and(|now| Ok(&now.version) == seen)
         {
-            return if matches!(change, ProviderChange::Fence(_)) {
-                Ok(())
-            } else {
-                Err(End::NotApplied)
-            };
+            return Err(End::NotApplied);
         }
 
         match change {
             ProviderChange::Promote(_) | ProviderChange::Force => {
-                return self.promote_by_operator(world, plan, at, change);
+                return self.promote_by_operator(world, at, change);
             }
-            ProviderChange::SwitchOver(_) => self.fenced.retain(|(fenced, _)| *fenced != at),
+            ProviderChange::SwitchOver(_) => self.fenced.retain(|fenced| *fenced != at),
             ProviderChange::Fence(_) => {
                 world.reach("operator: cluster fenced");
                 let is_current =
@@ -76,11 +69,9 @@ impl Attempt {
     fn promote_by_operator(
         &mut self,
         world: &mut World,
-        plan: &AttemptPlan,
         at: usize,
         change: &ProviderChange,
     ) -> Result<(), End> {
-        self.session(world, at)?;
         let is_forced = *change == ProviderChange::Force;
         world.reach(if is_forced {
             "operator: forced"
@@ -106,16 +97,13 @@ impl Attempt {
             ));
         }
 
-        world.cluster.servers[at].replayed = world.cluster.servers[at].log.len();
-
         // The operator compares the token with the server's last record, and promotes only if they
         // match.
         if is_forced || *change == ProviderChange::Promote(world.cluster.token(at).text) {
-            self.check_promotion(world, plan, at);
+            self.check_promotion(world, &self.plan, at);
         }
 
         self.has_promoted = true;
-        self.took_over = Some(cut(world, at));
         world.cluster.patch(at, change);
 
         // A slow operator promotes after the attempt has ended.
@@ -159,13 +147,13 @@ impl World {
         );
         let mut next = None;
         for _ in 0..8 {
-            attempt.observe(self, true);
+            attempt.observe(self);
             next = provider::rejoin(&attempt.snapshot, &attempt.request(), at).ok();
             trace!(self, "rejoin of s{at}: {next:?}");
             match next.as_ref()? {
                 Rejoin::Request(change) => {
                     attempt
-                        .ask_operator(self, &AttemptPlan::default(), at, change)
+                        .ask_operator(self, &attempt.snapshot.clone(), at, change)
                         .ok()?;
                 }
                 Rejoin::Wait(_) => {}

@@ -540,8 +540,7 @@ impl Attempt {
                 .steps
                 .iter()
                 .any(|step| matches!(step, Step::Count { server, .. } if *server == id));
-            let was_fenced =
-                self.act == Act::Apply && self.fenced.iter().any(|(fenced, _)| *fenced == id);
+            let was_fenced = self.act == Act::Apply && self.fenced.contains(&at);
             if cut.is_some() && was_fenced && !is_counted {
                 world.violate(format!(
                     "rule 3: the commits of the replaced writer s{at} are not counted"

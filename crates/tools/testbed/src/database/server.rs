@@ -5,7 +5,7 @@ use pointsman_promotion::{RejoinStage, WriteRole};
 use super::log::{Commits, Contents, Log, Product};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Power {
+pub(crate) enum Power {
     Running,
     /// The process has ended: connections are closed and refused.
     Stopped,
@@ -15,7 +15,7 @@ pub(super) enum Power {
 
 /// A writer that no fence shuts out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Privileged {
+pub(crate) enum Privileged {
     /// A lasting session, a scheduled event or a subscription, which an inspection finds.
     Visible,
     /// Short sessions, which an inspection misses.
@@ -24,14 +24,14 @@ pub(super) enum Privileged {
 
 /// The kind of stage whose session holds a server's lock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Holder {
+pub(crate) enum Holder {
     Move,
     Rejoin,
 }
 
 /// A standby's connection to its source.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Connection {
+pub(crate) struct Connection {
     /// When the last message arrived.
     pub heard_at: u64,
     /// The source's position in that message.
@@ -39,7 +39,7 @@ pub(super) struct Connection {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Server {
+pub(crate) struct Server {
     pub product: Product,
     pub region: usize,
     pub power: Power,
@@ -52,6 +52,8 @@ pub(super) struct Server {
     pub source: Option<usize>,
     /// PostgreSQL: it is a standby of no server.
     pub is_detached: bool,
+    /// PostgreSQL: the execution for which the agent on its host has shut it down.
+    pub retired_by: Option<String>,
     pub connection: Option<Connection>,
     /// It receives messages, but no log.
     pub is_congested: bool,
@@ -84,6 +86,7 @@ impl Server {
             replayed: 0,
             source,
             is_detached: false,
+            retired_by: None,
             connection: None,
             is_congested: false,
             is_paused: false,
@@ -177,7 +180,7 @@ impl Server {
 
 /// The replication IDs that a Valkey server knows.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Ids {
+pub(crate) struct Ids {
     pub current: u32,
     /// The ID before it, and the offset at which the server left that stream.
     pub previous: Option<(u32, u64)>,

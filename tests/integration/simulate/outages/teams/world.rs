@@ -293,7 +293,7 @@ impl World for Teams {
             caller
                 .out
                 .plans
-                .push((now + takes, News::Ended(Box::new(call), Box::new(outcome))));
+                .push((now + takes, News::ended(call, outcome)));
         }
     }
 }

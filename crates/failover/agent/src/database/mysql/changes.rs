@@ -11,9 +11,9 @@ use super::fence::{seal, unseal};
 use super::node::Node;
 use super::proof::{self, Writes};
 use super::record;
-use crate::database::server::Entry;
 use crate::database::task::{Task, pause, stopped};
 use crate::{CallResult, not_applied, unknown};
+use pointsman_attempt::WriterEntry;
 
 /// Resumes a replica's replication, once per session. A replica that is waiting to reconnect (one
 /// minute by default) reconnects now. A replica is started if an earlier attempt stopped it, but
@@ -185,7 +185,7 @@ pub(super) async fn promote(
 pub(super) async fn accept_writes(
     target: &mut Node,
     task: Task<'_>,
-    entry: &Entry<'_>,
+    entry: &WriterEntry<'_>,
 ) -> CallResult<()> {
     seal(target, task).await?;
     unseal(target, task).await?;
@@ -217,10 +217,10 @@ pub(super) fn half(region: &str, outcome: Outcome) -> Outcome {
 pub(super) async fn prove(
     target: &mut Node,
     task: Task<'_>,
-    entry: &Entry<'_>,
+    entry: &WriterEntry<'_>,
 ) -> CallResult<String> {
     let region = target.region().to_owned();
-    let entry = Entry {
+    let entry = WriterEntry {
         notes: Notes {
             written: true,
             ..Notes::default()

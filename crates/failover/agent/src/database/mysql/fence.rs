@@ -19,9 +19,9 @@ use super::node::Node;
 use super::proof::{self, Writes};
 use super::settings::starts_read_only;
 use super::{record, writers};
-use crate::database::server::{Entry, Fence, Fencing};
 use crate::database::task::{Task, stopped};
 use crate::{CallResult, not_applied};
+use pointsman_attempt::{Fencing, ProvenFence, WriterEntry};
 
 /// How long `read_only` may wait for statements that hold locks, before their sessions are ended.
 const COMMITS_END_WITHIN: &str = "SET SESSION lock_wait_timeout = 1";
@@ -59,7 +59,7 @@ pub(super) async fn fence(
     task: Task<'_>,
     fencing: Fencing,
     begun: &mut Option<Vec<String>>,
-) -> CallResult<Fence> {
+) -> CallResult<ProvenFence> {
     let region = node.region().to_owned();
     let wrote = node.role() != ServerRole::Idle;
     let recorded = fencing.record;
@@ -67,7 +67,7 @@ pub(super) async fn fence(
         was_writer: Some(fencing.was_writer),
         ..Notes::default()
     };
-    let entry = Entry {
+    let entry = WriterEntry {
         number: None,
         owed: None,
         notes,
@@ -132,7 +132,7 @@ pub(super) async fn fence(
         let _ = task.deadline.sleep(RECONNECTS_WITHIN).await;
     }
 
-    Ok(Fence {
+    Ok(ProvenFence {
         proof: description,
         position,
     })

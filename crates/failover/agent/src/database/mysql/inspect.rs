@@ -10,8 +10,8 @@ use pointsman_promotion::{Concern, Defect};
 use super::node::{Node, log_in};
 use super::settings::{Settings, starts_read_only};
 use super::{fence, writers};
-use crate::database::server::Depth;
 use crate::database::task::Task;
+use pointsman_attempt::Depth;
 
 /// The time limit of the login that verifies writes.
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(5);

@@ -43,20 +43,18 @@ use pointsman_promotion::{
 use pointsman_workflow::{Act, DatabaseNode, TookOver};
 
 use self::settings::Settings;
-use super::pulse::Pulse;
-use super::server::{Depth, Entry, Fence, Fencing, NoAnswer, Server};
 use super::task::Task;
 use crate::CallResult;
+use pointsman_attempt::Pulse;
+use pointsman_attempt::{Depth, Fencing, NoAnswer, ProvenFence, ServerSession, WriterEntry};
 
 /// Too many connections, of all users or of this one.
 const NO_ROOM: [u16; 3] = [1040, 1203, 1226];
 
-impl From<MysqlFailure> for NoAnswer {
-    fn from(error: MysqlFailure) -> Self {
-        Self {
-            soon: error.code.is_some_and(|code| NO_ROOM.contains(&code)),
-            failure: error.failure,
-        }
+fn no_answer(error: MysqlFailure) -> NoAnswer {
+    NoAnswer {
+        soon: error.code.is_some_and(|code| NO_ROOM.contains(&code)),
+        failure: error.failure,
     }
 }
 
@@ -106,15 +104,17 @@ impl Node {
     }
 }
 
-impl Server for Node {
+impl ServerSession for Node {
+    type Platform = crate::Agents;
+
     async fn open(task: Task<'_>, spec: &DatabaseNode, budget: Duration) -> Result<Self, NoAnswer> {
-        let mut node = Self::connect(task, spec, budget).await?;
-        node.record = record::read(&mut node, task).await?;
+        let mut node = Self::connect(task, spec, budget).await.map_err(no_answer)?;
+        node.record = record::read(&mut node, task).await.map_err(no_answer)?;
         Ok(node)
     }
 
     async fn record(&mut self, task: Task<'_>) -> Result<Option<FenceRecord>, NoAnswer> {
-        self.record = record::read(self, task).await?;
+        self.record = record::read(self, task).await.map_err(no_answer)?;
         Ok(self.record.clone())
     }
 
@@ -123,12 +123,12 @@ impl Server for Node {
         task: Task<'_>,
     ) -> Result<(ReportedState, Option<Pulse>), NoAnswer> {
         let record = self.record(task).await?;
-        let role = match self.refresh(task).await?.role() {
+        let role = match self.refresh(task).await.map_err(no_answer)?.role() {
             ServerRole::Writer | ServerRole::WritableReplica => WriteRole::Writer,
             ServerRole::Idle => WriteRole::Fenced,
             ServerRole::Replica => WriteRole::Standby,
         };
-        let measured = self.stream(task).await?;
+        let measured = self.stream(task).await.map_err(no_answer)?;
         let (stream, pulse) = if role == WriteRole::Standby {
             measured.unzip()
         } else {
@@ -147,7 +147,8 @@ impl Server for Node {
                 .fenced_at
                 .as_ref()
                 .map_or(0, |fenced| fenced.lacks(&self.state.executed)),
-            busy: task.call.act == Act::Observe && self.is_locked_by_another(task).await?,
+            busy: task.call.act == Act::Observe
+                && self.is_locked_by_another(task).await.map_err(no_answer)?,
             ..ReportedState::new(role, self.log())
         };
         Ok((state, pulse))
@@ -159,13 +160,14 @@ impl Server for Node {
         _: &ReportedState,
         depth: Depth,
     ) -> Result<Vec<Defect>, NoAnswer> {
-        Ok(inspect::defects(self, task, depth).await?)
+        inspect::defects(self, task, depth).await.map_err(no_answer)
     }
 
     async fn waiting_commit(&mut self, task: Task<'_>) -> Result<Option<Stuck>, NoAnswer> {
         Ok(self
             .commits_wait_for_disk(task)
-            .await?
+            .await
+            .map_err(no_answer)?
             .then_some(Stuck::Hangs))
     }
 
@@ -186,7 +188,7 @@ impl Server for Node {
         task: Task<'_>,
         fencing: Fencing,
         shut: &mut Option<Vec<String>>,
-    ) -> CallResult<Fence> {
+    ) -> CallResult<ProvenFence> {
         fence::fence(self, task, fencing, shut).await
     }
 
@@ -209,7 +211,7 @@ impl Server for Node {
         Ok(self.log().as_cut().unwrap_or_default())
     }
 
-    async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<Vec<String>> {
+    async fn admit(&mut self, task: Task<'_>, entry: &WriterEntry<'_>) -> CallResult<Vec<String>> {
         match self.role() {
             ServerRole::Writer => {
                 record::write(self, task, pointsman_promotion::RejoinStage::Writer, entry).await?;
@@ -221,7 +223,7 @@ impl Server for Node {
         Ok(Vec::new())
     }
 
-    async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<String> {
+    async fn prove(&mut self, task: Task<'_>, entry: &WriterEntry<'_>) -> CallResult<String> {
         changes::prove(self, task, entry).await
     }
 
@@ -239,7 +241,7 @@ impl Server for Node {
 
         // The server is not read again: a replica may have got more from the writer since the cut.
         let transactions = read(&cut.snapshot)
-            .ok_or_else(odd)?
+            .ok_or_else(|| no_answer(odd()))?
             .lacks(&self.state.received);
         Ok(Counted {
             transactions,

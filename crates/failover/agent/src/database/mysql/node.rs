@@ -232,7 +232,7 @@ pub(super) async fn log_in(
     let tls = (spec.target.tls != PostgresTls::Disable).then_some(&trust);
     Session::open(
         contact,
-        task.net(),
+        task.agents.net(),
         &Login {
             address: &spec.target.address,
             user,

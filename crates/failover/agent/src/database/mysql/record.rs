@@ -7,9 +7,9 @@ use pointsman_promotion::{FenceRecord, Notes, RejoinStage, execution_of};
 use pointsman_workflow::{Outcome, RetryAdvice};
 
 use super::node::Node;
-use crate::database::server::Entry;
 use crate::database::task::{Task, stopped};
 use crate::{CallResult, not_applied};
+use pointsman_attempt::WriterEntry;
 
 /// There is no such database, or no such table.
 const NOT_THERE: [u16; 2] = [1049, 1146];
@@ -73,7 +73,7 @@ pub(super) async fn write(
     node: &mut Node,
     task: Task<'_>,
     stage: RejoinStage,
-    entry: &Entry<'_>,
+    entry: &WriterEntry<'_>,
 ) -> CallResult<()> {
     let region = node.region().to_owned();
     let failed =

@@ -12,8 +12,8 @@ use super::node::Node;
 use super::privileges::SUPER_IS_LESS_SINCE;
 use super::proof;
 use super::settings::Settings;
-use crate::database::server::Depth;
 use crate::database::task::Task;
+use pointsman_attempt::Depth;
 
 /// A session counts if it lasts this long, so that one query of a script does not stop a move. What
 /// short sessions commit after the fence is detected before the promotion.

@@ -20,9 +20,9 @@ use super::node::Node;
 use super::proof::{self, ShutOut};
 use super::record::{self, fenced_roles, in_transaction, quoted};
 use super::{disk, sessions};
-use crate::database::server::{Entry, Fence, Fencing};
 use crate::database::task::{Task, stopped};
 use crate::{CallResult, not_applied};
+use pointsman_attempt::{Fencing, ProvenFence, WriterEntry};
 
 /// The role that `init` and the manual create for the heartbeat. It does not show that applications
 /// have an ordinary role.
@@ -95,7 +95,7 @@ pub(super) async fn fence(
     task: Task<'_>,
     fencing: Fencing,
     shut: &mut Option<Vec<String>>,
-) -> CallResult<Fence> {
+) -> CallResult<ProvenFence> {
     let region = node.region();
     let unread = |error: SqlFailure| stopped(&format!("{region}: cannot read the fence"), &error);
     let roles = roles(node, task).await.map_err(unread)?;
@@ -108,7 +108,7 @@ pub(super) async fn fence(
         was_writer: Some(fencing.was_writer),
         ..Notes::default()
     };
-    let entry = Entry {
+    let entry = WriterEntry {
         number: None,
         owed: None,
         notes,
@@ -180,7 +180,7 @@ pub(super) async fn fence(
     }
 
     pointsman_log::info!(region, %lsn, proof, "fenced");
-    Ok(Fence {
+    Ok(ProvenFence {
         proof,
         position: ("fence_lsn", lsn.to_string()),
     })
@@ -191,7 +191,7 @@ async fn take_logins(
     node: &Node,
     task: Task<'_>,
     roles: &[Role],
-    entry: &Entry<'_>,
+    entry: &WriterEntry<'_>,
 ) -> CallResult<()> {
     const RECORD: &str = "
         INSERT INTO pointsman.fenced_role (cluster, role) SELECT $1, unnest($2::text[]) ON CONFLICT DO NOTHING";

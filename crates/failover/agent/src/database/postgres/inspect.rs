@@ -10,8 +10,8 @@ use super::node::Node;
 use super::privileges::ADMIN_OPTION_SINCE;
 use super::record;
 use super::{durability, fence, notes, proof, publications, writers, written};
-use crate::database::server::Depth;
 use crate::database::task::Task;
+use pointsman_attempt::Depth;
 
 /// The maximum number of roles that one fence may shut out.
 const ROLES_MAX: usize = 1000;

@@ -29,39 +29,40 @@ use tokio_postgres::error::SqlState;
 pub(super) use node::Node;
 
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
 use pointsman_io::Deadline;
 use pointsman_io::postgres::SqlFailure;
 use pointsman_promotion::{
-    Counted, Defect, FenceRecord, Log, ReportedState, ServerProfile, Stuck, WriteRole, lsn,
+    Counted, Defect, FenceRecord, Log, ProviderChange, ReportedState, ServerId, ServerProfile,
+    Snapshot, Stuck, WriteRole, lsn,
 };
 use pointsman_workflow::{Act, DatabaseNode, TookOver};
 
-use super::pulse::Pulse;
-use super::server::{Depth, Entry, Fence, Fencing, NoAnswer, Server};
 use super::task::{Task, stopped};
 use crate::CallResult;
+use pointsman_attempt::Pulse;
+use pointsman_attempt::{Depth, Fencing, NoAnswer, ProvenFence, ServerSession, WriterEntry};
 
-impl From<SqlFailure> for NoAnswer {
-    fn from(error: SqlFailure) -> Self {
-        // The server is starting up, or has no free connection.
-        let soon = |state: &SqlState| {
-            *state == SqlState::CANNOT_CONNECT_NOW || state.code().starts_with("53")
-        };
-        Self {
-            soon: error.state.as_ref().is_some_and(soon),
-            failure: error.failure,
-        }
+fn no_answer(error: SqlFailure) -> NoAnswer {
+    // The server is starting up, or has no free connection.
+    let soon =
+        |state: &SqlState| *state == SqlState::CANNOT_CONNECT_NOW || state.code().starts_with("53");
+    NoAnswer {
+        soon: error.state.as_ref().is_some_and(soon),
+        failure: error.failure,
     }
 }
 
-impl Server for Node {
+impl ServerSession for Node {
+    type Platform = crate::Agents;
+
     async fn open(task: Task<'_>, spec: &DatabaseNode, budget: Duration) -> Result<Self, NoAnswer> {
-        Ok(Self::connect(task, spec, budget).await?)
+        Self::connect(task, spec, budget).await.map_err(no_answer)
     }
 
     async fn record(&mut self, task: Task<'_>) -> Result<Option<FenceRecord>, NoAnswer> {
-        self.record = record::read(&self.session, &task.op.cluster, task.statement()).await?;
+        self.record = record::read(&self.session, &task.op.cluster, task.statement())
+            .await
+            .map_err(no_answer)?;
         Ok(self.record.clone())
     }
 
@@ -77,11 +78,17 @@ impl Server for Node {
             .and_then(|record| record.notes.took_over.as_mut())
             && cut.open.is_none()
         {
-            commits::find_open(self, task, cut).await?;
+            commits::find_open(self, task, cut)
+                .await
+                .map_err(no_answer)?;
         }
 
-        let late_commits = commits::after_fence(self, task).await?;
-        let facts = self.refresh(task.statement()).await?.clone();
+        let late_commits = commits::after_fence(self, task).await.map_err(no_answer)?;
+        let facts = self
+            .refresh(task.statement())
+            .await
+            .map_err(no_answer)?
+            .clone();
         if facts.in_recovery {
             // A later promotion of this standby, perhaps by hand, has another branch point.
             branch::forget(self);
@@ -90,7 +97,7 @@ impl Server for Node {
         let roles = if facts.in_recovery {
             Vec::new()
         } else {
-            fence::roles(self, task).await?
+            fence::roles(self, task).await.map_err(no_answer)?
         };
         let role = match (facts.in_recovery, fence::stands(self, &roles)) {
             (true, _) => WriteRole::Standby,
@@ -115,7 +122,8 @@ impl Server for Node {
             last_commit: facts.last_commit,
             shut_out: fence::shut_out(&roles),
             late_commits,
-            busy: task.call.act == Act::Observe && self.is_locked_by_another(task).await?,
+            busy: task.call.act == Act::Observe
+                && self.is_locked_by_another(task).await.map_err(no_answer)?,
             ..ReportedState::new(role, log)
         };
         Ok((state, pulse))
@@ -127,7 +135,9 @@ impl Server for Node {
         state: &ReportedState,
         depth: Depth,
     ) -> Result<Vec<Defect>, NoAnswer> {
-        let mut defects = inspect::defects(self, task, state, depth).await?;
+        let mut defects = inspect::defects(self, task, state, depth)
+            .await
+            .map_err(no_answer)?;
 
         // A standby usually runs out of space together with its writer.
         if self.facts.in_recovery && disk::fails(self, task).await {
@@ -144,11 +154,11 @@ impl Server for Node {
     }
 
     async fn profile(&mut self, task: Task<'_>) -> Result<ServerProfile, NoAnswer> {
-        Ok(profile::read(self, task).await?)
+        profile::read(self, task).await.map_err(no_answer)
     }
 
     async fn waiting_commit(&mut self, task: Task<'_>) -> Result<Option<Stuck>, NoAnswer> {
-        Ok(disk::waiting_commit(self, task).await?)
+        disk::waiting_commit(self, task).await.map_err(no_answer)
     }
 
     async fn disk_fails(&mut self, task: Task<'_>) -> bool {
@@ -164,7 +174,7 @@ impl Server for Node {
         task: Task<'_>,
         fencing: Fencing,
         shut: &mut Option<Vec<String>>,
-    ) -> CallResult<Fence> {
+    ) -> CallResult<ProvenFence> {
         fence::fence(self, task, fencing, shut).await
     }
 
@@ -185,9 +195,12 @@ impl Server for Node {
     async fn promote_by(
         &mut self,
         task: Task<'_>,
-        request: BoxFuture<'_, CallResult<()>>,
+        seen: &Snapshot,
+        id: ServerId,
+        change: &ProviderChange,
         requested: &mut bool,
     ) -> CallResult<TookOver> {
+        let request = super::provider::request(task, seen, id, change).boxed();
         takeover::promote(self, task, Some(request), requested).await
     }
 
@@ -225,7 +238,7 @@ impl Server for Node {
         })
     }
 
-    async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<Vec<String>> {
+    async fn admit(&mut self, task: Task<'_>, entry: &WriterEntry<'_>) -> CallResult<Vec<String>> {
         // Without a fence applications can log in already, and the record is more urgent.
         if self.record.as_ref().is_some_and(FenceRecord::is_fence) {
             operators::await_restart(self, task).await?;
@@ -235,7 +248,7 @@ impl Server for Node {
         Ok(roles)
     }
 
-    async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<String> {
+    async fn prove(&mut self, task: Task<'_>, entry: &WriterEntry<'_>) -> CallResult<String> {
         if entry.notes.lowered.is_some() {
             durability::lower(self, task).await?;
         }
@@ -254,7 +267,7 @@ impl Server for Node {
     }
 
     async fn count(&mut self, task: Task<'_>, cut: &TookOver) -> Result<Counted, NoAnswer> {
-        Ok(commits::beyond(self, task, cut).await?)
+        commits::beyond(self, task, cut).await.map_err(no_answer)
     }
 
     /// Pointsman cannot change a server's files, so this only gives advice.

@@ -11,8 +11,8 @@ use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{FromSql, PgLsn};
 
-use crate::database::pulse::Pulse;
 use crate::database::task::Task;
+use pointsman_attempt::Pulse;
 
 /// Time limit of one more login at a node that answers.
 const ANOTHER_TIME_MAX: Duration = Duration::from_secs(5);
@@ -195,7 +195,7 @@ async fn log_in(
         password: task.op.password.as_ref(),
         application_name: &format!("{NAME} {}", task.call.token),
     };
-    Session::open(contact, task.net(), &login).await
+    Session::open(contact, task.agents.net(), &login).await
 }
 
 /// A standby without a connection reports the timeline of its last checkpoint, which may be older

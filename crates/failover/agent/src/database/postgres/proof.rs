@@ -93,5 +93,5 @@ pub(super) async fn log_in(node: &Node, task: Task<'_>, role: &str) -> Result<Se
         password: password.and_then(|(_, password)| password.as_ref()),
         application_name: "pointsman proof",
     };
-    Session::open(&mut contact, task.net(), &login).await
+    Session::open(&mut contact, task.agents.net(), &login).await
 }

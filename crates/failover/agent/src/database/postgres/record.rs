@@ -11,9 +11,9 @@ use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 
 use super::node::Node;
-use crate::database::server::Entry;
 use crate::database::task::{Task, stopped};
 use crate::{CallResult, not_applied};
+use pointsman_attempt::WriterEntry;
 
 /// The tables of the record, with their columns. Logical subscribers have copies of these tables,
 /// and stop at a column that their copy lacks.
@@ -164,7 +164,7 @@ pub(super) async fn write(
     node: &Node,
     task: Task<'_>,
     stage: RejoinStage,
-    entry: &Entry<'_>,
+    entry: &WriterEntry<'_>,
 ) -> CallResult<()> {
     const WRITE: &str = "
         INSERT INTO pointsman.fence AS old (cluster, epoch, index, key, stage, region, timeline, owed, since, notes)

@@ -13,9 +13,9 @@ use super::branch::{self, Recorder};
 use super::node::Node;
 use super::record::{self, fenced_roles, in_transaction, quoted};
 use super::{commits, fence, proof, written};
-use crate::database::server::Entry;
 use crate::database::task::{Task, pause, stopped};
 use crate::{CallResult, not_applied, unknown};
+use pointsman_attempt::WriterEntry;
 
 /// Time limit for opening a lost session again at a node that is being promoted, each time.
 const OPEN_TIME_MAX: Duration = Duration::from_secs(3);
@@ -279,7 +279,7 @@ async fn confirm(
 pub(super) async fn give_logins(
     target: &Node,
     task: Task<'_>,
-    entry: &Entry<'_>,
+    entry: &WriterEntry<'_>,
 ) -> CallResult<Vec<String>> {
     const FORGET: &str = "DELETE FROM pointsman.fenced_role WHERE cluster = $1";
     let region = target.region();
@@ -325,7 +325,11 @@ pub(super) async fn give_logins(
 }
 
 /// Proves that a commit with the applications' settings is acknowledged, and records that.
-pub(super) async fn prove(target: &Node, task: Task<'_>, entry: &Entry<'_>) -> CallResult<String> {
+pub(super) async fn prove(
+    target: &Node,
+    task: Task<'_>,
+    entry: &WriterEntry<'_>,
+) -> CallResult<String> {
     let cannot = |why: String| {
         let why = format!(
             "{} is the writer, but applications cannot write: {why}",
@@ -340,7 +344,7 @@ pub(super) async fn prove(target: &Node, task: Task<'_>, entry: &Entry<'_>) -> C
         description.push_str(&format!("; a write as `{role}` succeeds"));
     }
 
-    let entry = Entry {
+    let entry = WriterEntry {
         notes: Notes {
             written: true,
             ..Notes::default()

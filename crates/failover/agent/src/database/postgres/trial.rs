@@ -7,8 +7,8 @@ use pointsman_promotion::{Concern, Defect, ReportedState, WriteRole};
 use super::node::Node;
 use super::record::quoted;
 use super::{commits, fence, sessions};
-use crate::database::server::Fencing;
 use crate::database::task::Task;
+use pointsman_attempt::Fencing;
 
 /// No row matches, but the privileges are checked first.
 const FUNCTIONS: &str = "

@@ -8,9 +8,9 @@ use pointsman_workflow::{Outcome, RetryAdvice};
 
 use super::node::{Node, REWRITE};
 use super::{record, sentinels};
-use crate::database::server::{Entry, Fence, Fencing};
 use crate::database::task::{Task, pause, stopped};
 use crate::{CallResult, not_applied, unknown};
+use pointsman_attempt::{Fencing, ProvenFence, WriterEntry};
 
 /// Makes a server a read-only replica without a source.
 pub(super) const DETACH: [&[&str]; 2] = [
@@ -32,7 +32,7 @@ pub(super) async fn fence(
     task: Task<'_>,
     fencing: Fencing,
     shut: &mut Option<Vec<String>>,
-) -> CallResult<Fence> {
+) -> CallResult<ProvenFence> {
     let name = node.name(task);
     let wrote = node.current(task).await?.role != ServerRole::Fenced;
 
@@ -55,7 +55,7 @@ pub(super) async fn fence(
             was_writer: Some(fencing.was_writer),
             ..Notes::default()
         };
-        let entry = Entry {
+        let entry = WriterEntry {
             number: None,
             owed: None,
             notes,
@@ -120,7 +120,7 @@ pub(super) async fn fence(
         "it is a read-only replica without a source, also after a restart{}",
         remark.unwrap_or_default()
     );
-    Ok(Fence {
+    Ok(ProvenFence {
         proof,
         position: ("fence_offset", offset.to_string()),
     })
@@ -189,7 +189,7 @@ pub(super) async fn promote(
 pub(super) async fn accept_writes(
     node: &mut Node,
     task: Task<'_>,
-    entry: &Entry<'_>,
+    entry: &WriterEntry<'_>,
 ) -> CallResult<()> {
     let name = node.name(task);
 
@@ -221,7 +221,7 @@ pub(super) async fn accept_writes(
 pub(super) async fn prove(
     node: &mut Node,
     task: Task<'_>,
-    entry: &Entry<'_>,
+    entry: &WriterEntry<'_>,
 ) -> CallResult<String> {
     // The proof's record marks the promotion as complete, so an attempt that ends before this is
     // repeated.
@@ -229,7 +229,7 @@ pub(super) async fn prove(
         .await
         .map(|message| format!("; {message}"))
         .unwrap_or_default();
-    let entry = Entry {
+    let entry = WriterEntry {
         notes: Notes {
             written: true,
             ..Notes::default()

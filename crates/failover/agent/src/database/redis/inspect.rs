@@ -6,8 +6,8 @@ use pointsman_promotion::{Concern, Defect, ReportedState, WriteRole};
 
 use super::node::{Node, REWRITE, denied_commands};
 use super::sentinels;
-use crate::database::server::Depth;
 use crate::database::task::Task;
+use pointsman_attempt::Depth;
 
 /// The commands of a move, apart from those that read the state: their names in an ACL, and an
 /// example of each.

@@ -42,17 +42,16 @@ use pointsman_promotion::{
 };
 use pointsman_workflow::{Act, DatabaseNode, Outcome, TookOver};
 
-use super::driver;
-use super::pulse::Pulse;
-use super::server::{Depth, Entry, Fence, Fencing, NoAnswer, Server};
 use super::task::Task;
 use crate::CallResult;
+use pointsman_attempt::Pulse;
+use pointsman_attempt::{Depth, Fencing, NoAnswer, ProvenFence, ServerSession, WriterEntry};
 
 /// The setting that limits how long a replica waits for a silent primary.
 const TIMEOUT: &str = "repl-timeout";
 
 pub(super) async fn perform(task: Task<'_>) -> Outcome {
-    let outcome = driver::perform::<Node>(Task {
+    let outcome = pointsman_attempt::perform::<Node>(Task {
         deadline: sentinels::steps_deadline(task),
         ..task
     })
@@ -130,7 +129,9 @@ impl Node {
     }
 }
 
-impl Server for Node {
+impl ServerSession for Node {
+    type Platform = crate::Agents;
+
     async fn open(task: Task<'_>, spec: &DatabaseNode, budget: Duration) -> Result<Self, NoAnswer> {
         Self::connect(task, spec, budget).await.map_err(no_answer)
     }
@@ -229,7 +230,7 @@ impl Server for Node {
         task: Task<'_>,
         fencing: Fencing,
         shut: &mut Option<Vec<String>>,
-    ) -> CallResult<Fence> {
+    ) -> CallResult<ProvenFence> {
         changes::fence(self, task, fencing, shut).await
     }
 
@@ -254,13 +255,13 @@ impl Server for Node {
         Ok(self.log().as_cut().unwrap_or_default())
     }
 
-    async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<Vec<String>> {
+    async fn admit(&mut self, task: Task<'_>, entry: &WriterEntry<'_>) -> CallResult<Vec<String>> {
         changes::accept_writes(self, task, entry)
             .await
             .map(|()| Vec::new())
     }
 
-    async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<String> {
+    async fn prove(&mut self, task: Task<'_>, entry: &WriterEntry<'_>) -> CallResult<String> {
         changes::prove(self, task, entry).await
     }
 

@@ -32,7 +32,7 @@ pub(super) async fn open(
         });
     Session::open(
         contact,
-        task.net(),
+        task.agents.net(),
         &Login {
             address,
             user,

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::node::Node;
 use crate::CallResult;
-use crate::database::server::Entry;
 use crate::database::task::{Task, stopped};
+use pointsman_attempt::WriterEntry;
 
 /// The stored form of a [`FenceRecord`]. Probes read `timeline`.
 #[derive(Serialize, Deserialize)]
@@ -71,7 +71,7 @@ pub(super) async fn next(
     node: &mut Node,
     task: Task<'_>,
     stage: RejoinStage,
-    entry: &Entry<'_>,
+    entry: &WriterEntry<'_>,
 ) -> CallResult<String> {
     let last = not_stale(node, task).await?;
     let key = task.call.idempotency_key();

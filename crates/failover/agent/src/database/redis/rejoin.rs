@@ -16,12 +16,12 @@ use super::changes::DETACH;
 use super::node::{Node, REWRITE};
 use super::save::{Content, Files, KEPT, may_keep, until_idle};
 use super::{inspect, lock, sentinels};
-use crate::database::driver::ended_by;
 use crate::database::rejoin::{Procedure, Terms, drive, patience};
-use crate::database::server::Depth;
-use crate::database::survey::Survey;
 use crate::database::task::{Task, inspection, stopped};
 use crate::{Agents, CallResult, not_applied};
+use pointsman_attempt::Depth;
+use pointsman_attempt::Survey;
+use pointsman_attempt::ended_by;
 
 pub(crate) async fn perform(
     agents: &Agents,

@@ -40,6 +40,7 @@ impl<'a> Play<'a> {
         );
         if let Some(state) = state {
             simulation.sites[0]
+                .process
                 .daemon
                 .assume(state, &state.loads, simulation.now);
         }
@@ -102,7 +103,7 @@ impl<'a> Play<'a> {
     }
 
     pub fn daemon(&self) -> &Daemon {
-        &self.simulation.sites[0].daemon
+        &self.simulation.sites[0].process.daemon
     }
 
     /// A region that serves only in the model, or only in reality.
@@ -136,14 +137,17 @@ impl<'a> Play<'a> {
                 if let Happening::Call(call) = happening
                     && let Some((takes, outcome)) =
                         self.world
-                            .answer(&self.simulation.sites[site].daemon, &call, now)
+                            .answer(&self.simulation.sites[site].process.daemon, &call, now)
                 {
                     self.simulation.end_call(site, call, takes, outcome);
                 }
             }
 
             if self.daemon().wants_fences() {
-                self.simulation.sites[0].daemon.fences_read(&[], now);
+                self.simulation.sites[0]
+                    .process
+                    .daemon
+                    .fences_read(&[], now);
             }
         }
     }
@@ -158,7 +162,7 @@ impl<'a> Play<'a> {
             .collect();
         for (_, outage) in cases {
             self.world
-                .lose(&self.simulation.sites[0].daemon, *outage, began);
+                .lose(&self.simulation.sites[0].process.daemon, *outage, began);
         }
 
         let noticed = began + self.time_to_notice(began);
@@ -241,7 +245,7 @@ impl<'a> Play<'a> {
 
     /// Runs the workflow as an operator would, if its trigger asks for that.
     fn answer_trigger(&mut self, course: &mut Course<'_>) {
-        let daemon = &mut self.simulation.sites[0].daemon;
+        let daemon = &mut self.simulation.sites[0].process.daemon;
         let now = self.simulation.now;
         let (why, by_design) = match daemon.triggers().blocker(
             daemon.situation(),

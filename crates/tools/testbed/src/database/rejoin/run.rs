@@ -15,7 +15,7 @@ use crate::database::World;
 use crate::database::log::{Change, Commits, Log, Product};
 use crate::database::observe::wall;
 use crate::database::server::{Holder, Power};
-use crate::database::steps::count_by_ids;
+use crate::database::statements::count_by_ids;
 
 /// How many steps an attempt may perform.
 const STEPS_MAX: usize = 24;

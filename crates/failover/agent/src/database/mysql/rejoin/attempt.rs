@@ -14,13 +14,13 @@ use super::super::node::Node;
 use super::super::role;
 use super::installation::{self, Directory, Host, Variables};
 use super::source;
-use crate::database::driver::ended_by;
 use crate::database::host::{self, Summary, failed, log};
 use crate::database::rejoin::{Procedure, Terms};
-use crate::database::server::Depth;
-use crate::database::survey::Survey;
 use crate::database::task::{Task, stopped};
 use crate::{CallResult, not_applied};
+use pointsman_attempt::Depth;
+use pointsman_attempt::Survey;
+use pointsman_attempt::ended_by;
 
 /// One action on the server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

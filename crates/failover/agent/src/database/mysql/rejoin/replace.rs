@@ -25,9 +25,9 @@ use super::{backup, clone, source};
 use crate::database::host::progress::{SILENT_MAX, while_writing};
 use crate::database::host::{self, command, failed};
 use crate::database::rejoin::history;
-use crate::database::server::Depth;
 use crate::database::task::{Task, stopped};
 use crate::{CallResult, not_applied};
+use pointsman_attempt::Depth;
 
 /// Time between two observations during a copy.
 const WATCH_EVERY: Duration = Duration::from_millis(500);

@@ -17,15 +17,15 @@ use super::facts::{self, Settings};
 use super::replace::{self, Connection};
 use super::tools::Source;
 use super::{Host, aside, inspect, inventory, is_local, lacks_privileges};
-use crate::database::driver::ended_by;
 use crate::database::host::{self, failed, log};
 use crate::database::postgres::node::Node;
 use crate::database::postgres::{durability, profile, written};
 use crate::database::rejoin::{Procedure, Terms};
-use crate::database::server::Depth;
-use crate::database::survey::Survey;
 use crate::database::task::{Task, stopped};
 use crate::{CallResult, not_applied};
+use pointsman_attempt::Depth;
+use pointsman_attempt::Survey;
+use pointsman_attempt::ended_by;
 
 pub(super) struct Attempt<'a> {
     /// Observes the servers. Its call has no token, so that it never ends the session of a move.

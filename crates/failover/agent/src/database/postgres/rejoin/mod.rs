@@ -28,9 +28,9 @@ use super::commits;
 use super::node::Node;
 use crate::database::host::{self, RESERVE, log};
 use crate::database::rejoin::{Terms, drive};
-use crate::database::survey::Survey;
 use crate::database::task::{Task, inspection, stopped};
 use crate::{Agents, CallResult, not_applied};
+use pointsman_attempt::Survey;
 
 type Host = DatabaseHost<PostgresHost>;
 

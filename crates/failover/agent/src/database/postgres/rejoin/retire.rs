@@ -30,10 +30,10 @@ use super::{Host, aside, blockers, control, facts, is_local, local_server};
 use crate::Agents;
 use crate::database::host;
 use crate::database::postgres::node::Node;
-use crate::database::server::Server;
-use crate::database::survey::Survey;
 use crate::database::task::{Task, inspection, pause};
-use crate::remote::host::{Description, HostAnswer, HostFailure, HostOrder, HostRequest};
+use pointsman_attempt::ServerSession;
+use pointsman_attempt::Survey;
+use pointsman_attempt::{Description, HostAnswer, HostFailure, HostOrder, HostRequest};
 
 const FILE: &str = "retired.json";
 /// Time limit of a shutdown or a start. They continue when the promotion has stopped waiting.

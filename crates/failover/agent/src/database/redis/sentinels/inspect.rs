@@ -11,8 +11,8 @@ use pointsman_workflow::{DatabaseNode, DatabaseRole};
 
 use super::group::{Group, TIME_MAX};
 use crate::database::redis::node::{Node, open};
-use crate::database::server::Depth;
 use crate::database::task::{Task, pause};
+use pointsman_attempt::Depth;
 
 /// How long a server may take to notice that a Sentinel has disconnected.
 const DISCONNECTS_WITHIN: Duration = Duration::from_millis(500);

@@ -19,9 +19,9 @@ use pointsman_workflow::{Act, DatabaseNode, DatabaseRole, Outcome, RetryAdvice};
 use self::group::{Group, Stopped};
 use self::inspect::{has_more_than, region_of};
 use super::node::Node;
-use crate::database::survey::Survey;
 use crate::database::task::Task;
 use crate::{CallResult, not_applied};
+use pointsman_attempt::Survey;
 
 /// The part of an attempt's time that is kept for [`settle`], unless a quarter of that time is
 /// less.

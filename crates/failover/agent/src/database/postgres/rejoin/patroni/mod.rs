@@ -25,10 +25,10 @@ use super::{Host, facts, is_local, lacks_privileges};
 use crate::database::host::{Summary, failed, log};
 use crate::database::postgres::node::Node;
 use crate::database::rejoin::{Procedure, Terms, drive};
-use crate::database::server::Depth;
-use crate::database::survey::Survey;
 use crate::database::task::Task;
 use crate::{CallResult, not_applied};
+use pointsman_attempt::Depth;
+use pointsman_attempt::Survey;
 
 type Turn = pointsman_promotion::rejoin::Turn<Step>;
 

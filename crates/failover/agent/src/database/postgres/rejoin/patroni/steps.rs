@@ -10,10 +10,10 @@ use super::super::{facts, inspect, inventory, replace};
 use super::api::Cluster;
 use super::data::{self, LogOf};
 use super::{Attempt, OBSERVE_EVERY, Turn};
-use crate::database::driver::ended_by;
 use crate::database::host::{command, failed};
 use crate::database::patroni::REJOIN_KEY;
 use crate::{CallResult, not_applied};
+use pointsman_attempt::ended_by;
 
 impl Attempt<'_> {
     /// Takes the lock that a promotion needs, and reads the server again. `Some`: the attempt must

@@ -1,0 +1,176 @@
+//! Writes the bars of a cluster again, after etcd may have lost them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join;
+use pointsman_base::Timer as _;
+use pointsman_etcd_protocol::below;
+use pointsman_etcd_protocol::messages::{Compare, Expected, Operation, Range, Transaction};
+use pointsman_guard::{BARRED, Bar};
+use pointsman_promotion::{BarPlan, WriterHistory};
+use pointsman_store_protocol::Leader;
+use pointsman_store_protocol::guards::of_cluster;
+use pointsman_workflow::{DatabaseOp, NodeFenceRecord};
+
+use crate::guards::{ClusterGuards, read, store_of, write};
+use crate::inspect::{observed, remembered};
+use crate::platform::{AttemptProgress, GuardStore, Platform};
+use crate::server::ServerSession;
+
+/// Time that one server has to answer, unless the cluster's `timeout` is longer. After a start,
+/// role changes wait for these answers.
+const ANSWER_WAIT: Duration = Duration::from_secs(2);
+
+/// Reads the fence records from the servers of one database. With a `history`, it also rebuilds the
+/// bars on behalf of `site`, which is the leader.
+///
+/// # Errors
+/// The bars may not have been rebuilt.
+pub async fn read_fences<S: ServerSession>(
+    agents: &S::Platform,
+    op: &DatabaseOp,
+    history: Option<&WriterHistory>,
+    site: &str,
+) -> Result<Vec<NodeFenceRecord>, String> {
+    let Some(history) = history else {
+        return Ok(remembered::<S>(agents, op, ANSWER_WAIT).await);
+    };
+    let describe_failure = |why| {
+        format!(
+            "the bars of `{}` cannot be rebuilt in etcd: {why}",
+            op.cluster
+        )
+    };
+
+    // Read the bars before observing the servers. In the opposite order, a bar that is set between
+    // the two steps would be judged by an observation that is older than the bar.
+    let bars = Bars::read(agents, &op.cluster, site)
+        .await
+        .map_err(describe_failure)?;
+    let (memories, servers) = join(
+        remembered::<S>(agents, op, ANSWER_WAIT),
+        observed::<S>(agents, op, ANSWER_WAIT),
+    )
+    .await;
+
+    let plan = history.plan_bars(&servers, &memories, op.mysql.is_some());
+    bars.rebuild(plan.as_ref())
+        .await
+        .map_err(describe_failure)?;
+    Ok(memories)
+}
+
+/// The bars of one cluster, as the leader site has read them.
+#[derive(Debug)]
+pub struct Bars<'a, P> {
+    agents: &'a P,
+    cluster: &'a str,
+    /// The condition that the key `leader` is unchanged. A site that has lost leadership may not
+    /// know the last promotion.
+    leads: Compare,
+    by_region: BTreeMap<String, Bar>,
+}
+
+impl<'a, P: Platform> Bars<'a, P> {
+    /// Reads the bars of a cluster in order to rebuild them.
+    ///
+    /// # Errors
+    /// etcd does not answer, or `site` does not lead.
+    pub async fn read(agents: &'a P, cluster: &'a str, site: &str) -> Result<Self, String> {
+        let store_prefix = &store_of(agents)?.settings().prefix;
+
+        let leader_key = format!("{store_prefix}leader");
+        let found = read(agents, Range::key(leader_key.clone())).await?;
+        let is_own = |value: &[u8]| {
+            serde_json::from_slice::<Leader>(value).is_ok_and(|leader| leader.site == site)
+        };
+        let lead = found
+            .pairs
+            .iter()
+            .find(|pair| is_own(&pair.value))
+            .ok_or("this site does not lead")?;
+        let leads = Compare::new(&leader_key, Expected::Revision(lead.revision));
+
+        let prefix = of_cluster(store_prefix, cluster);
+        let mut by_region = BTreeMap::new();
+        for pair in read(agents, below(&prefix)).await?.pairs {
+            if let Some((key, text)) = pair.texts()
+                && let Some((region, BARRED)) = key
+                    .strip_prefix(&prefix)
+                    .and_then(|key| key.split_once('/'))
+            {
+                by_region.insert(region.to_owned(), Bar::read(text, pair.revision));
+            }
+        }
+        Ok(Self {
+            agents,
+            cluster,
+            leads,
+            by_region,
+        })
+    }
+
+    /// Adds the bars that are missing and removes one that is out of date, all or nothing. From now
+    /// on a missing lease proves nothing until a full lease has passed.
+    ///
+    /// # Errors
+    /// etcd does not take the write, or the bars or the leader have changed since they were read.
+    pub async fn rebuild(self, plan: Option<&BarPlan>) -> Result<(), String> {
+        let Self {
+            agents,
+            cluster,
+            leads,
+            by_region,
+        } = self;
+        store_of(agents)?.doubt_leases(agents.timer().mono());
+        let Some(plan) = plan else { return Ok(()) };
+
+        let added: Vec<&String> = plan
+            .barred
+            .iter()
+            .filter(|region| !by_region.contains_key(*region))
+            .collect();
+        let lifted = by_region
+            .get(&plan.writer)
+            .filter(|bar| plan.lifts(&bar.by));
+        if added.is_empty() && lifted.is_none() {
+            return Ok(());
+        }
+
+        let guards = ClusterGuards::new(agents, cluster);
+        let mut transaction = Transaction::default();
+        for region in &added {
+            let key = guards.bar_key(region);
+            transaction
+                .when
+                .push(Compare::new(&key, Expected::Version(0)));
+            transaction
+                .then
+                .push(Operation::put(key, Bar::rebuilt_text(&plan.by), 0).into());
+        }
+        if let Some(bar) = lifted {
+            let key = guards.bar_key(&plan.writer);
+            transaction
+                .when
+                .push(Compare::new(&key, Expected::Revision(bar.revision)));
+            transaction
+                .then
+                .push(Operation::Delete(Range::key(key)).into());
+        }
+        transaction.when.push(leads);
+
+        // The first read was seconds ago, and its connection may have failed since.
+        read(agents, Range::key(guards.bar_key(&plan.writer))).await?;
+        if !write(agents, transaction).await?.succeeded {
+            return Err("the bars or the leader have changed meanwhile".to_owned());
+        }
+        agents.note(AttemptProgress::BarsRebuilt {
+            cluster,
+            plan,
+            barred: &added,
+            is_lifted: lifted.is_some(),
+        });
+        Ok(())
+    }
+}

@@ -1,0 +1,121 @@
+//! The steps of an attempt that a provider performs.
+
+use std::time::Duration;
+
+use pointsman_promotion::provider::{demoted, repointing};
+use pointsman_promotion::{AttemptPlan, ProviderChange, ServerId};
+use pointsman_workflow::{Act, Outcome, RetryAdvice};
+
+use super::Attempt;
+use crate::outcome::{CallResult, not_applied, unknown};
+use crate::platform::{Depth, Platform};
+use crate::server::ServerSession;
+
+/// Time between two observations while a provider works.
+const OBSERVE_EVERY: Duration = Duration::from_millis(400);
+
+impl<S: ServerSession> Attempt<'_, S> {
+    pub(super) async fn ask_provider(
+        &mut self,
+        plan: &AttemptPlan,
+        id: ServerId,
+        change: &ProviderChange,
+    ) -> CallResult<()> {
+        let task = self.task;
+        let seen = self.survey.snapshot().clone();
+        match change {
+            ProviderChange::Promote(_) | ProviderChange::Force => {
+                let session = self.survey.locked(id).await?;
+                let cut = session
+                    .promote_by(task, &seen, id, change, &mut self.report.requested)
+                    .await?;
+                self.promoted(plan, cut);
+                let how = if *change == ProviderChange::Force {
+                    "without"
+                } else {
+                    "with"
+                };
+                self.report.remarks.push(format!(
+                    "the operator has promoted it {how} a demotion token"
+                ));
+            }
+            ProviderChange::SwitchOver(_) => {
+                // The request may take effect even if this future is dropped.
+                self.report.demoted = Some(id);
+                S::Platform::request_change(task, &seen, id, change)
+                    .await
+                    .inspect_err(|outcome| {
+                        self.report
+                            .demoted
+                            .take_if(|_| matches!(outcome, Outcome::NotApplied { .. }));
+                    })?;
+
+                // The server is about to stop answering, and will not return as the primary that it
+                // was.
+                self.fenced.retain(|(fenced, _)| *fenced != id);
+            }
+            ProviderChange::Fence(_) | ProviderChange::Rejoin(_) => {
+                let result = S::Platform::request_change(task, &seen, id, change).await;
+                self.remark_on(id, change, result);
+            }
+        }
+
+        Ok(())
+    }
+
+    pub(super) fn note_earlier_demotion(&mut self) {
+        if let Some((id, since)) = demoted(self.survey.snapshot(), &self.request())
+            && self.promotes()
+        {
+            self.report.demoted = Some(id);
+            self.report.shut_out(id, Vec::new(), since);
+        }
+    }
+
+    pub(super) async fn repoint(&mut self, id: ServerId, writer: ServerId) {
+        if let Some(change) = repointing(self.survey.snapshot(), id, writer) {
+            let result =
+                S::Platform::request_change(self.task, self.survey.snapshot(), id, &change).await;
+            self.remark_on(id, &change, result);
+        }
+    }
+
+    fn remark_on(&mut self, id: ServerId, change: &ProviderChange, result: CallResult<()>) {
+        let region = &self.task.op.nodes[id].region;
+        let source = if matches!(change, ProviderChange::Fence(_)) {
+            "no server"
+        } else {
+            "the writer"
+        };
+        self.report.remarks.push(match result {
+            Ok(()) => format!("{region} is declared as a replica of {source}"),
+            Err(outcome) => {
+                format!(
+                    "{region} was not declared as a replica of {source}: {}",
+                    outcome.kind_and_text().1
+                )
+            }
+        });
+    }
+
+    pub(super) async fn await_provider(&mut self, why: String) -> CallResult<()> {
+        self.survey.close();
+        if self
+            .task
+            .before_promotion()
+            .sleep(OBSERVE_EVERY)
+            .await
+            .is_ok()
+            || std::mem::take(&mut self.patient)
+        {
+            self.survey.retry(Depth::State).await;
+            return Ok(());
+        }
+
+        Err(if self.task.call.act == Act::Observe {
+            unknown(why)
+        } else {
+            not_applied(why, RetryAdvice::Backoff)
+        })
+    }
+}

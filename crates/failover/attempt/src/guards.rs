@@ -1,0 +1,348 @@
+//! The promotion's side of guards: ensures that an unreachable writer has been stopped.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::future::{Either, select};
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use pointsman_base::{TimeLimit, Timer, show_span};
+use pointsman_etcd_protocol::messages::{Done, Found, Operation, Range, Transaction};
+use pointsman_etcd_protocol::{ConnectionChoice, EtcdRequest, Repetition, below};
+use pointsman_guard::{ALLOWED, BARRED, Bar, StoredGuards};
+use pointsman_promotion::RegionGuards;
+use pointsman_store_protocol::guards::{margin, of_cluster, of_region};
+use pointsman_workflow::{ReadinessFinding, RetryAdvice};
+
+use crate::outcome::{CallResult, not_applied};
+use crate::platform::{AttemptProgress, CallDeadline, GuardStore, Platform};
+
+/// How often to check whether a lease has expired.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a read may take before it is also sent over new connections. The member that answered
+/// last may have been lost together with the writer.
+const OVERDUE_AFTER: Duration = Duration::from_millis(500);
+/// Time limit of a read, including a connection and a login at a distant member.
+const READ_MAX: Duration = Duration::from_secs(8);
+
+/// The guards of one database, as a site reaches them through etcd.
+pub struct ClusterGuards<'a, P> {
+    agents: &'a P,
+    cluster: &'a str,
+}
+
+impl<'a, P: Platform> ClusterGuards<'a, P> {
+    /// If the platform has no store, there are no guards.
+    pub fn new(agents: &'a P, cluster: &'a str) -> Self {
+        Self { agents, cluster }
+    }
+
+    /// Whether etcd has anything about guards of the cluster.
+    ///
+    /// # Errors
+    /// etcd does not answer.
+    pub async fn exist(&self) -> Result<bool, String> {
+        let Some(store) = self.agents.guard_store() else {
+            return Ok(false);
+        };
+        let found = read(
+            self.agents,
+            below(&of_cluster(&store.settings().prefix, self.cluster)),
+        )
+        .await?;
+
+        // Clusters without guards get rebuilt bars too.
+        let proves_guards = |(key, text): (&str, &str)| match key.rsplit('/').next() {
+            Some(BARRED) => !Bar::read(text, 0).rebuilt,
+            Some(ALLOWED) => false,
+            _ => true,
+        };
+        Ok(found
+            .pairs
+            .iter()
+            .filter_map(|pair| pair.texts())
+            .any(proves_guards))
+    }
+
+    /// The guards of a region with this many servers.
+    pub(crate) async fn of_region(&self, region: &str, servers: usize) -> RegionGuards {
+        if self.agents.guard_store().is_none() {
+            return RegionGuards::default();
+        }
+
+        let stored = self.read(region).await.unwrap_or_default();
+        RegionGuards {
+            lease: (stored.guards.len() >= servers).then(|| stored.longest()),
+            would_stop_writer: stored.lacks_lease(false),
+        }
+    }
+
+    /// Forbids a region to have the writer, and waits until any writer there must have stopped.
+    /// `by`: the stage that moves the writer.
+    pub(crate) async fn close(
+        &self,
+        region: &str,
+        by: &str,
+        until: CallDeadline<P>,
+    ) -> CallResult<()> {
+        let Some(store) = self.agents.guard_store() else {
+            return Ok(());
+        };
+        let lost = |why: String| {
+            not_applied(
+                format!("cannot tell whether the writer in {region} has stopped: {why}"),
+                RetryAdvice::Backoff,
+            )
+        };
+        let revision = self.write_bar(region, by).await.map_err(lost)?;
+        let mut lease = Duration::ZERO;
+        loop {
+            let stored = self.read(region).await.map_err(lost)?;
+            lease = lease.max(stored.longest());
+            if stored.leases.is_empty() {
+                break;
+            }
+
+            if until.sleep(POLL_INTERVAL).await.is_err() {
+                let span = show_span(lease);
+                let why = format!(
+                    "the guard in {region} stops its server, and its lease ends within {span}"
+                );
+                return Err(not_applied(why, RetryAdvice::After(lease)));
+            }
+        }
+
+        if lease.is_zero() {
+            return Err(lost("etcd no longer knows its guard".to_owned()));
+        }
+
+        let wait = self
+            .wait_after_lease(store, lease)
+            .ok_or_else(|| lost("etcd was lost meanwhile".to_owned()))?;
+        if wait > until.left() {
+            let why = format!(
+                "the writer in {region} may run for a moment yet: its guard's lease has just ended"
+            );
+            return Err(not_applied(why, RetryAdvice::After(wait)));
+        }
+
+        self.agents.timer().sleep(wait).await;
+        let stored = self.read(region).await.map_err(lost)?;
+        if stored.barred.is_none_or(|bar| bar.revision != revision) {
+            let why = format!(
+                "somebody has allowed {region} to have the writer meanwhile (`pointsman guard \
+                 --forget`), or etcd went backwards"
+            );
+            return Err(not_applied(why, RetryAdvice::Backoff));
+        }
+
+        if !stored.leases.is_empty() {
+            return Err(lost(
+                "its guard has a lease again, because etcd had lost the previous one".to_owned(),
+            ));
+        }
+
+        Ok(())
+    }
+
+    /// How long a promotion waits after a guard's lease has expired. The wait covers the drift of
+    /// the guard's clock, any report that this site gave a guard while it was cut off from etcd,
+    /// and any lease that a rollback of etcd may have removed. `None` if the site is cut off.
+    fn wait_after_lease(&self, store: &P::Etcd, lease: Duration) -> Option<Duration> {
+        let trusted_since = store.joined_since()?.max(store.doubted_at());
+        let trusted_for = self.agents.timer().mono().since(trusted_since);
+
+        let margin = margin(lease);
+        Some(margin.max((lease + margin).saturating_sub(trusted_for)))
+    }
+
+    /// Forbids a region to have the writer if the cluster has guards anywhere, without waiting.
+    /// Returns whether it has.
+    pub(crate) async fn bar(&self, region: &str, by: &str) -> CallResult<bool> {
+        let lost = |why: String| {
+            not_applied(
+                format!("cannot notify the guards in {region}: {why}"),
+                RetryAdvice::Backoff,
+            )
+        };
+
+        let has_guards = self.exist().await.map_err(lost)?;
+        if has_guards {
+            self.write_bar(region, by).await.map_err(lost)?;
+        }
+        Ok(has_guards)
+    }
+
+    /// Allows a region to have the writer, which it is about to get.
+    pub(crate) async fn open(&self, region: &str, until: CallDeadline<P>) -> CallResult<()> {
+        if self.agents.guard_store().is_none() {
+            return Ok(());
+        }
+        let lost = |why: String| {
+            not_applied(
+                format!("cannot ask for the guard in {region}: {why}"),
+                RetryAdvice::Backoff,
+            )
+        };
+        let mut stored = self.read(region).await.map_err(lost)?;
+        if stored.barred.is_some() {
+            self.lift(region).await.map_err(lost)?;
+        }
+
+        // Any of several guards may be the new writer's. One that has no lease after two of its
+        // renewals does not run.
+        let renewed = TimeLimit::after(self.agents.timer(), stored.longest() / 2);
+        while stored.leases.len() < stored.guards.len()
+            && (stored.leases.is_empty() || !renewed.over())
+        {
+            if until.sleep(POLL_INTERVAL).await.is_err() {
+                let why = format!(
+                    "the guard in {region} has no lease, and would stop the new writer at once"
+                );
+                return Err(not_applied(why, RetryAdvice::Backoff));
+            }
+            stored = self.read(region).await.map_err(lost)?;
+        }
+
+        Ok(())
+    }
+
+    /// Removes the bar of a region.
+    ///
+    /// # Errors
+    /// etcd does not answer.
+    pub async fn lift(&self, region: &str) -> Result<(), String> {
+        if self.agents.guard_store().is_none() || self.read(region).await?.barred.is_none() {
+            return Ok(());
+        }
+
+        let bar = Range::key(self.bar_key(region));
+        write(self.agents, Transaction::of([Operation::Delete(bar)])).await?;
+        Ok(())
+    }
+
+    /// What is wrong with the guards of a region whose server answers. `writes`: it is the writer.
+    pub(crate) async fn trouble(&self, region: &str, writes: bool) -> Option<ReadinessFinding> {
+        let cluster = self.cluster;
+        let stored = self.read(region).await.ok()?;
+        if let Some((_, why)) = stored
+            .unverified
+            .iter()
+            .find(|(name, _)| !stored.guards.contains_key(*name))
+        {
+            return Some(ReadinessFinding::stops(format!(
+                "a failover from {region} would need an approval, because its guard cannot vouch \
+                 for the server: {why}"
+            )));
+        }
+
+        if stored.lacks_lease(writes) {
+            let what = if writes {
+                "its server runs without one, so a promotion would wrongly assume that it is \
+                 stopped"
+            } else {
+                "it would stop its server if that became the writer"
+            };
+            return Some(ReadinessFinding::stops(format!(
+                "the guard in {region} has no lease, and {what}: start it, or run `pointsman guard \
+                 {cluster} {region} --forget`"
+            )));
+        }
+
+        stored
+            .guards
+            .values()
+            .any(|guard| !guard.can_withdraw)
+            .then(|| {
+                ReadinessFinding::advice(format!(
+                    "the server in {region} is bound to its guard with `BindsTo=`, so restarting \
+                     either one crashes the server, and a guard that was not upgraded also vouches \
+                     for a server outside its unit: replace the guard with `pointsman guard \
+                     {cluster} {region} --install`"
+                ))
+            })
+    }
+
+    /// Returns the revision of the bar.
+    async fn write_bar(&self, region: &str, by: &str) -> Result<i64, String> {
+        // The read finds a connection that works.
+        self.read(region).await?;
+
+        let put = Operation::put(self.bar_key(region), by.to_owned(), 0);
+        let done = write(self.agents, Transaction::of([put])).await?;
+        self.agents.note(AttemptProgress::Barred {
+            cluster: self.cluster,
+            region,
+        });
+        Ok(done.revision())
+    }
+
+    async fn read(&self, region: &str) -> Result<StoredGuards, String> {
+        let prefix = self.prefix_of(region);
+        let found = read(self.agents, below(&prefix)).await?;
+        Ok(StoredGuards::read(&found.pairs, &prefix))
+    }
+
+    pub(crate) fn bar_key(&self, region: &str) -> String {
+        format!("{}{BARRED}", self.prefix_of(region))
+    }
+
+    fn prefix_of(&self, region: &str) -> String {
+        let prefix = self
+            .agents
+            .guard_store()
+            .map_or("", |store| &store.settings().prefix);
+        of_region(prefix, self.cluster, region)
+    }
+}
+
+pub(crate) fn store_of<P: Platform>(agents: &P) -> Result<&P::Etcd, String> {
+    agents
+        .guard_store()
+        .ok_or_else(|| "the sites share no store".to_owned())
+}
+
+/// Reads a range from whichever member answers first.
+pub(crate) async fn read<P: Platform>(agents: &P, range: Range) -> Result<Found, String> {
+    let store = store_of(agents)?;
+    let timer = agents.timer();
+    let deadline = TimeLimit::after(timer, READ_MAX);
+    let send = |connection| {
+        let request = EtcdRequest::Range(range.clone());
+        async move { (connection, store.send(connection, request).await) }
+    };
+
+    let mut repetition = Repetition::new(store.settings().endpoints.len(), timer.mono());
+    let mut attempts = FuturesUnordered::new();
+    attempts.push(send(ConnectionChoice::Kept));
+
+    while !repetition.has_failed_everywhere() && !deadline.over() {
+        for connection in repetition.take_due(timer.mono(), OVERDUE_AFTER) {
+            attempts.push(send(connection));
+        }
+
+        let wake_at = repetition.due_at(OVERDUE_AFTER).min(deadline.at());
+        let pause = pin!(timer.sleep(wake_at.since(timer.mono())));
+        match select(attempts.next(), pause).await {
+            Either::Left((Some((_, Ok(response))), _)) => return Ok(response.found()?),
+            Either::Left((Some((connection, Err(error))), _)) => {
+                repetition.failed(connection, error);
+            }
+            Either::Left((None, pause)) => pause.await,
+            Either::Right(_) => {}
+        }
+    }
+    Err(repetition.take_error().into())
+}
+
+/// Sends a transaction over the connection that has just answered a read. It is sent only once,
+/// because a late copy could bring back a bar that was lifted.
+pub(crate) async fn write<P: Platform>(
+    agents: &P,
+    transaction: Transaction,
+) -> Result<Done, String> {
+    let request = EtcdRequest::Transaction(transaction);
+    Ok(store_of(agents)?
+        .send(ConnectionChoice::KeptForWrite, request)
+        .await?
+        .done()?)
+}

@@ -1,0 +1,141 @@
+//! Notices an unreachable server that returns while it is being replaced.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use pointsman_base::FailureClass;
+use pointsman_cluster::LogMark;
+use pointsman_promotion::{LatePosition, ServerId, WriteRole};
+
+use super::{QUICK_TRY, Slot, Survey};
+use crate::platform::{Platform, Task};
+use crate::server::{NoAnswer, ServerSession};
+
+/// The round trips of a login with TLS, and of the first statements.
+const LOGIN_ROUND_TRIPS: u32 = 12;
+/// How often a barred server is asked. Its guard stops it within about a second.
+const WATCH_EVERY: Duration = Duration::from_millis(200);
+
+impl<S: ServerSession> Survey<'_, S> {
+    /// Tries the absent servers once more, and no others. Returns whether one has returned, so that
+    /// the snapshot is out of date.
+    pub(crate) async fn find_returned(&mut self) -> bool {
+        let task = self.task;
+        let leaderless: Vec<ServerId> =
+            self.snapshot.leaderless.iter().map(|(id, _)| *id).collect();
+        let has_new_leader = async {
+            if leaderless.is_empty() {
+                return false;
+            }
+            let now = S::Platform::leadership(task).await.leaderless;
+            leaderless
+                .iter()
+                .any(|id| now.iter().all(|(other, _)| other != id))
+        };
+
+        let slots = self.slots.iter_mut().enumerate();
+        let absent = slots.filter(|(_, slot)| !slot.passive && !slot.can_be_fenced());
+        let tries = join_all(absent.map(|(id, slot)| slot.has_returned(task, id)));
+
+        let (has_new_leader, returned) = join(has_new_leader, tries).await;
+        let has_returned = has_new_leader || returned.contains(&true);
+        if has_returned {
+            self.publish();
+        }
+
+        has_returned
+    }
+
+    /// Records how far the unreachable servers of a barred region get, if they return before their
+    /// guards act.
+    pub(crate) async fn watch_barred(&self, region: &str) -> Infallible {
+        let task = self.task;
+        let is_unreachable =
+            |id: &ServerId| task.op.nodes[*id].region == region && self.slots[*id].seen.is_err();
+        let unreachable: Vec<ServerId> = (0..self.slots.len()).filter(is_unreachable).collect();
+
+        join_all(unreachable.into_iter().map(|id| watch_log::<S>(task, id))).await;
+        std::future::pending().await
+    }
+}
+
+async fn watch_log<S: ServerSession>(task: Task<'_, S::Platform>, id: ServerId) -> Infallible {
+    loop {
+        if let Ok(mut session) = S::open(task, &task.op.nodes[id], task.or_distant(QUICK_TRY)).await
+        {
+            while let Ok((state, _)) = session.read_state(task).await {
+                if state.role == WriteRole::Writer {
+                    let mark = LogMark {
+                        position: state.log.position(),
+                        at: task.now().wall,
+                    };
+                    let position = LatePosition {
+                        timeline: state.timeline(),
+                        mark,
+                    };
+                    task.agents
+                        .memory()
+                        .late_positions
+                        .note(task.call.idempotency_key(), position);
+                }
+                task.sleep(WATCH_EVERY).await;
+            }
+        }
+        task.sleep(WATCH_EVERY).await;
+    }
+}
+
+impl<S: ServerSession> Slot<S> {
+    fn can_be_fenced(&self) -> bool {
+        self.seen.is_ok() && self.still_stuck().is_none()
+    }
+
+    fn failure_class(&self) -> Option<FailureClass> {
+        self.seen.as_ref().err().map(|failure| failure.class)
+    }
+
+    async fn has_returned(&mut self, task: Task<'_, S::Platform>, id: ServerId) -> bool {
+        let before = self.failure_class();
+        if self.session.is_none() {
+            self.open_if_listening(task, id).await;
+        }
+
+        self.read_state(task, id).await;
+
+        // A server that refuses the login is running, and its applications may well get in.
+        let is_denied = self.failure_class() == Some(FailureClass::Denied);
+        self.can_be_fenced() || (is_denied && before != Some(FailureClass::Denied))
+    }
+
+    /// Clients wait meanwhile, so a dead host costs one second, and a frozen server little more.
+    async fn open_if_listening(&mut self, task: Task<'_, S::Platform>, id: ServerId) {
+        let node = &task.op.nodes[id];
+        let Some(round_trip) = task
+            .agents
+            .time_to_connect(&node.target.address, QUICK_TRY)
+            .await
+        else {
+            return;
+        };
+
+        let budget = QUICK_TRY + round_trip * LOGIN_ROUND_TRIPS;
+        let NoAnswer { failure, soon } = match S::open(task, node, budget).await {
+            Ok(session) => return self.session = Some(session),
+            Err(error) => error,
+        };
+
+        // A server that was not running, and is now slow or reports that it starts, will accept
+        // commits in a moment. One that has been starting since the last observation has had its
+        // time.
+        let was_stopped =
+            self.failure_class() == Some(FailureClass::Refused) && !self.may_open_soon;
+        let is_starting =
+            (soon && !self.may_open_soon) || (was_stopped && failure.class == FailureClass::Silent);
+        self.may_open_soon = soon;
+        self.seen = Err(failure);
+        if is_starting {
+            self.open(task, id, false, true).await;
+        }
+    }
+}

@@ -1,0 +1,497 @@
+//! The guard as a state machine: it renews its lease, and decides whether the server may run.
+
+use std::time::Duration;
+
+use pointsman_base::Mono;
+use pointsman_etcd_protocol::{EtcdAnswer, EtcdError, EtcdRequest};
+
+use super::exchange::{Exchange, Sent};
+use super::output::{GuardOutput, GuardRequestId};
+use super::reading;
+use super::renewal::{Leases, Next, Renewal, State};
+use super::role::{GuardedRole, ServerPlacement};
+use super::rules::{Held, MAY_RUN, Verdict, judge, overdue_after};
+use super::terms::{ASK_MAX, GuardTerms};
+use super::trust::{Permission, Trust};
+
+/// How often to check the server's role and to notify systemd's watchdog.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// How often the sites are asked while the lease is not renewed. They take some seconds to notice
+/// that etcd is lost.
+const ASK_SITES_EVERY: Duration = Duration::from_millis(500);
+/// How long the first renewal waits until the server's process has been found. Otherwise it could
+/// register a server that runs outside its unit.
+const PLACEMENT_WAIT: Duration = Duration::from_secs(1);
+
+/// The decisions of one guard process.
+///
+/// After each call of a `handle_` method, the caller performs the actions of
+/// [`Guard::poll_output`], and calls [`Guard::handle_timeout`] at [`Guard::poll_timeout`]. All
+/// times are on a clock that advances while the machine is suspended.
+#[derive(Debug)]
+pub struct Guard {
+    state: State,
+    trust: Trust,
+    exchange: Exchange,
+    phase: Phase,
+    /// The placement has changed since the last pause ended, so the next pause is skipped.
+    has_new_placement: bool,
+    /// The service manager may have started the server on this process's report.
+    may_have_started: bool,
+    /// What the last check of the server was based on.
+    checked: Held,
+    check_at: Mono,
+    ask_sites_at: Mono,
+}
+
+/// How far the current renewal has got.
+#[derive(Debug)]
+enum Phase {
+    Pausing {
+        until: Mono,
+    },
+    /// Reads etcd, for however long that takes. One read is judged at a time, and each was sent
+    /// after the previous one was answered: an older answer would look like a rollback of etcd.
+    Reading {
+        fails_at: Mono,
+    },
+    Renewing {
+        renewal: Box<Renewal>,
+        fails_at: Mono,
+        /// The guard had been asked to stop before this renewal began.
+        is_last: bool,
+    },
+    Ended,
+}
+
+impl Guard {
+    /// A guard that has just started. `is_armed`: its end would stop the server, because an earlier
+    /// process may have left its record in etcd.
+    pub fn new(terms: GuardTerms, role: GuardedRole, is_armed: bool, now: Mono) -> Self {
+        let held = Held {
+            vouches: is_armed,
+            ..Held::default()
+        };
+        Self {
+            trust: Trust::new(terms.site_lease),
+            exchange: Exchange::default(),
+            phase: Phase::Pausing {
+                until: now + PLACEMENT_WAIT,
+            },
+            has_new_placement: false,
+            may_have_started: false,
+            checked: held.clone(),
+            check_at: now,
+            ask_sites_at: now,
+            state: State {
+                terms,
+                held,
+                role,
+                placement: ServerPlacement::Unknown,
+                leases: Leases::default(),
+            },
+        }
+    }
+
+    /// The next action.
+    pub fn poll_output(&mut self) -> Option<GuardOutput> {
+        self.exchange.next_output()
+    }
+
+    /// When [`Guard::handle_timeout`] is due.
+    pub fn poll_timeout(&self, now: Mono) -> Mono {
+        let phase_ends = match self.phase {
+            Phase::Pausing { until } => Some(until),
+            Phase::Reading { fails_at } | Phase::Renewing { fails_at, .. } => Some(fails_at),
+            Phase::Ended => None,
+        };
+        let repeats_at = self.exchange.repeats_at(self.overdue_after(now));
+        let earliest = self.check_at.min(self.ask_sites_at);
+        phase_ends
+            .into_iter()
+            .chain(repeats_at)
+            .fold(earliest, Mono::min)
+    }
+
+    /// Does whatever is due.
+    pub fn handle_timeout(&mut self, now: Mono) {
+        match self.phase {
+            Phase::Reading { fails_at } if now >= fails_at => {
+                if let Some(error) = self.exchange.take_error() {
+                    self.read_failed(error.into(), now);
+                }
+            }
+            Phase::Renewing { fails_at, .. } if now >= fails_at => {
+                self.end_renewal(Err("etcd does not answer in time".to_owned()), now);
+            }
+            _ => {}
+        }
+
+        if now >= self.ask_sites_at {
+            self.ask_sites_at = now + ASK_SITES_EVERY;
+            self.ask_sites_if_overdue(now);
+        }
+        self.advance(now);
+    }
+
+    /// Records the server's role. The next regular check acts on it.
+    pub fn set_role(&mut self, role: GuardedRole) {
+        self.state.role = role;
+    }
+
+    /// The server's process has started, ended or moved.
+    pub fn handle_placement(&mut self, placement: ServerPlacement, now: Mono) {
+        self.state.placement = placement;
+        self.has_new_placement = true;
+        self.advance(now);
+    }
+
+    /// The process was asked to stop. It does so once it has withdrawn its record.
+    pub fn handle_stop(&mut self, now: Mono) {
+        if !self.state.held.is_leaving
+            && let Phase::Pausing { until } = &mut self.phase
+        {
+            *until = now;
+        }
+        self.state.held.is_leaving = true;
+        self.advance(now);
+    }
+
+    /// Every site has answered a question of [`GuardOutput::AskSites`], and none reaches etcd. No
+    /// site can promote then, so the writer continues.
+    pub fn handle_sites_alone(&mut self, asked_at: Mono, now: Mono) {
+        // A bar that was read meanwhile has ended the permission for good.
+        if self.state.held.until.is_some() {
+            self.state.held.extend(asked_at + self.state.terms.lease);
+        }
+        self.advance(now);
+    }
+
+    /// The result of [`GuardOutput::Arm`].
+    pub fn handle_armed(&mut self, result: Result<(), String>, now: Mono) {
+        if let Phase::Renewing { renewal, .. } = &mut self.phase {
+            let next = match result {
+                Ok(()) => renewal.armed(&mut self.state),
+                Err(why) => Next::Done(Err(why)),
+            };
+            self.continue_renewal(next, now);
+        }
+        self.advance(now);
+    }
+
+    /// The result of [`GuardOutput::Send`].
+    pub fn handle_response(
+        &mut self,
+        id: GuardRequestId,
+        response: Result<EtcdAnswer, EtcdError>,
+        now: Mono,
+    ) {
+        match (self.exchange.receive(id, response), &mut self.phase) {
+            (Some(Ok((answer, issued))), Phase::Reading { .. }) => {
+                self.begin_renewal(answer, issued, now);
+            }
+            (Some(Err(error)), Phase::Reading { .. }) => self.read_failed(error.into(), now),
+            (Some(result), Phase::Renewing { renewal, .. }) => {
+                let response = result
+                    .map(|(answer, _)| answer.response)
+                    .map_err(String::from);
+                let next = renewal.answered(&mut self.state, response);
+                self.continue_renewal(next, now);
+            }
+            _ => {}
+        }
+        self.advance(now);
+    }
+
+    /// Sends the requests that are due, and checks the server.
+    fn advance(&mut self, now: Mono) {
+        if let Phase::Pausing { until } = self.phase
+            && (now >= until || self.has_new_placement)
+        {
+            self.begin_read(now);
+        }
+        self.repeat_if_overdue(now);
+
+        // Whatever a barred writer still commits is lost, so a change does not wait for the timer.
+        let is_due = now >= self.check_at || self.state.held != self.checked;
+        if is_due && self.can_check() {
+            self.check_at = now + CHECK_EVERY;
+            self.checked = self.state.held.clone();
+            self.check_server(now);
+        }
+    }
+
+    /// While the guard arms or disarms, it does not know whether its end would stop the server. The
+    /// result follows at once.
+    fn can_check(&self) -> bool {
+        match &self.phase {
+            Phase::Renewing { renewal, .. } => !renewal.awaits_arming(),
+            Phase::Pausing { .. } | Phase::Reading { .. } => true,
+            Phase::Ended => false,
+        }
+    }
+
+    /// Lets the server run, or stops it.
+    fn check_server(&mut self, now: Mono) {
+        let State {
+            terms,
+            held,
+            role,
+            placement,
+            ..
+        } = &self.state;
+
+        // MySQL starts read-only, but an operator may make it the writer again as soon as it
+        // answers.
+        let is_about_to_start = matches!(role, GuardedRole::ReaderAt(_))
+            && !self.may_have_started
+            && !placement.has_process()
+            && held.awaits_confirmation();
+        let role = if is_about_to_start {
+            &GuardedRole::Writer
+        } else {
+            role
+        };
+        let verdict = judge(role, held, now + terms.stops_within);
+
+        // A renewal lets the server start, too, when it gets the first permission.
+        self.may_have_started |= verdict == Verdict::Runs || held.latest != Mono::default();
+
+        if let Verdict::Not(why) = &verdict {
+            if self.must_kill_server() {
+                self.exchange.output(GuardOutput::KillServer);
+            }
+            // Even a guard that does not vouch must begin again, or systemd would let the server
+            // start.
+            if self.may_have_started {
+                let result = if held.vouches {
+                    Err(why.clone())
+                } else {
+                    Ok(())
+                };
+                return self.exit(result);
+            }
+        }
+
+        self.exchange.output(GuardOutput::Report {
+            may_run: verdict == Verdict::Runs,
+            status: status(&verdict, held, placement),
+        });
+        if held.is_leaving {
+            self.exchange.output(GuardOutput::DelayStop);
+        }
+    }
+
+    /// Whether the guard itself kills a server that must not run.
+    fn must_kill_server(&self) -> bool {
+        let State {
+            terms,
+            held,
+            placement,
+            ..
+        } = &self.state;
+
+        // While etcd answers and has no bar, the next renewal withdraws from a server outside its
+        // unit.
+        let will_withdraw = !self.may_have_started
+            && matches!(placement, ServerPlacement::Unverified { .. })
+            && held.barred.is_none()
+            && held.trouble.is_none();
+        // With `BindsTo=`, systemd stops the unit in the way that its drop-in says.
+        let is_stopped_by_systemd = *placement == ServerPlacement::Inside && !terms.can_withdraw;
+
+        placement.has_process() && held.vouches && !will_withdraw && !is_stopped_by_systemd
+    }
+
+    /// The questions never wait for etcd, which may hang for all of the writer's remaining time.
+    /// Nor do they wait for an earlier question, which may have been sent during a partition.
+    fn ask_sites_if_overdue(&mut self, now: Mono) {
+        let State { terms, held, .. } = &self.state;
+        // Only an existing permission may be extended.
+        let Some(until) = held.until.filter(|until| now < *until) else {
+            return;
+        };
+
+        let is_overdue = until + terms.beat() + ASK_SITES_EVERY < now + terms.lease;
+        if is_overdue && terms.asks_sites {
+            self.exchange.output(GuardOutput::AskSites(now));
+        }
+    }
+
+    fn begin_read(&mut self, now: Mono) {
+        self.has_new_placement = false;
+        self.phase = Phase::Reading {
+            fails_at: now + ASK_MAX,
+        };
+
+        let sent = self.state.sent_at(now);
+        self.exchange
+            .send_repeatedly(self.read_request(sent), self.state.terms.members, sent);
+    }
+
+    fn read_request(&self, sent: Sent) -> EtcdRequest {
+        EtcdRequest::Transaction(reading::transaction(
+            &self.state.terms,
+            !sent.is_permitted(),
+        ))
+    }
+
+    fn repeat_if_overdue(&mut self, now: Mono) {
+        let overdue_after = self.overdue_after(now);
+        if self
+            .exchange
+            .repeats_at(overdue_after)
+            .is_none_or(|at| now < at)
+        {
+            return;
+        }
+
+        let sent = self.state.sent_at(now);
+        let request = match &self.phase {
+            Phase::Reading { .. } => Some(self.read_request(sent)),
+            Phase::Renewing { renewal, .. } => renewal.repeated_request(&self.state),
+            Phase::Pausing { .. } | Phase::Ended => None,
+        };
+        if let Some(request) = request {
+            self.exchange.repeat_if_due(&request, overdue_after, sent);
+        }
+    }
+
+    /// The attempts that are under way continue.
+    fn read_failed(&mut self, why: String, now: Mono) {
+        if self.state.held.is_leaving && self.may_leave() {
+            self.exchange.output(GuardOutput::RecordRemains(why));
+            return self.exit(Ok(()));
+        }
+
+        self.note_failure(why);
+        self.phase = Phase::Reading {
+            fails_at: now + ASK_MAX,
+        };
+    }
+
+    fn begin_renewal(&mut self, answer: EtcdAnswer, issued: Sent, now: Mono) {
+        let read = issued.delayed_by(answer.sent_after);
+        // A guard whose permission ran out before the read was sent must see the sites' reports,
+        // which this read did not ask for.
+        let lacks_reports = issued.is_permitted() && !read.is_permitted();
+        let done = match answer.response.done() {
+            Ok(done) if !lacks_reports => done,
+            _ => return self.begin_read(now),
+        };
+
+        let (stored, reading) = reading::interpret(&self.state.terms, &done);
+        let permission = self.trust.judge(&reading, read.is_permitted(), now);
+
+        let (renewal, next) = Renewal::begin(&mut self.state, stored, read, permission);
+        self.phase = Phase::Renewing {
+            renewal: Box::new(renewal),
+            fails_at: now + ASK_MAX,
+            is_last: self.state.held.is_leaving,
+        };
+        self.continue_renewal(next, now);
+    }
+
+    fn continue_renewal(&mut self, next: Next, now: Mono) {
+        let sent = self.state.sent_at(now);
+        match next {
+            Next::Send(request) => self.exchange.send_once(request, sent),
+            Next::KeepAlive(lease) => {
+                self.exchange.send_repeatedly(
+                    EtcdRequest::Renew(lease),
+                    self.state.terms.members,
+                    sent,
+                );
+            }
+            Next::StartWatchdogAndArm => {
+                self.exchange.output(GuardOutput::Report {
+                    may_run: true,
+                    status: MAY_RUN.to_owned(),
+                });
+                self.exchange.output(GuardOutput::Arm(true));
+            }
+            Next::Arm(is_armed) => self.exchange.output(GuardOutput::Arm(is_armed)),
+            Next::Done(result) => self.end_renewal(result, now),
+        }
+    }
+
+    fn end_renewal(&mut self, result: Result<Permission, String>, now: Mono) {
+        let Phase::Renewing {
+            renewal, is_last, ..
+        } = &self.phase
+        else {
+            return;
+        };
+        let read_at = renewal.read_at();
+        let is_last = *is_last;
+        self.exchange.cancel();
+
+        if is_last && self.may_leave() {
+            if let Err(why) = result {
+                self.exchange.output(GuardOutput::RecordRemains(why));
+            }
+            return self.exit(Ok(()));
+        }
+
+        let terms = &self.state.terms;
+        let pause = match &result {
+            // The guard was asked to stop during this renewal, and the next one withdraws.
+            _ if self.state.held.is_leaving && !is_last => Duration::ZERO,
+            // Without a permission, each read includes the sites' large reports, and a bar can last
+            // for months.
+            Ok(Permission::Barred(_)) if !is_last => terms.idle_beat(),
+            Ok(_) => terms.beat(),
+            Err(_) => self.overdue_after(now),
+        };
+        self.phase = Phase::Pausing {
+            until: read_at + pause,
+        };
+
+        match result {
+            Ok(permission) => self
+                .state
+                .held
+                .note_permission(permission, read_at + terms.lease),
+            Err(why) => self.note_failure(why),
+        }
+    }
+
+    fn note_failure(&mut self, why: String) {
+        self.trust.interrupt();
+        self.state.held.doubt = None;
+        self.state.held.trouble = Some(why);
+    }
+
+    /// A guard that cannot withdraw stays, because its end would stop the server.
+    fn may_leave(&self) -> bool {
+        let State {
+            terms,
+            held,
+            placement,
+            ..
+        } = &self.state;
+        !held.vouches || *placement == ServerPlacement::Stopped || !terms.can_withdraw
+    }
+
+    fn overdue_after(&self, now: Mono) -> Duration {
+        overdue_after(&self.state.held, now + self.state.terms.stops_within)
+    }
+
+    fn exit(&mut self, result: Result<(), String>) {
+        self.phase = Phase::Ended;
+        self.exchange.cancel();
+        self.exchange.output(GuardOutput::Exit(result));
+    }
+}
+
+/// The line that `systemctl status` shows.
+fn status(verdict: &Verdict, held: &Held, placement: &ServerPlacement) -> String {
+    match (verdict, placement) {
+        (Verdict::Not(why), _) if held.vouches => why.clone(),
+        (_, ServerPlacement::Unverified { why, .. }) | (Verdict::Not(why), _) => {
+            format!("the server is not guarded: {why}")
+        }
+        _ if held.is_leaving => "the guard stops once etcd has deleted its record".to_owned(),
+        _ => MAY_RUN.to_owned(),
+    }
+}

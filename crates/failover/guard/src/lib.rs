@@ -1,0 +1,46 @@
+//! Guards of writers: a process on each database host keeps a lease in the sites' etcd, and exits
+//! when its server may no longer accept writes. systemd then stops the server.
+//!
+//! ```text
+//!  guard ──renews── …/lease/NAME ──ends with the guard──► a promotion waits until it is gone
+//!    └────reads──── …/barred ◄──written before that── the new writer is elsewhere
+//! ```
+//!
+//! This proves that an unreachable writer has stopped: either its guard stopped it because the
+//! lease could not be renewed, or systemd stopped it because the guard died or hung. Both happen
+//! before the lease expires. While `barred` exists, the server starts only as a standby, which
+//! needs no lease. Its guard keeps `…/present/NAME` instead, so that readiness can tell whether the
+//! guard would take a lease when the bar is lifted.
+//!
+//! A guard *vouches* for its server while etcd may have its record, and stops it only then. It
+//! withdraws the record before a clean exit, and while the server runs where systemd would not stop
+//! it ([`ServerPlacement`]). Promotions then ask.
+//!
+//! If etcd is lost completely, no lease can be renewed. A writer then continues for as long as
+//! every site reports to the guard that it cannot reach etcd either, because no site promotes
+//! without etcd. A site that reconnects waits until such a report has expired before it promotes
+//! past a guard.
+//!
+//! If etcd goes backwards, leases and bars are lost. The leader site writes the bars again.
+//! Until then no guard lets a stopped writer start (`trust`), and a promotion waits
+//! for a full lease.
+//!
+//! [`Guard`] is a state machine without I/O. `pointsman guard` connects it to etcd and systemd, and
+//! the simulation to their models. The promotion's side is in `pointsman_attempt`.
+
+mod exchange;
+mod guard;
+mod output;
+mod reading;
+mod renewal;
+mod role;
+mod rules;
+mod stored;
+mod terms;
+mod trust;
+
+pub use guard::Guard;
+pub use output::{GuardOutput, GuardRequestId};
+pub use role::{GuardedRole, ServerPlacement};
+pub use stored::{ALLOWED, ALLOWED_FOR, BARRED, Bar, GuardRecord, StoredGuards, forgetting};
+pub use terms::{ASK_MAX, GuardTerms};

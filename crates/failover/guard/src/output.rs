@@ -1,0 +1,46 @@
+//! What a guard asks its process to do.
+
+use pointsman_base::Mono;
+use pointsman_etcd_protocol::{ConnectionChoice, EtcdRequest};
+
+/// Identifies a request to etcd, so that its response can be matched.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct GuardRequestId(pub(crate) u64);
+
+/// An action of a guard. The caller must perform the actions in order.
+#[derive(Clone, PartialEq, Debug)]
+pub enum GuardOutput {
+    /// Send a request to etcd, and pass the result to [`crate::Guard::handle_response`].
+    Send {
+        /// Identifies the response.
+        id: GuardRequestId,
+        /// The connection to use.
+        connection: ConnectionChoice,
+        /// What to send.
+        request: EtcdRequest,
+    },
+    /// Stop waiting for all requests to etcd.
+    CancelRequests,
+    /// Ask every site whether it has lost etcd. If all have, pass this time to
+    /// [`crate::Guard::handle_sites_alone`].
+    AskSites(Mono),
+    /// Show the service manager that the guard is alive. The first `may_run` lets the server start,
+    /// and starts the watchdog.
+    Report {
+        /// The server may run.
+        may_run: bool,
+        /// The line that `systemctl status` shows.
+        status: String,
+    },
+    /// Show the service manager that the guard is alive although it was asked to stop.
+    DelayStop,
+    /// Set whether the end of the guard stops the server, and pass the result to
+    /// [`crate::Guard::handle_armed`].
+    Arm(bool),
+    /// Kill the server's process.
+    KillServer,
+    /// The guard ends although it could not delete its record, for this reason.
+    RecordRemains(String),
+    /// End the process. An error is the reason why the server must stop.
+    Exit(Result<(), String>),
+}

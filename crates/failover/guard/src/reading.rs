@@ -1,0 +1,112 @@
+//! Reads all inputs of a guard's decision in one transaction.
+
+use pointsman_etcd_protocol::below;
+use pointsman_etcd_protocol::messages::{Done, Operation, Range, Transaction};
+
+use super::stored::StoredGuards;
+use super::terms::GuardTerms;
+use super::trust::{Doubt, Position, Reading};
+
+/// The sites' keys, below the prefix. Every write of a leader replaces `head`.
+const HEAD: &str = "head";
+/// Present while a leader writes a site's copy back.
+const FILLING: &str = "state/store/filling";
+/// Present from the end of that until the bars are rebuilt.
+const UNVERIFIED: &str = "state/store/unverified";
+/// Prefix of the sites' reports, which end with the sites' leases.
+const SITES: &str = "sites/";
+/// A report has this field while its site has a newer copy than the store.
+const COPY: &str = "copy";
+
+/// The transaction that reads them. The sites' reports are large, and do not matter to a guard that
+/// has its permission, so they are read only `with_sites`.
+pub(super) fn transaction(terms: &GuardTerms, with_sites: bool) -> Transaction {
+    let prefix = &terms.store_prefix;
+    let single = [HEAD, FILLING, UNVERIFIED].map(|name| Range::key(format!("{prefix}{name}")));
+    let sites = with_sites.then(|| below(&format!("{prefix}{SITES}")));
+    let ranges = single
+        .into_iter()
+        .chain(sites)
+        .chain([below(&terms.region_prefix)]);
+    Transaction::of(ranges.map(Operation::Get))
+}
+
+/// Interprets the result of [`transaction`].
+pub(super) fn interpret(terms: &GuardTerms, done: &Done) -> (StoredGuards, Reading) {
+    let prefix = &terms.store_prefix;
+    let stored = StoredGuards::read(done.pairs(), &terms.region_prefix);
+
+    let head_key = format!("{prefix}{HEAD}");
+    let head = done.pairs().find(|pair| pair.key == head_key.as_bytes());
+    let position = Position {
+        revision: done.revision(),
+        head: head.map_or(0, |pair| pair.revision),
+    };
+
+    let keys: Vec<_> = done
+        .pairs()
+        .filter_map(|pair| pair.texts())
+        .filter_map(|(key, text)| Some((key.strip_prefix(prefix)?, text)))
+        .collect();
+    let reading = Reading {
+        position,
+        bar: stored.barred.clone(),
+        doubt: doubt(&keys),
+        overridden: stored.allowed,
+    };
+    (stored, reading)
+}
+
+/// The reason for doubting the store that follows from the sites' keys, if there is one.
+fn doubt(keys: &[(&str, &str)]) -> Option<Doubt> {
+    let has = |wanted: &str| keys.iter().any(|(key, _)| *key == wanted);
+    let reports = || {
+        keys.iter()
+            .filter(|(key, _)| key.starts_with(SITES))
+            .map(|(_, text)| *text)
+    };
+    let has_copy = |report: &str| {
+        serde_json::from_str::<serde_json::Value>(report)
+            .is_ok_and(|report| !report[COPY].is_null())
+    };
+    if has(FILLING) || reports().any(has_copy) {
+        Some(Doubt::Restoring)
+    } else if !has(HEAD) {
+        Some(Doubt::Empty)
+    } else if has(UNVERIFIED) {
+        Some(Doubt::Unverified)
+    } else {
+        reports().next().is_none().then_some(Doubt::NoSite)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_phase_of_a_rollback_is_a_reason_for_doubt() {
+        let head = ("head", "{}");
+        let site = ("sites/a", r#"{"serving": true}"#);
+        let table = [
+            (vec![head, site], None),
+            (vec![site], Some(Doubt::Empty)),
+            (vec![head], Some(Doubt::NoSite)),
+            (
+                vec![head, site, ("sites/b", r#"{"copy": {}}"#)],
+                Some(Doubt::Restoring),
+            ),
+            (
+                vec![head, site, ("state/store/filling", "true")],
+                Some(Doubt::Restoring),
+            ),
+            (
+                vec![head, site, ("state/store/unverified", "true")],
+                Some(Doubt::Unverified),
+            ),
+        ];
+        for (keys, expected) in table {
+            assert_eq!(doubt(&keys), expected, "{keys:?}");
+        }
+    }
+}

@@ -1,0 +1,401 @@
+//! One renewal: after a read of etcd, it brings the guard's record and lease up to date.
+
+use pointsman_base::Mono;
+use pointsman_etcd_protocol::messages::{Done, Operation, Range, Transaction};
+use pointsman_etcd_protocol::{EtcdRequest, EtcdResponse};
+use pointsman_store_protocol::guards::{LEASES, RECORDS};
+
+use super::exchange::Sent;
+use super::role::{GuardedRole, ServerPlacement};
+use super::rules::{Held, Stance, stance};
+use super::stored::{BARRED, GuardRecord, PRESENT, StoredGuards, UNVERIFIED};
+use super::terms::GuardTerms;
+use super::trust::Permission;
+
+/// What outlives a renewal.
+#[derive(Debug)]
+pub(super) struct State {
+    pub terms: GuardTerms,
+    pub held: Held,
+    pub role: GuardedRole,
+    pub placement: ServerPlacement,
+    pub leases: Leases,
+}
+
+/// The IDs of the guard's leases in etcd.
+#[derive(Debug, Default)]
+pub(super) struct Leases {
+    /// The lease that lets a writer run.
+    writer: Option<i64>,
+    /// The lease that only shows that the guard of a barred server still reaches etcd. No promotion
+    /// waits for it.
+    presence: Option<i64>,
+}
+
+impl State {
+    /// The circumstances of a request that is sent now.
+    pub fn sent_at(&self, now: Mono) -> Sent {
+        Sent {
+            at: now,
+            permitted_until: self.held.until,
+        }
+    }
+}
+
+/// What a renewal needs next.
+#[derive(Debug)]
+pub(super) enum Next {
+    /// Send this request once. A late copy of it could undo a later change.
+    Send(EtcdRequest),
+    /// Renew this lease, over as many connections as it takes.
+    KeepAlive(i64),
+    /// Start the watchdog, and then make the end of the guard stop the server.
+    StartWatchdogAndArm,
+    /// Set whether the end of the guard stops the server.
+    Arm(bool),
+    /// The renewal has ended.
+    Done(Result<Permission, String>),
+}
+
+/// What a renewal is waiting for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Step {
+    Arming,
+    KeepingLease,
+    GrantingLease,
+    Registering,
+    /// A new lease for a writer that is being stopped.
+    GrantingLastLease,
+    /// The changes of a guard that gets no permission.
+    Recording,
+    KeepingPresence,
+    GrantingPresence,
+    WritingPresence(i64),
+    Withdrawing,
+    Disarming,
+    Revoking,
+}
+
+/// A renewal in progress.
+#[derive(Debug)]
+pub(super) struct Renewal {
+    /// What the read has found.
+    stored: StoredGuards,
+    read: Sent,
+    /// The server may accept writes.
+    writes: bool,
+    permission: Permission,
+    step: Step,
+}
+
+impl Renewal {
+    /// Begins a renewal with the permission that follows from a read.
+    pub fn begin(
+        state: &mut State,
+        stored: StoredGuards,
+        read: Sent,
+        permission: Permission,
+    ) -> (Self, Next) {
+        let writes = state.role.writes(state.held.latest);
+        let mut renewal = Self {
+            stored,
+            read,
+            writes,
+            permission,
+            step: Step::Arming,
+        };
+
+        let next = match stance(&state.held, &state.placement, &renewal.permission, writes) {
+            Stance::Vouch => renewal.arm(state),
+            Stance::Withdraw(why) => renewal.withdraw(state, why),
+        };
+        (renewal, next)
+    }
+
+    /// When the read was sent. The permission counts from then.
+    pub fn read_at(&self) -> Mono {
+        self.read.at
+    }
+
+    /// The request that is being repeated, if there is one.
+    pub fn repeated_request(&self, state: &State) -> Option<EtcdRequest> {
+        match self.step {
+            Step::KeepingLease => state.leases.writer.map(EtcdRequest::Renew),
+            Step::KeepingPresence => state.leases.presence.map(EtcdRequest::Renew),
+            _ => None,
+        }
+    }
+
+    /// Whether [`Renewal::armed`] comes next.
+    pub fn awaits_arming(&self) -> bool {
+        matches!(self.step, Step::Arming | Step::Disarming)
+    }
+
+    /// Continues after [`Next::Arm`] or [`Next::StartWatchdogAndArm`] has succeeded.
+    pub fn armed(&mut self, state: &mut State) -> Next {
+        state.held.vouches = self.step == Step::Arming;
+        if self.step == Step::Disarming {
+            self.revoke(state)
+        } else if self.permission == Permission::Granted {
+            self.keep_lease(state)
+        } else {
+            self.record_without_permission(state)
+        }
+    }
+
+    /// Continues with etcd's answer.
+    pub fn answered(&mut self, state: &mut State, response: Result<EtcdResponse, String>) -> Next {
+        // If the revocation fails, the lease expires.
+        if self.step == Step::Revoking {
+            return self.done();
+        }
+
+        let next = response.and_then(|response| self.continue_with(state, response));
+        next.unwrap_or_else(|why| Next::Done(Err(why)))
+    }
+
+    fn continue_with(&mut self, state: &mut State, response: EtcdResponse) -> Result<Next, String> {
+        Ok(match self.step {
+            Step::KeepingLease => {
+                if !response.lease_exists()? {
+                    state.leases.writer = None;
+                }
+                self.register(state)
+            }
+            Step::GrantingLease => {
+                state.leases.writer = Some(response.lease()?);
+                self.register(state)
+            }
+            Step::Registering => {
+                self.obey_new_bar(state, &response.done()?);
+                self.show_presence(state)
+            }
+            Step::GrantingLastLease => {
+                let change = put_lease(&state.terms, response.lease()?);
+                self.record(state, Some(change))
+            }
+            Step::Recording => self.show_presence(state),
+            Step::KeepingPresence => {
+                if response.lease_exists()? {
+                    self.done()
+                } else {
+                    self.grant(state, Step::GrantingPresence)
+                }
+            }
+            Step::GrantingPresence => {
+                let lease = response.lease()?;
+                let put = Operation::put(state.terms.own_key(PRESENT), String::new(), lease);
+                self.transact(Step::WritingPresence(lease), [put])
+            }
+            Step::WritingPresence(lease) => {
+                state.leases.presence = Some(lease);
+                self.done()
+            }
+            Step::Withdrawing => self.disarm(state, &response.done()?),
+            Step::Arming | Step::Disarming | Step::Revoking => self.done(),
+        })
+    }
+
+    /// The guard is armed before its record exists, because a promotion relies on the record.
+    fn arm(&mut self, state: &mut State) -> Next {
+        self.step = Step::Arming;
+        if state.held.vouches || state.placement == ServerPlacement::Stopped {
+            return Next::Arm(true);
+        }
+
+        // The server may be running, and beginning to vouch must not stop it. The record is written
+        // together with a lease that lasts at least this long, or not at all.
+        if self.permission == Permission::Granted {
+            state.held.extend(self.read.at + state.terms.lease);
+            state.held.barred = None;
+            state.held.doubt = None;
+        }
+        Next::StartWatchdogAndArm
+    }
+
+    fn keep_lease(&mut self, state: &State) -> Next {
+        let Some(lease) = state.leases.writer else {
+            return self.register(state);
+        };
+        self.step = Step::KeepingLease;
+        Next::KeepAlive(lease)
+    }
+
+    /// Writes the record and the key of the lease, and first takes a lease if there is none.
+    fn register(&mut self, state: &State) -> Next {
+        let Some(lease) = state.leases.writer else {
+            return self.grant(state, Step::GrantingLease);
+        };
+
+        // The keys are rewritten only if they are wrong, because all sites read each write.
+        if self.is_stored_lease(state, lease) && self.is_recorded(state) {
+            return self.done();
+        }
+
+        // A promotion reads the leases after it writes the bar, so at least one side sees the
+        // other.
+        let lease_and_bar = [put_lease(&state.terms, lease), get_bar(&state.terms)];
+        self.transact(
+            Step::Registering,
+            registration(&state.terms).into_iter().chain(lease_and_bar),
+        )
+    }
+
+    /// The lease of a server that may not write is not renewed, because a promotion waits for it to
+    /// expire.
+    fn record_without_permission(&mut self, state: &State) -> Next {
+        // etcd has lost the lease, and a promotion must not assume that the server has stopped
+        // while it is still stopping.
+        let has_lease = self.stored.leases.contains_key(&state.terms.name);
+        if self.writes && self.read.is_permitted() && !has_lease {
+            return self.grant(state, Step::GrantingLastLease);
+        }
+
+        // A standby needs no lease. The lease of an earlier process stays, because its server may
+        // still be stopping.
+        let is_own = state
+            .leases
+            .writer
+            .is_some_and(|lease| self.is_stored_lease(state, lease));
+        let gives_back = is_own && !self.writes;
+        self.record(
+            state,
+            gives_back.then(|| delete(state.terms.own_key(LEASES))),
+        )
+    }
+
+    fn record(&mut self, state: &State, lease_change: Option<Operation>) -> Next {
+        let mut changes = Vec::new();
+        // A promotion of this server has to wait until this guard knows that it is allowed.
+        if !self.is_recorded(state) {
+            changes.extend(registration(&state.terms));
+        }
+        changes.extend(lease_change);
+
+        if changes.is_empty() {
+            return self.show_presence(state);
+        }
+        self.transact(Step::Recording, changes)
+    }
+
+    fn show_presence(&mut self, state: &State) -> Next {
+        // A guard that still has its permission must act on a new bar first. These requests could
+        // delay that, or fail, and whatever a barred writer still commits is lost.
+        if !matches!(self.permission, Permission::Barred(_)) || self.read.is_permitted() {
+            return self.done();
+        }
+
+        match state.leases.presence {
+            Some(lease) if self.stored.present.contains(&state.terms.name) => {
+                self.step = Step::KeepingPresence;
+                Next::KeepAlive(lease)
+            }
+            _ => self.grant(state, Step::GrantingPresence),
+        }
+    }
+
+    /// Deletes the record, and reads the bar of a promotion that may have read the record before.
+    fn withdraw(&mut self, state: &State, why: Option<String>) -> Next {
+        let terms = &state.terms;
+        let is_withdrawn = !state.held.vouches
+            && !self.stored.guards.contains_key(&terms.name)
+            && self.stored.unverified.get(&terms.name) == why.as_ref();
+        if is_withdrawn {
+            return self.done();
+        }
+
+        let note = match why {
+            Some(why) => Operation::put(terms.own_key(UNVERIFIED), why, 0),
+            None => delete(terms.own_key(UNVERIFIED)),
+        };
+        self.transact(
+            Step::Withdrawing,
+            [delete(terms.own_key(RECORDS)), note, get_bar(terms)],
+        )
+    }
+
+    fn disarm(&mut self, state: &State, withdrawal: &Done) -> Next {
+        // The promotion that wrote the bar may rely on this guard, which must still stop the
+        // writer.
+        if self.obey_new_bar(state, withdrawal) && self.writes {
+            return self.done();
+        }
+
+        self.step = Step::Disarming;
+        Next::Arm(false)
+    }
+
+    /// A registration that is still on its way fails without its lease. Under a bar, the server may
+    /// still be stopping, so the lease is left to expire.
+    fn revoke(&mut self, state: &mut State) -> Next {
+        match state.leases.writer.take() {
+            Some(lease) if self.stored.barred.is_none() => {
+                self.step = Step::Revoking;
+                Next::Send(EtcdRequest::Revoke(lease))
+            }
+            _ => self.done(),
+        }
+    }
+
+    /// Ends the permission if a transaction has read a bar that was set since the renewal's read.
+    /// Returns whether it has.
+    fn obey_new_bar(&mut self, state: &State, done: &Done) -> bool {
+        match StoredGuards::read(done.pairs(), &state.terms.region_prefix).barred {
+            Some(bar) if self.stored.barred.as_ref() != Some(&bar) => {
+                self.permission = Permission::Barred(bar.by);
+                true
+            }
+            _ => false,
+        }
+    }
+
+    fn is_recorded(&self, state: &State) -> bool {
+        self.stored.guards.get(&state.terms.name) == Some(&record(&state.terms))
+    }
+
+    fn is_stored_lease(&self, state: &State, lease: i64) -> bool {
+        self.stored.leases.get(&state.terms.name) == Some(&lease.to_string())
+    }
+
+    fn grant(&mut self, state: &State, step: Step) -> Next {
+        self.step = step;
+        Next::Send(EtcdRequest::Grant(state.terms.lease))
+    }
+
+    fn transact(&mut self, step: Step, operations: impl IntoIterator<Item = Operation>) -> Next {
+        self.step = step;
+        Next::Send(EtcdRequest::Transaction(Transaction::of(operations)))
+    }
+
+    fn done(&self) -> Next {
+        Next::Done(Ok(self.permission.clone()))
+    }
+}
+
+fn record(terms: &GuardTerms) -> GuardRecord {
+    GuardRecord {
+        lease: terms.lease.as_secs(),
+        can_withdraw: terms.can_withdraw,
+        shows_presence: true,
+    }
+}
+
+fn registration(terms: &GuardTerms) -> [Operation; 2] {
+    let record = serde_json::json!(record(terms)).to_string();
+    [
+        Operation::put(terms.own_key(RECORDS), record, 0),
+        delete(terms.own_key(UNVERIFIED)),
+    ]
+}
+
+fn put_lease(terms: &GuardTerms, lease: i64) -> Operation {
+    Operation::put(terms.own_key(LEASES), lease.to_string(), lease)
+}
+
+fn get_bar(terms: &GuardTerms) -> Operation {
+    Operation::Get(Range::key(format!("{}{BARRED}", terms.region_prefix)))
+}
+
+fn delete(key: String) -> Operation {
+    Operation::Delete(Range::key(key))
+}

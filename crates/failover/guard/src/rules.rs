@@ -1,0 +1,267 @@
+//! Decides when a guard vouches for its server, and when the server may run.
+
+use std::time::Duration;
+
+use pointsman_base::Mono;
+
+use super::role::{GuardedRole, ServerPlacement};
+use super::trust::{Doubt, Permission};
+
+/// How long a request to etcd may take before it is also sent over new connections.
+const OVERDUE_AFTER: Duration = Duration::from_secs(1);
+/// The same while the writer is about to be stopped. It is the most that the end of a partition can
+/// go unnoticed.
+const URGENTLY_OVERDUE_AFTER: Duration = Duration::from_millis(200);
+/// The writer is about to be stopped if it has less than this left.
+const URGENT_WITHIN: Duration = Duration::from_secs(5);
+
+/// The status of a guard that has nothing else to report.
+pub(super) const MAY_RUN: &str = "the server may run";
+
+/// What the guard has been granted.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(super) struct Held {
+    /// etcd may have the guard's record, so a promotion may rely on the guard.
+    pub vouches: bool,
+    /// The guard was asked to stop.
+    pub is_leaving: bool,
+    /// Until when a writer may run; `None` if no permission was granted
+    /// yet.
+    pub until: Option<Mono>,
+    /// The latest `until` that there has been.
+    pub latest: Mono,
+    /// The execution and stage that moved the writer to another region.
+    pub barred: Option<String>,
+    /// Why the absence of a bar in etcd cannot be trusted.
+    pub doubt: Option<Doubt>,
+    /// Why the last renewal failed.
+    pub trouble: Option<String>,
+}
+
+impl Held {
+    /// Whether a permission is likely to follow within seconds.
+    pub fn awaits_confirmation(&self) -> bool {
+        let is_undecided = self.until.is_none() && self.barred.is_none() && self.trouble.is_none();
+        is_undecided && matches!(self.doubt, None | Some(Doubt::Unconfirmed(_)))
+    }
+
+    /// Lets a writer run at least until `until`.
+    pub fn extend(&mut self, until: Mono) {
+        self.until = self.until.max(Some(until));
+        self.latest = self.latest.max(until);
+    }
+
+    /// Applies the result of a renewal, which permits a writer until `until` if it permits one.
+    pub fn note_permission(&mut self, permission: Permission, until: Mono) {
+        self.barred = None;
+        self.doubt = None;
+        self.trouble = None;
+        match permission {
+            Permission::Granted => self.extend(until),
+            Permission::Barred(by) => {
+                self.until = None;
+                self.barred = Some(by);
+            }
+            Permission::Withheld(doubt) => {
+                self.until = None;
+                self.doubt = Some(doubt);
+            }
+        }
+    }
+}
+
+/// What to do about the server.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) enum Verdict {
+    /// The server may run.
+    Runs,
+    /// The server must not run, for this reason.
+    Not(String),
+}
+
+/// Decides whether the server may run. `by`: when the server would have stopped if the stop began
+/// now.
+pub(super) fn judge(role: &GuardedRole, held: &Held, by: Mono) -> Verdict {
+    if !role.writes(held.latest) {
+        return Verdict::Runs;
+    }
+
+    let not = |why: String| match role {
+        GuardedRole::Unknown(trouble) => Verdict::Not(format!(
+            "{why}; the server does not report its role: {trouble}"
+        )),
+        _ => Verdict::Not(why),
+    };
+    if let Some(by) = &held.barred {
+        return not(format!(
+            "the writer has been in another region since {by}: make this server a standby, or run \
+             `pointsman guard --forget`"
+        ));
+    }
+
+    if let Some(doubt) = held.doubt {
+        return not(doubt.to_string());
+    }
+
+    match held.until {
+        Some(until) if by < until => Verdict::Runs,
+        _ => {
+            let why = held
+                .trouble
+                .as_deref()
+                .unwrap_or("it was not renewed in time");
+            not(format!("there is no lease: {why}"))
+        }
+    }
+}
+
+/// How long to wait for etcd before trying new connections. `by`: as for [`judge`].
+///
+/// Only a guard that can still save its writer hurries. Otherwise all guards together would flood
+/// an etcd that is overloaded, or that returns from a long outage.
+pub(super) fn overdue_after(held: &Held, by: Mono) -> Duration {
+    let is_urgent = held
+        .until
+        .is_some_and(|until| by < until && until.since(by) < URGENT_WITHIN);
+    if is_urgent {
+        URGENTLY_OVERDUE_AFTER
+    } else {
+        OVERDUE_AFTER
+    }
+}
+
+/// What a renewal does with the guard's record.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) enum Stance {
+    Vouch,
+    /// With the reason, unless the guard is only starting or stopping.
+    Withdraw(Option<String>),
+}
+
+/// `writes`: the server may accept writes.
+pub(super) fn stance(
+    held: &Held,
+    placement: &ServerPlacement,
+    permission: &Permission,
+    writes: bool,
+) -> Stance {
+    let bar = match permission {
+        Permission::Barred(by) if writes && *placement != ServerPlacement::Stopped => Some(by),
+        _ => None,
+    };
+    match (placement, bar) {
+        // A promotion may already rely on the record.
+        (_, Some(_)) if held.vouches => Stance::Vouch,
+        _ if held.is_leaving => Stance::Withdraw(None),
+        (ServerPlacement::Unverified { why, .. }, _) => Stance::Withdraw(Some(why.clone())),
+        (ServerPlacement::Stopped, _) => Stance::Vouch,
+        _ if held.vouches => Stance::Vouch,
+        (ServerPlacement::Unknown, _) => Stance::Withdraw(Some(
+            "it has not found the server's process: check that its user can read the password and \
+             log in"
+                .to_owned(),
+        )),
+        // To begin vouching must not stop a running server, or one that is being promoted.
+        (_, Some(by)) => Stance::Withdraw(Some(format!(
+            "{by} has moved the writer to another region. Make this server a standby, or run \
+             `pointsman guard --forget`"
+        ))),
+        _ if matches!(permission, Permission::Withheld(_)) => Stance::Withdraw(None),
+        _ => Stance::Vouch,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_writer_runs_only_with_a_lease_that_outlasts_its_stop() {
+        let second = |seconds| Mono(Duration::from_secs(seconds));
+        let held = Held {
+            until: Some(second(100)),
+            ..Held::default()
+        };
+        let barred = Held {
+            barred: Some("move-7".to_owned()),
+            ..held.clone()
+        };
+
+        // Writes, what is held, when it would have stopped → whether it runs.
+        let table = [
+            (true, &held, 99, true),
+            (true, &held, 100, false),
+            (true, &barred, 50, false),
+            (true, &Held::default(), 0, false),
+            (false, &Held::default(), 0, true),
+            (false, &barred, 500, true),
+        ];
+        for (writes, held, by, runs) in table {
+            let role = if writes {
+                GuardedRole::Writer
+            } else {
+                GuardedRole::Reader
+            };
+            assert_eq!(
+                judge(&role, held, second(by)) == Verdict::Runs,
+                runs,
+                "{writes} {held:?} {by}"
+            );
+        }
+    }
+
+    #[test]
+    fn only_a_guard_that_can_still_save_its_writer_hurries() {
+        let second = |seconds| Mono(Duration::from_secs(seconds));
+        let held = Held {
+            until: Some(second(100)),
+            ..Held::default()
+        };
+
+        let waits = [90, 96, 99, 100].map(|by| overdue_after(&held, second(by)));
+        assert_eq!(
+            waits,
+            [
+                OVERDUE_AFTER,
+                URGENTLY_OVERDUE_AFTER,
+                URGENTLY_OVERDUE_AFTER,
+                OVERDUE_AFTER
+            ]
+        );
+        assert_eq!(overdue_after(&Held::default(), second(1)), OVERDUE_AFTER);
+    }
+
+    #[test]
+    fn a_guard_withdraws_from_an_unverified_server_unless_a_promotion_has_begun() {
+        let outside = ServerPlacement::Unverified {
+            has_process: false,
+            why: "outside".to_owned(),
+        };
+        let barred = Permission::Barred("move-7".to_owned());
+        let withdraws = Stance::Withdraw(Some("outside".to_owned()));
+        let vouching = Held {
+            vouches: true,
+            ..Held::default()
+        };
+        assert_eq!(
+            stance(&vouching, &outside, &Permission::Granted, true),
+            withdraws
+        );
+        assert_eq!(stance(&vouching, &outside, &barred, false), withdraws);
+        assert_eq!(stance(&Held::default(), &outside, &barred, true), withdraws);
+        assert_eq!(stance(&vouching, &outside, &barred, true), Stance::Vouch);
+
+        let leaving = Held {
+            is_leaving: true,
+            ..vouching
+        };
+        assert_eq!(
+            stance(&leaving, &ServerPlacement::Unknown, &barred, true),
+            Stance::Vouch
+        );
+        assert_eq!(
+            stance(&leaving, &ServerPlacement::Stopped, &barred, true),
+            Stance::Withdraw(None)
+        );
+    }
+}

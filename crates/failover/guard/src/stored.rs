@@ -1,0 +1,209 @@
+//! What etcd stores about the guards of a region.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use pointsman_etcd_protocol::below;
+use pointsman_etcd_protocol::messages::{Operation, Pair, Range, Transaction};
+use pointsman_store_protocol::guards::{LEASES, RECORDS};
+use serde::{Deserialize, Serialize};
+
+/// Follows a region's prefix in the key that says why a guard does not vouch for its server.
+pub(crate) const UNVERIFIED: &str = "unverified/";
+/// Follows a region's prefix in the key that the guard of a barred server keeps.
+pub(crate) const PRESENT: &str = "present/";
+/// Follows a region's prefix in the key of its [`Bar`].
+pub const BARRED: &str = "barred";
+/// Follows a region's prefix in the key that `pointsman guard --forget` writes.
+pub const ALLOWED: &str = "allowed";
+
+/// How long `--forget` lets a writer start although the sites do not vouch for etcd. The permission
+/// must end soon, because a snapshot could bring it back.
+pub const ALLOWED_FOR: Duration = Duration::from_secs(30);
+
+/// The transaction of `--forget`, for the region with this prefix. `lease` lasts [`ALLOWED_FOR`].
+pub fn forgetting(prefix: &str, lease: i64) -> Transaction {
+    Transaction::of([
+        Operation::Delete(below(&format!("{prefix}{RECORDS}"))),
+        Operation::Delete(below(&format!("{prefix}{UNVERIFIED}"))),
+        Operation::Delete(Range::key(format!("{prefix}{BARRED}"))),
+        Operation::put(format!("{prefix}{ALLOWED}"), String::new(), lease),
+    ])
+}
+
+/// A guard's registration, which exists for as long as the guard vouches for its server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct GuardRecord {
+    /// Length of its lease, in seconds.
+    pub lease: u64,
+    /// It can be stopped without stopping the server.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub can_withdraw: bool,
+    /// It keeps a key below `present/` while its region is barred. Guards of earlier releases do
+    /// not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shows_presence: bool,
+}
+
+/// What is stored about the guards of a cluster in a region.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct StoredGuards {
+    /// The guards that are installed there, by name.
+    pub guards: BTreeMap<String, GuardRecord>,
+    /// The guards whose lease has not ended, each with the number of the lease.
+    pub leases: BTreeMap<String, String>,
+    /// The guards that have reached etcd recently while the region was barred.
+    pub present: BTreeSet<String>,
+    /// The guards that do not vouch for their server, each with the reason.
+    pub unverified: BTreeMap<String, String>,
+    /// Set if no server there may be the writer.
+    pub barred: Option<Bar>,
+    /// An operator has just allowed a writer there, whatever has happened to the store.
+    pub allowed: bool,
+}
+
+/// Forbids a region to have the writer.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Bar {
+    /// The execution and the stage that moved the writer to another region.
+    pub by: String,
+    /// The bar was written after a rollback of etcd, when it was unknown whether the cluster has
+    /// guards.
+    pub rebuilt: bool,
+    /// The revision at which it was written.
+    pub revision: i64,
+}
+
+impl Bar {
+    /// Ends the value of a rebuilt bar. The value is plain text, because guards of earlier releases
+    /// print it.
+    const REBUILT: &str = " (rebuilt)";
+
+    /// Parses the value of the key [`BARRED`].
+    pub fn read(text: &str, revision: i64) -> Self {
+        let by = text.strip_suffix(Self::REBUILT);
+        Self {
+            by: by.unwrap_or(text).to_owned(),
+            rebuilt: by.is_some(),
+            revision,
+        }
+    }
+
+    /// The value of a rebuilt bar.
+    pub fn rebuilt_text(by: &str) -> String {
+        format!("{by}{}", Self::REBUILT)
+    }
+}
+
+impl StoredGuards {
+    /// Collects the keys below a region's prefix, and ignores all others.
+    pub fn read<'a>(pairs: impl IntoIterator<Item = &'a Pair>, below: &str) -> Self {
+        let mut stored = Self::default();
+        for pair in pairs {
+            let Some((key, text)) = pair.texts() else {
+                continue;
+            };
+            let Some(key) = key.strip_prefix(below) else {
+                continue;
+            };
+            if let Some(name) = key.strip_prefix(RECORDS) {
+                stored.guards.extend(
+                    serde_json::from_str(text)
+                        .ok()
+                        .map(|record| (name.to_owned(), record)),
+                );
+            } else if let Some(name) = key.strip_prefix(LEASES) {
+                stored.leases.insert(name.to_owned(), text.to_owned());
+            } else if let Some(name) = key.strip_prefix(PRESENT) {
+                stored.present.insert(name.to_owned());
+            } else if let Some(name) = key.strip_prefix(UNVERIFIED) {
+                stored.unverified.insert(name.to_owned(), text.to_owned());
+            } else if key == BARRED {
+                stored.barred = Some(Bar::read(text, pair.revision));
+            } else if key == ALLOWED {
+                stored.allowed = true;
+            }
+        }
+
+        stored
+    }
+
+    /// Whether guards are installed, and none has the lease that it should have. The guard of a
+    /// standby that may not become the writer only has to be present.
+    pub fn lacks_lease(&self, writes: bool) -> bool {
+        if self.guards.is_empty() || !self.leases.is_empty() {
+            return false;
+        }
+        if writes || self.barred.is_none() {
+            return true;
+        }
+        self.present.is_empty() && self.guards.values().all(|guard| guard.shows_presence)
+    }
+
+    /// The longest lease.
+    pub fn longest(&self) -> Duration {
+        Duration::from_secs(
+            self.guards
+                .values()
+                .map(|guard| guard.lease)
+                .max()
+                .unwrap_or_default(),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_guard_of_a_barred_standby_only_has_to_be_present() {
+        let name = || "server".to_owned();
+        let record = GuardRecord {
+            lease: 20,
+            can_withdraw: true,
+            shows_presence: true,
+        };
+        let installed = StoredGuards {
+            guards: [(name(), record)].into(),
+            ..StoredGuards::default()
+        };
+        let held = StoredGuards {
+            leases: [(name(), "7".to_owned())].into(),
+            ..installed.clone()
+        };
+        let barred = StoredGuards {
+            barred: Some(Bar::read("move-7/promote", 9)),
+            ..installed.clone()
+        };
+        let present = StoredGuards {
+            present: [name()].into(),
+            ..barred.clone()
+        };
+        let of_earlier_release = GuardRecord {
+            shows_presence: false,
+            ..record
+        };
+        let earlier = StoredGuards {
+            guards: [(name(), of_earlier_release)].into(),
+            ..barred.clone()
+        };
+
+        // What is stored → whether a writer, and a standby, lacks its lease.
+        let table = [
+            (&StoredGuards::default(), [false, false]),
+            (&installed, [true, true]),
+            (&held, [false, false]),
+            (&barred, [true, true]),
+            (&present, [true, false]),
+            (&earlier, [true, false]),
+        ];
+        for (stored, lacks) in table {
+            assert_eq!(
+                [true, false].map(|writes| stored.lacks_lease(writes)),
+                lacks,
+                "{stored:?}"
+            );
+        }
+    }
+}

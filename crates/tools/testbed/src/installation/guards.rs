@@ -1,0 +1,421 @@
+//! The guards: the product's [`Guard`] in a unit of the service manager.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use pointsman_base::{Mono, TimeLimit};
+use pointsman_etcd_protocol::{EtcdAnswer, EtcdError};
+use pointsman_guard::{
+    ASK_MAX, Guard, GuardOutput, GuardRequestId, GuardTerms, GuardedRole, ServerPlacement,
+};
+use pointsman_store_protocol::guards::{DEFAULT_LEASE, of_region};
+
+use super::layout::{REGIONS, SITES};
+use super::network::Node;
+use super::process::{Drift, Process, ProcessId, Reply};
+use super::{Fault, Installation, Moment};
+use crate::faulty_store::PREFIX;
+
+/// The settings of the guard's unit, and the default of `--stops-within`.
+const WATCHDOG: Duration = Duration::from_secs(3);
+const RESTART_AFTER: Duration = Duration::from_secs(2);
+const STOPS_WITHIN: Duration = Duration::from_secs(5);
+/// How long before its guard must act a writer is about to be stopped.
+const JUST_BEFORE: Duration = Duration::from_millis(20);
+/// The round trips of a question to a site.
+const QUESTION_ROUND_TRIPS: u32 = 3;
+
+#[derive(Default)]
+pub(super) struct GuardUnit {
+    running: Option<Running>,
+    /// The marker in the runtime directory: the end of the guard does not stop the server.
+    is_disarmed: bool,
+    /// When etcd last got a renewal.
+    renewed_at: Mono,
+}
+
+struct Running {
+    guard: Guard,
+    process: Process<Purpose, Answer>,
+    /// It has reported that the server may run, so the watchdog runs.
+    is_ready: bool,
+    is_stopping: bool,
+    reported_at: Mono,
+}
+
+#[derive(PartialEq)]
+enum Purpose {
+    Etcd,
+    Sites,
+}
+
+enum Answer {
+    Etcd(GuardRequestId, Result<EtcdAnswer, EtcdError>),
+    /// The time of the question, if all sites are alone.
+    Sites(Option<Mono>),
+}
+
+impl GuardUnit {
+    /// `systemctl is-active`.
+    pub fn is_active(&self) -> bool {
+        self.running
+            .as_ref()
+            .is_some_and(|running| running.is_ready && !running.is_stopping)
+    }
+}
+
+impl Installation {
+    pub(super) fn start_guard(&mut self, region: usize) {
+        if !self.conditions.has_guards {
+            return;
+        }
+
+        let terms = GuardTerms {
+            store_prefix: PREFIX.to_owned(),
+            region_prefix: of_region(PREFIX, "db", REGIONS[region]),
+            name: "server".to_owned(),
+            members: SITES.len(),
+            lease: DEFAULT_LEASE,
+            site_lease: self.sites[0]
+                .setup
+                .config
+                .store
+                .etcd
+                .as_ref()
+                .map_or(Duration::ZERO, |etcd| etcd.lease),
+            stops_within: STOPS_WITHIN + WATCHDOG,
+            asks_sites: self.conditions.guards_ask_sites,
+            can_withdraw: true,
+        };
+        let drift = Drift {
+            origin: Mono::default(),
+            rate: self.conditions.host_clock_rates[region],
+            wall_offset: Duration::ZERO,
+        };
+        let is_armed = !self.hosts[region].guard.is_disarmed;
+        let guard = Guard::new(
+            terms,
+            self.role(region),
+            is_armed,
+            drift.read(self.now).mono,
+        );
+
+        let process = Process::new(self.new_process_id(Node::Database(region)), drift);
+        self.hosts[region].guard.running = Some(Running {
+            guard,
+            process,
+            is_ready: false,
+            is_stopping: false,
+            reported_at: self.now,
+        });
+        self.report_placement(region);
+    }
+
+    /// PostgreSQL's guard only looks for the file `standby.signal`.
+    fn role(&self, region: usize) -> GuardedRole {
+        if self.is_standby(region) {
+            GuardedRole::Reader
+        } else {
+            GuardedRole::Writer
+        }
+    }
+
+    pub(super) fn report_placement(&mut self, region: usize) {
+        self.give_to_guard(region, |guard, has_server, now| {
+            guard.handle_placement(
+                if has_server {
+                    ServerPlacement::Inside
+                } else {
+                    ServerPlacement::Stopped
+                },
+                now,
+            );
+        });
+    }
+
+    /// Sends SIGTERM. The unit is started again afterwards, unless the host shuts down.
+    pub(super) fn stop_guard(&mut self, region: usize) {
+        match &mut self.hosts[region].guard.running {
+            Some(running) => running.is_stopping = true,
+            None => return self.finish_shutdown(region),
+        }
+        self.give_to_guard(region, |guard, _, now| guard.handle_stop(now));
+    }
+
+    pub(super) fn kill_guard(&mut self, region: usize) {
+        if !self.has(Fault::HostPause(region)) {
+            self.end_guard(region);
+        }
+    }
+
+    pub(super) fn thaw_guard(&mut self, region: usize) {
+        if !self.is_guard_frozen(region)
+            && let Some(running) = &mut self.hosts[region].guard.running
+        {
+            let backlog = std::mem::take(&mut running.process.backlog);
+            self.run_events(backlog);
+        }
+    }
+
+    /// A freeze ends with the process that it has hit.
+    fn is_guard_frozen(&self, region: usize) -> bool {
+        let Some(running) = &self.hosts[region].guard.running else {
+            return false;
+        };
+        let has_stopped_reporting = |began| running.reported_at <= began;
+        self.has(Fault::HostPause(region))
+            || self
+                .began(Fault::GuardFreeze(region))
+                .is_some_and(has_stopped_reporting)
+    }
+
+    /// Whether the guard runs, and could take a lease.
+    pub fn is_guard_working(&self, region: usize) -> bool {
+        self.hosts[region].guard.running.is_some()
+            && !self.is_guard_frozen(region)
+            && self.reaches_etcd(Node::Database(region))
+    }
+
+    /// The input arrives after the current event, because the guard's own outputs can cause it.
+    fn give_to_guard(
+        &mut self,
+        region: usize,
+        input: impl FnOnce(&mut Guard, bool, Mono) + 'static,
+    ) {
+        let Some(running) = &self.hosts[region].guard.running else {
+            return;
+        };
+        let id = running.process.id();
+        self.after(Duration::ZERO, move |it| {
+            it.in_guard(region, id, move |it| {
+                let has_server = it.cluster.servers[region].is_running();
+                if let Some(Running { guard, process, .. }) = &mut it.hosts[region].guard.running {
+                    input(guard, has_server, process.drift.read(it.now).mono);
+                }
+            });
+        });
+    }
+
+    pub(super) fn in_guard(
+        &mut self,
+        region: usize,
+        id: ProcessId,
+        input: impl FnOnce(&mut Self) + 'static,
+    ) {
+        let is_frozen = self.is_guard_frozen(region);
+        let role = self.role(region);
+        let Some(running) = self.hosts[region]
+            .guard
+            .running
+            .as_mut()
+            .filter(|running| running.process.id() == id)
+        else {
+            return;
+        };
+        if is_frozen {
+            return running
+                .process
+                .backlog
+                .push(Box::new(move |it| it.in_guard(region, id, input)));
+        }
+
+        running.guard.set_role(role);
+        input(self);
+        while self.run_guard(region) {}
+    }
+
+    /// Returns whether the guard has done something that may lead to more.
+    fn run_guard(&mut self, region: usize) -> bool {
+        let Some(Running { guard, process, .. }) = &mut self.hosts[region].guard.running else {
+            return false;
+        };
+        let now = process.drift.read(self.now).mono;
+
+        for (_, answer) in process.poll(self.now) {
+            match answer {
+                Answer::Etcd(id, response) => guard.handle_response(id, response, now),
+                Answer::Sites(Some(asked_at)) => {
+                    guard.handle_sites_alone(asked_at, now);
+                    *self
+                        .reached
+                        .entry("a writer continues because no site reaches etcd")
+                        .or_default() += 1;
+                }
+                Answer::Sites(None) => {}
+            }
+        }
+        if guard.poll_timeout(now) <= now {
+            guard.handle_timeout(now);
+        }
+
+        let outputs: Vec<GuardOutput> = std::iter::from_fn(|| guard.poll_output()).collect();
+        let events = process.take_events(Some(guard.poll_timeout(now)), self.now);
+        self.run_events(events);
+
+        let has_outputs = !outputs.is_empty();
+        for output in outputs {
+            self.perform_for_guard(region, output, now);
+        }
+        has_outputs
+    }
+
+    fn perform_for_guard(&mut self, region: usize, output: GuardOutput, now: Mono) {
+        let unit = &mut self.hosts[region].guard;
+        let Some(running) = &mut unit.running else {
+            return;
+        };
+        let shared = Rc::clone(&running.process.shared);
+
+        match output {
+            GuardOutput::Send {
+                id,
+                connection,
+                request,
+            } => {
+                running.process.spawn(Purpose::Etcd, async move {
+                    Answer::Etcd(id, shared.ask_etcd(connection, request).await)
+                });
+            }
+            GuardOutput::CancelRequests => {
+                running.process.abort(|purpose| *purpose == Purpose::Etcd);
+            }
+            GuardOutput::AskSites(asked_at) => running.process.spawn(Purpose::Sites, async move {
+                let question = shared.ask(move |it, reply| it.ask_sites(region, reply));
+                let are_alone = TimeLimit::after(&shared.clock, ASK_MAX)
+                    .bound(question)
+                    .await;
+                Answer::Sites((are_alone == Ok(true)).then_some(asked_at))
+            }),
+            GuardOutput::Report { may_run, .. } => {
+                running.reported_at = self.now;
+                if may_run && !std::mem::replace(&mut running.is_ready, true) {
+                    self.watch_guard(region, shared.id, WATCHDOG);
+                    self.continue_start(region);
+                }
+            }
+            GuardOutput::Arm(is_armed) => {
+                unit.is_disarmed = !is_armed;
+                running.guard.handle_armed(Ok(()), now);
+            }
+            GuardOutput::KillServer => {
+                self.check_kill(region);
+                self.kill_server(region);
+            }
+            GuardOutput::Exit(result) => {
+                if let Err(why) = result {
+                    self.note(format_args!(
+                        "the guard in {} exits: {why}",
+                        REGIONS[region]
+                    ));
+                    self.announce(Moment::GuardStops);
+                }
+                self.end_guard(region);
+            }
+            GuardOutput::DelayStop | GuardOutput::RecordRemains(_) => {}
+        }
+    }
+
+    /// Answers only if every site can be asked.
+    fn ask_sites(&mut self, region: usize, reply: Reply<bool>) {
+        let host = Node::Database(region);
+        let is_alone = |site: usize| {
+            let is_answering =
+                self.are_linked(host, Node::Site(site)) && !self.has(Fault::SiteFreeze(site));
+            is_answering
+                && self
+                    .daemon_of(site)
+                    .is_some_and(|daemon| daemon.storage().is_alone())
+        };
+        let are_alone = (0..self.sites.len()).all(is_alone);
+        self.after(
+            self.conditions.round_trip * QUESTION_ROUND_TRIPS,
+            move |it| reply.give(it, are_alone),
+        );
+    }
+
+    /// systemd's watchdog.
+    fn watch_guard(&mut self, region: usize, id: ProcessId, wait: Duration) {
+        self.on_host(region, wait, move |it| {
+            let Some(running) = it.hosts[region]
+                .guard
+                .running
+                .as_ref()
+                .filter(|running| running.process.id() == id)
+            else {
+                return;
+            };
+            let silence = it
+                .now
+                .since(running.reported_at)
+                .mul_f64(running.process.drift.rate);
+            if silence < WATCHDOG {
+                return it.watch_guard(region, id, WATCHDOG - silence + Duration::from_millis(1));
+            }
+
+            it.note(format_args!(
+                "the watchdog kills the guard in {}",
+                REGIONS[region]
+            ));
+            it.reach("the watchdog kills a guard");
+            it.end_guard(region);
+        });
+    }
+
+    /// The process ends, and systemd runs `ExecStopPost=` and `Restart=`.
+    fn end_guard(&mut self, region: usize) {
+        let Some(running) = self.hosts[region].guard.running.take() else {
+            return;
+        };
+        if !self.hosts[region].guard.is_disarmed {
+            self.kill_and_stop_server(region);
+        }
+        if self.hosts[region].is_shutting_down {
+            return self.finish_shutdown(region);
+        }
+
+        let wait = if running.is_stopping {
+            Duration::from_millis(100)
+        } else {
+            RESTART_AFTER
+        };
+        self.on_host(region, wait, move |it| {
+            it.start_guard(region);
+            it.request_start(region);
+        });
+    }
+
+    fn finish_shutdown(&mut self, region: usize) {
+        if self.hosts[region].is_shutting_down {
+            self.power_off(region);
+            self.apply_host_faults(region);
+        }
+    }
+
+    /// `pointsman guard --forget`. Returns whether etcd answers.
+    pub fn forget_guard(&mut self, region: usize) -> bool {
+        self.note(format_args!(
+            "OPERATOR runs pointsman guard db {} --forget",
+            REGIONS[region]
+        ));
+        let has_etcd = self.reaches_etcd(Node::Clients);
+        if has_etcd {
+            self.allow_writer(region);
+        }
+        has_etcd
+    }
+
+    /// Announces the last moment before a writer is stopped, unless another renewal comes first.
+    pub(super) fn note_renewal(&mut self, region: usize) {
+        let now = self.now;
+        self.hosts[region].guard.renewed_at = now;
+
+        // The guard counts from the read that came before this renewal.
+        let renewal_took = self.conditions.round_trip * 2;
+        let time_left = DEFAULT_LEASE - STOPS_WITHIN - WATCHDOG - renewal_took - JUST_BEFORE;
+        self.on_host(region, time_left, move |it| {
+            if it.hosts[region].guard.renewed_at == now && it.is_open(region) {
+                it.announce(Moment::GuardAboutToStop);
+            }
+        });
+    }
+}

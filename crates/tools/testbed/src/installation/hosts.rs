@@ -1,0 +1,309 @@
+//! The database hosts, and their service manager with the units that `guard --install` writes.
+
+use std::time::Duration;
+
+use pointsman_base::Mono;
+
+use super::agents::Sessions;
+use super::guards::GuardUnit;
+use super::layout::REGIONS;
+use super::network::Node;
+use super::{Event, Fault, Installation};
+use crate::database::server::Power;
+
+/// How long a host takes from power-on until its services start.
+const BOOT_TAKES: Duration = Duration::from_secs(3);
+/// The two phases of [`Fault::CrashLoop`].
+const LOOP_DOWN: Duration = Duration::from_secs(12);
+const LOOP_UP: Duration = Duration::from_secs(7);
+
+#[derive(Default)]
+pub(super) struct Host {
+    pub is_on: bool,
+    is_booting: bool,
+    pub is_shutting_down: bool,
+    /// Counts the boots. A timer of an earlier one does nothing.
+    boots: u64,
+    server: Unit,
+    /// A start job of the server waits, for example for the guard.
+    wants_server: bool,
+    /// Counts the changes of the server's unit. A timer of an earlier state does nothing.
+    server_changes: u64,
+    is_in_crash_loop: bool,
+    pub guard: GuardUnit,
+    pub sessions: Sessions,
+    /// What has happened while the host was paused.
+    backlog: Vec<Event>,
+    /// When the last pause ended.
+    pub resumed_at: Option<Mono>,
+    was_paused: bool,
+    /// When the standby next tries to connect.
+    pub reconnects_at: Mono,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Unit {
+    #[default]
+    Stopped,
+    Starting,
+    Running,
+    /// It was killed, and still accepts commits.
+    Stopping,
+}
+
+impl Installation {
+    /// Plans an event of a host's service manager, on the host's own clock.
+    pub(super) fn on_host(
+        &mut self,
+        region: usize,
+        delay: Duration,
+        event: impl FnOnce(&mut Self) + 'static,
+    ) {
+        let boots = self.hosts[region].boots;
+        let delay = delay.div_f64(self.conditions.host_clock_rates[region]);
+        self.after(delay, move |it| {
+            if it.hosts[region].boots != boots {
+                return;
+            }
+            if it.has(Fault::HostPause(region)) {
+                it.hosts[region].backlog.push(Box::new(event));
+            } else {
+                event(it);
+            }
+        });
+    }
+
+    pub(super) fn boot(&mut self, region: usize) {
+        let host = &mut self.hosts[region];
+        host.is_on = true;
+        host.is_booting = false;
+        self.cluster.servers[region].stop(Power::Stopped);
+
+        self.start_guard(region);
+        self.request_start(region);
+    }
+
+    pub(super) fn apply_host_faults(&mut self, region: usize) {
+        let is_shut_down = self.has(Fault::Shutdown(region));
+        let is_paused = self.has(Fault::HostPause(region));
+        if !self.has_power(Node::Database(region)) {
+            return self.power_off(region);
+        }
+
+        let host = &mut self.hosts[region];
+        if std::mem::replace(&mut host.was_paused, is_paused) && !is_paused {
+            host.resumed_at = Some(self.now);
+            let backlog = std::mem::take(&mut host.backlog);
+            self.run_events(backlog);
+        }
+        if is_paused {
+            return;
+        }
+
+        let host = &mut self.hosts[region];
+        if !host.is_on && !host.is_booting && !is_shut_down {
+            host.is_booting = true;
+            self.on_host(region, BOOT_TAKES, move |it| {
+                it.boot(region);
+                it.apply_host_faults(region);
+            });
+        } else if host.is_on && is_shut_down && !host.is_shutting_down {
+            // The server's unit is ordered after the guard's, so it stops first.
+            host.is_shutting_down = true;
+            self.stop_server_cleanly(region);
+            self.stop_guard(region);
+        }
+
+        if self.has(Fault::ServerCrash(region)) {
+            self.end_server(region);
+        } else if self.has(Fault::ServerStop(region)) {
+            self.stop_server_cleanly(region);
+        }
+        self.cluster.servers[region].is_stuck = self.has(Fault::DiskHang(region));
+        self.thaw_guard(region);
+        self.thaw_server(region);
+    }
+
+    /// Also ends a shutdown.
+    pub(super) fn power_off(&mut self, region: usize) {
+        let boots = self.hosts[region].boots + 1;
+        self.hosts[region] = Host {
+            boots,
+            ..Host::default()
+        };
+        self.cluster.servers[region].stop(Power::Dead);
+        self.network.forget(Node::Database(region));
+    }
+
+    /// `systemctl start` for the server.
+    pub(super) fn request_start(&mut self, region: usize) {
+        self.hosts[region].wants_server = self.hosts[region].is_on;
+        self.continue_start(region);
+    }
+
+    /// Begins a start job that no longer has to wait.
+    pub(super) fn continue_start(&mut self, region: usize) {
+        let host = &self.hosts[region];
+        let waits_for_guard = self.conditions.has_guards && !host.guard.is_active();
+        if !host.wants_server
+            || host.server != Unit::Stopped
+            || host.is_shutting_down
+            || waits_for_guard
+        {
+            return;
+        }
+
+        self.hosts[region].wants_server = false;
+        self.change_server(
+            region,
+            Unit::Starting,
+            self.conditions.server_starts_in,
+            move |it| {
+                let cannot_run = it.has(Fault::ServerCrash(region))
+                    || it.has(Fault::ServerStop(region))
+                    || it.hosts[region].is_in_crash_loop
+                    || it.cloud.keeps_down(region);
+                if cannot_run {
+                    it.hosts[region].server = Unit::Stopped;
+                    return;
+                }
+
+                it.hosts[region].server = Unit::Running;
+                it.cluster.start(region);
+                it.note(format_args!(
+                    "the server in {} has started",
+                    REGIONS[region]
+                ));
+                it.report_placement(region);
+            },
+        );
+    }
+
+    /// Sets the state of the server's unit, and plans its next change.
+    fn change_server(
+        &mut self,
+        region: usize,
+        state: Unit,
+        lasts: Duration,
+        next: impl FnOnce(&mut Self) + 'static,
+    ) {
+        let host = &mut self.hosts[region];
+        host.server = state;
+        host.server_changes += 1;
+
+        let changes = host.server_changes;
+        self.on_host(region, lasts, move |it| {
+            if it.hosts[region].server_changes == changes {
+                next(it);
+            }
+        });
+    }
+
+    /// `systemctl kill` and `systemctl stop`, which also cancels a start.
+    pub(super) fn kill_and_stop_server(&mut self, region: usize) {
+        self.hosts[region].wants_server = false;
+        self.kill_server(region);
+    }
+
+    /// The server can take a while to end.
+    pub(super) fn kill_server(&mut self, region: usize) {
+        match self.hosts[region].server {
+            Unit::Running => {
+                self.note(format_args!("the server in {} is killed", REGIONS[region]));
+                self.change_server(
+                    region,
+                    Unit::Stopping,
+                    self.conditions.server_stops_in,
+                    move |it| it.end_server(region),
+                );
+            }
+            Unit::Starting => self.end_server(region),
+            Unit::Stopping | Unit::Stopped => {}
+        }
+    }
+
+    /// A clean stop sends the standby the whole log first.
+    pub(super) fn stop_server_cleanly(&mut self, region: usize) {
+        self.hosts[region].wants_server = false;
+        if self.hosts[region].server == Unit::Running {
+            self.flush_log(region);
+        }
+        self.end_server(region);
+    }
+
+    /// The server's process ends now.
+    pub(super) fn end_server(&mut self, region: usize) {
+        let host = &mut self.hosts[region];
+        let before = std::mem::replace(&mut host.server, Unit::Stopped);
+        host.server_changes += 1;
+
+        if matches!(before, Unit::Running | Unit::Stopping) {
+            self.cluster.servers[region].stop(Power::Stopped);
+            self.note(format_args!(
+                "the server in {} has stopped",
+                REGIONS[region]
+            ));
+            self.note_server_end(region);
+            self.end_sessions(region);
+            self.report_placement(region);
+        }
+        if before != Unit::Stopped {
+            self.continue_start(region);
+        }
+    }
+
+    /// Crashes the server, and starts it again, for as long as the fault that began then lasts.
+    pub(super) fn loop_crashes(&mut self, region: usize, began: Mono) {
+        let is_active = move |it: &Self| it.began(Fault::CrashLoop(region)) == Some(began);
+        if !is_active(self) {
+            return;
+        }
+
+        self.hosts[region].is_in_crash_loop = true;
+        self.end_server(region);
+        self.after(LOOP_DOWN, move |it| {
+            it.hosts[region].is_in_crash_loop = false;
+            it.request_start(region);
+            it.after(LOOP_UP, move |it| it.loop_crashes(region, began));
+        });
+    }
+
+    /// Whether the server's processes do nothing, although they exist.
+    pub(super) fn is_server_frozen(&self, region: usize) -> bool {
+        self.has(Fault::ServerFreeze(region)) || self.has(Fault::HostPause(region))
+    }
+
+    /// Whether the server would answer a client on its own host.
+    pub fn is_server_responding(&self, region: usize) -> bool {
+        self.cluster.servers[region].is_running() && !self.is_server_frozen(region)
+    }
+
+    /// Whether the server would accept a commit from a client on its own host.
+    pub fn is_open(&self, region: usize) -> bool {
+        let server = &self.cluster.servers[region];
+        self.is_server_responding(region) && server.is_open() && !server.is_stuck
+    }
+
+    /// Whether a server is set up as a standby.
+    pub fn is_standby(&self, region: usize) -> bool {
+        !self.cluster.servers[region].is_primary()
+    }
+
+    /// An operator makes a server a new copy of the other one.
+    pub fn rebuild(&mut self, region: usize) {
+        self.note(format_args!(
+            "OPERATOR rebuilds the server in {} as a standby",
+            REGIONS[region]
+        ));
+        self.end_server(region);
+
+        let log = self.cluster.servers[1 - region].log.clone();
+        let server = &mut self.cluster.servers[region];
+        server.replayed = log.len();
+        server.log = log;
+        self.cluster.repoint(region, 1 - region);
+
+        self.forget_commits_of(region);
+        self.request_start(region);
+    }
+}

@@ -1,0 +1,148 @@
+//! What the probes of a site find.
+
+use std::time::Duration;
+
+use pointsman_base::{CheckId, GroupId};
+use pointsman_check::{Sample, Target};
+use pointsman_cluster::{Facts, Linearizable, LinearizableResult, NodeView, Round};
+use pointsman_config::{CheckKind, Config};
+use pointsman_sim::{SiteInput, World};
+
+use super::layout::{EU, US};
+use super::network::Node;
+use super::process::ProcessId;
+use super::{Fault, Installation};
+
+/// The round trips of a probe: TCP, TLS and a request.
+const ROUND_TRIPS: u32 = 3;
+/// A heartbeat that has waited this long counts as hanging.
+const HANGS_AFTER: Duration = Duration::from_secs(15);
+
+impl Installation {
+    pub(super) fn probe(&mut self, site: usize, process: ProcessId, target: Target) {
+        let config = std::sync::Arc::clone(&self.sites[site].setup.config);
+        let began = self.clock_of(site).mono;
+
+        let (took, result) = match target {
+            Target::Check(check) => {
+                let sample = self.sample(site, &config, check);
+                (sample.took, SiteInput::Sample(began, Box::new(sample)))
+            }
+            Target::Group(group) => {
+                let round = self.round(site, &config, group);
+                (round.took, SiteInput::Round(began, Box::new(round)))
+            }
+        };
+
+        // A reload ends the probes that are under way.
+        self.after(took, move |it| {
+            if std::sync::Arc::ptr_eq(&config, &it.sites[site].setup.config) {
+                it.give_to_site(process, result);
+            }
+        });
+    }
+
+    fn probe_takes(&self, site: usize, host: Node) -> Duration {
+        self.delay(Node::Site(site), host) * 2 * ROUND_TRIPS
+    }
+
+    fn sample(&self, site: usize, config: &Config, id: CheckId) -> Sample {
+        let check = &config.checks[id];
+        let region = check.region.map_or(EU, |region| region.0 as usize);
+        let is_mistyped =
+            matches!(&check.kind, CheckKind::Http(http) if http.url.path() == "/missing");
+        let lacks_writer =
+            self.conditions.web_needs_writer && !self.is_open(EU) && !self.is_open(US);
+
+        let mut took = self.probe_takes(site, Node::Web(region));
+        let finding = if self.has(Fault::Unmeasured(site)) {
+            "unknown: no socket"
+        } else if !self.are_linked(Node::Site(site), Node::Web(region)) {
+            took = check.schedule.timeout;
+            "silent: timeout"
+        } else if self.has(Fault::Throttled(region)) {
+            "unknown: status 429"
+        } else if is_mistyped {
+            "error: status 404"
+        } else if self.has(Fault::ApplicationFails(region)) || lacks_writer {
+            "error: status 503"
+        } else {
+            "pass"
+        };
+
+        let mut world = World::default();
+        world.check(config.checks.name(id), finding);
+        Sample {
+            took,
+            ..world.sample(config, id)
+        }
+    }
+
+    fn round(&mut self, site: usize, config: &Config, group: GroupId) -> Round {
+        let views = Vec::from([EU, US].map(|region| self.view(site, region)));
+        let is_silent = |region: &usize| matches!(views[*region], NodeView::Silent(_));
+
+        let answering = [EU, US].into_iter().filter(|region| !is_silent(region));
+        let last_answer = answering
+            .map(|region| self.probe_takes(site, Node::Database(region)))
+            .max();
+        let timeout = config.clusters[config.groups[group].cluster]
+            .schedule
+            .timeout;
+        let took = if [EU, US].iter().any(is_silent) {
+            timeout
+        } else {
+            last_answer.unwrap_or_default()
+        };
+
+        for region in [EU, US] {
+            if matches!(views[region], NodeView::Answered(_)) {
+                self.note_sighting(site, region);
+            }
+        }
+        Round {
+            took,
+            waited: last_answer.map_or(Duration::ZERO, |last| took.saturating_sub(last)),
+            linearizable: self.sites[site].heartbeat.clone(),
+            ..Round::of(group, views)
+        }
+    }
+
+    /// What a probe of a site finds at a server.
+    pub fn view(&self, site: usize, region: usize) -> NodeView {
+        if self.has(Fault::Unmeasured(site)) {
+            NodeView::Unmeasured("no socket".to_owned())
+        } else if !self.are_linked(Node::Site(site), Node::Database(region)) {
+            NodeView::Silent("no answer".to_owned())
+        } else if !self.cluster.servers[region].is_running() {
+            NodeView::Refused("connection refused".to_owned())
+        } else if self.is_server_frozen(region) {
+            NodeView::Silent("no answer".to_owned())
+        } else {
+            NodeView::Answered(Facts::Database(
+                self.cluster.facts(region, self.cluster.probed_role(region)),
+            ))
+        }
+    }
+
+    /// Commits a heartbeat at a server that has just answered as the writer.
+    pub(super) fn send_heartbeat(&mut self, site: usize, member: usize) {
+        let hangs_since = self.began(Fault::DiskHang(member));
+        let result = if !matches!(self.view(site, member), NodeView::Answered(_)) {
+            LinearizableResult::Unmeasured("no answer".to_owned())
+        } else if hangs_since.is_some_and(|since| self.now.since(since) >= HANGS_AFTER) {
+            LinearizableResult::Hung
+        } else if self.is_open(member) {
+            LinearizableResult::Passed
+        } else {
+            LinearizableResult::Unmeasured("no answer".to_owned())
+        };
+
+        self.heartbeat_senders.insert(site);
+        self.sites[site].heartbeat = Some(Linearizable {
+            at: self.clock_of(site).mono,
+            member,
+            result,
+        });
+    }
+}

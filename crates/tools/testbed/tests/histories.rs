@@ -1,0 +1,297 @@
+//! Plays random histories of outages on all cores.
+//!
+//! `make simulate-outages SEEDS=1000` plays many seeds, and `MINUTES=30` as many as fit into that
+//! time. `make simulate-outages SEED=17 SEEDS=1` plays one. A failure prints its seed, and the time
+//! line of the fewest faults that break the same rule.
+#![allow(clippy::print_stderr, reason = "a failing seed prints its time line")]
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
+
+use pointsman_test_support::seeds;
+use pointsman_testbed::history::{Played, Scenario};
+use pointsman_testbed::installation::Rule;
+
+/// How many seeds `make test` plays.
+const SEEDS: u32 = 8;
+/// A run of this many seeds must reach every situation of [`EXPECTED`].
+const LONG_RUN: u64 = 1000;
+/// A run ends after this many failures, unless `FAILURES` gives another number.
+const FAILURES_MAX: u64 = 3;
+
+/// A simulation in which nothing happens would satisfy every rule.
+const EXPECTED: [&str; 22] = [
+    "a fault begins or ends at a moment of a failover",
+    "a fenced writer gets its role back",
+    "a guard stops a barred writer",
+    "a guard stops a writer without a lease",
+    "a new leader finds a finished change",
+    "a predicted recovery comes true",
+    "a promotion asks",
+    "a promotion gives way",
+    "a promotion loses commits",
+    "a promotion loses nothing",
+    "a recovery is predicted despite another fault",
+    "a site ends during its call",
+    "a writer continues because no site reaches etcd",
+    "a writer outlasts a brief partition from etcd",
+    "a writer returns just before its bar",
+    "an isolated site stops naming its region",
+    "an old writer returns and is fenced",
+    "an operator accepts a loss",
+    "an operator follows a page",
+    "lost commits are counted",
+    "the bars are rebuilt",
+    "the watchdog kills a guard",
+];
+
+/// A defect that has not been fixed. The oracle reports it like any other, and a run counts it by
+/// name instead of failing.
+struct KnownFailure {
+    name: &'static str,
+    rule: Rule,
+    /// The time line of the last episode has these texts, in this order.
+    story: &'static [&'static str],
+}
+
+/// The guard withdraws when its host shuts down, although `workflow ready` has relied on it.
+const SHUTDOWN_ASKS: KnownFailure = KnownFailure {
+    name: "a clean shutdown of the writer's host asks for an approval",
+    rule: Rule::Prediction,
+    story: &[
+        "PREDICTED",
+        "FAULT BEGINS: a shutdown",
+        "the agent reports ask",
+    ],
+};
+
+/// The journal cannot tell that the bar was never written, so the execution no longer gives way.
+const FAILED_BAR_MOVES: KnownFailure = KnownFailure {
+    name: "a writer that is back is moved after an attempt to bar it has failed",
+    rule: Rule::NoNeedlessMove,
+    story: &["next step: Bar", "sets the role Writer", "next step: Fence"],
+};
+
+/// The check of the next leader waits until the server ends the frozen site's idle session.
+const FROZEN_LEADER_DELAYS: KnownFailure = KnownFailure {
+    name: "a leader that freezes in its promotion delays the next one by `attempt_timeout`",
+    rule: Rule::Recovery,
+    story: &[
+        "sets the role Writer",
+        "FAULT BEGINS: a freeze of the daemon",
+        "checks the role Writer",
+    ],
+};
+
+/// The promotion rightly refuses while the writer answers, but offers no way to accept the loss.
+const NO_WAY_WITHOUT_REPLICATION: KnownFailure = KnownFailure {
+    name: "no page says how to leave a failed application while replication is broken",
+    rule: Rule::Recovery,
+    story: &[
+        "FAULT BEGINS: errors of the application",
+        "it does not replicate",
+    ],
+};
+
+const KNOWN_FAILURES: [KnownFailure; 4] = [
+    SHUTDOWN_ASKS,
+    FAILED_BAR_MOVES,
+    FROZEN_LEADER_DELAYS,
+    NO_WAY_WITHOUT_REPLICATION,
+];
+
+impl KnownFailure {
+    fn explains(&self, played: &Played) -> bool {
+        let last_episode = played
+            .story
+            .iter()
+            .rposition(|line| line.contains("EPISODE"))
+            .unwrap_or_default();
+        let mut lines = played.story[last_episode..].iter();
+        played
+            .violation
+            .as_ref()
+            .is_some_and(|violation| violation.rule == self.rule)
+            && self
+                .story
+                .iter()
+                .all(|text| lines.any(|line| line.contains(text)))
+    }
+}
+
+fn number(variable: &str) -> Option<u64> {
+    std::env::var(variable).ok()?.parse().ok()
+}
+
+/// Plays the seeds on all cores until `is_over` is set, and sends each result.
+fn start_players(seeds: Range<u64>, is_over: &Arc<AtomicBool>) -> mpsc::Receiver<(u64, Played)> {
+    let (results, received) = mpsc::channel();
+    let next = Arc::new(AtomicU64::new(seeds.start));
+
+    for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
+        let next = Arc::clone(&next);
+        let is_over = Arc::clone(is_over);
+        let results = results.clone();
+        thread::spawn(move || {
+            while !is_over.load(Ordering::Relaxed) {
+                let seed = next.fetch_add(1, Ordering::Relaxed);
+                if seed >= seeds.end || results.send((seed, Scenario::new(seed).play())).is_err() {
+                    return;
+                }
+            }
+        });
+    }
+    received
+}
+
+/// Sets the flag after this time, unless the returned sender is dropped first.
+fn end_after(time: Duration, is_over: &Arc<AtomicBool>) -> mpsc::Sender<()> {
+    let (running, ended) = mpsc::channel();
+    let is_over = Arc::clone(is_over);
+    thread::spawn(move || {
+        if ended.recv_timeout(time) == Err(RecvTimeoutError::Timeout) {
+            is_over.store(true, Ordering::Relaxed);
+        }
+    });
+    running
+}
+
+/// The seed, the rule, and the time line of the shortened history.
+fn explain(seed: u64, rule: Rule) -> String {
+    let scenario = Scenario::new(seed).shortened(rule);
+    let played = scenario.play();
+    let violation = played
+        .violation
+        .map(|violation| violation.to_string())
+        .unwrap_or_default();
+    let Scenario {
+        conditions,
+        is_unattended,
+        prescales,
+        ..
+    } = scenario;
+    format!(
+        "── seed {seed}: {violation}\n{conditions:?}\n`unreachable_writer: promote`: {is_unattended}, \
+         a slow first stage: {prescales}\n{}\n",
+        played.story.join("\n")
+    )
+}
+
+#[test]
+fn a_failover_happens_when_it_should_and_loses_nothing_unreported() {
+    let is_over = Arc::new(AtomicBool::new(false));
+    let mut seeds = seeds(SEEDS);
+    let _timer = number("MINUTES").map(|minutes| {
+        seeds.end = u64::MAX;
+        end_after(Duration::from_secs(60 * minutes), &is_over)
+    });
+
+    let mut count = 0;
+    let mut reached = BTreeMap::<&str, u64>::new();
+    let mut known = BTreeMap::<&str, Vec<u64>>::new();
+    let mut failed = Vec::new();
+    for (seed, played) in start_players(seeds, &is_over) {
+        count += 1;
+        for (situation, times) in &played.reached {
+            *reached.entry(situation).or_default() += times;
+        }
+
+        if let Some(failure) = KNOWN_FAILURES
+            .iter()
+            .find(|failure| failure.explains(&played))
+        {
+            known.entry(failure.name).or_default().push(seed);
+        } else if let Some(violation) = played.violation {
+            eprintln!("seed {seed}, after {count} histories: {violation}");
+            failed.push((seed, violation.rule));
+            if failed.len() as u64 >= number("FAILURES").unwrap_or(FAILURES_MAX) {
+                is_over.store(true, Ordering::Relaxed);
+            }
+        }
+    }
+
+    eprintln!("{count} histories reached {reached:#?}");
+    for (name, seeds) in known {
+        eprintln!(
+            "Known failure in {} histories, such as seed {}: {name}",
+            seeds.len(),
+            seeds[0]
+        );
+    }
+    if std::env::var_os("SHRINK").is_none_or(|value| value != "no") {
+        for (seed, rule) in &failed {
+            eprintln!("{}", explain(*seed, *rule));
+        }
+    }
+    assert!(failed.is_empty(), "these seeds break a rule: {failed:?}");
+
+    let missed: Vec<&str> = EXPECTED
+        .into_iter()
+        .filter(|situation| !reached.contains_key(situation))
+        .collect();
+    assert!(
+        count < LONG_RUN || missed.is_empty(),
+        "no history has reached {missed:?}"
+    );
+}
+
+#[test]
+fn a_seed_always_gives_the_same_history_in_which_a_writer_moves() {
+    let [first, second] = [(); 2].map(|()| Scenario::new(2).play());
+    assert_eq!(first.story, second.story);
+    assert!(
+        first
+            .reached
+            .keys()
+            .any(|situation| situation.starts_with("a promotion loses")),
+        "{:?}",
+        first.reached
+    );
+}
+
+/// Each fails until its defect is fixed. Then remove it from [`KNOWN_FAILURES`], and keep the test.
+mod known_failures {
+    use super::*;
+
+    #[track_caller]
+    fn play(seed: u64, failure: &KnownFailure) {
+        let played = Scenario::new(seed).play();
+        if let Some(violation) = &played.violation {
+            let name = if failure.explains(&played) {
+                failure.name
+            } else {
+                "another defect"
+            };
+            panic!("{name}\n{}", explain(seed, violation.rule));
+        }
+    }
+
+    #[test]
+    #[ignore = "known failure"]
+    fn a_clean_shutdown_fails_over_as_predicted() {
+        play(442, &SHUTDOWN_ASKS);
+    }
+
+    #[test]
+    #[ignore = "known failure"]
+    fn a_writer_that_is_back_stays_after_a_failed_bar() {
+        play(33, &FAILED_BAR_MOVES);
+    }
+
+    #[test]
+    #[ignore = "known failure"]
+    fn a_frozen_leader_does_not_delay_the_next_one() {
+        play(87, &FROZEN_LEADER_DELAYS);
+    }
+
+    #[test]
+    #[ignore = "known failure"]
+    fn a_page_offers_a_way_out_while_replication_is_broken() {
+        play(283, &NO_WAY_WITHOUT_REPLICATION);
+    }
+}
