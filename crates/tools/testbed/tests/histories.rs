@@ -256,6 +256,10 @@ fn a_seed_always_gives_the_same_history_in_which_a_writer_moves() {
 
 /// Each fails until its defect is fixed. Then remove it from [`KNOWN_FAILURES`], and keep the test.
 mod known_failures {
+    use pointsman_testbed::installation::{
+        Conditions, EU, Fault, Installation, Layout, Moment, NYC,
+    };
+
     use super::*;
 
     #[track_caller]
@@ -280,7 +284,17 @@ mod known_failures {
     #[test]
     #[ignore = "known failure"]
     fn a_writer_that_is_back_stays_after_a_failed_bar() {
-        play(33, &FAILED_BAR_MOVES);
+        let unattended = ("unreachable_writer: ask", "unreachable_writer: promote");
+        let mut it = Installation::new(Conditions::usual(Layout::OneSite, false), &[unattended]);
+        it.begin(Fault::PowerCut(EU));
+        it.at_moment(Moment::BeforeBar, |it| it.begin(Fault::SiteKill(NYC)));
+        it.within(100, |it| it.has(Fault::SiteKill(NYC)));
+
+        it.end(Fault::PowerCut(EU));
+        it.pass(90);
+        it.repair();
+        it.pass(60);
+        assert_eq!(it.writer(), EU);
     }
 
     #[test]

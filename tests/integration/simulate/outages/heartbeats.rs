@@ -54,15 +54,27 @@ fn a_heartbeat_without_a_result_ends_no_outage_even_after_a_restart() {
 }
 
 #[test]
-fn hangs_that_end_within_the_hold_down_add_up() {
+fn hangs_that_are_each_too_short_for_a_failover_add_up() {
     let mut it = Installation::new(Conditions::usual(OneSite, false), &[UNATTENDED]);
-    for _ in 0..7 {
-        it.begin(Fault::DiskHang(EU));
-        it.pass(21);
-        it.repair();
-        it.pass(15);
-    }
+    let outages = |it: &Installation| {
+        let lines = it.story.iter();
+        lines
+            .filter(|line| line.contains("eu-west is no_quorum"))
+            .count()
+    };
 
+    while it.promotions() == 0 {
+        let earlier = outages(&it);
+        assert!(earlier < 7, "{:#?}", it.story);
+
+        it.begin(Fault::DiskHang(EU));
+        it.within(60, |it| outages(it) > earlier);
+        it.repair();
+        it.pass(20);
+    }
+    it.pass(30);
+
+    assert!(outages(&it) > 1, "{:#?}", it.story);
     assert!(
         it.was_paged("has ended, succeeded") && it.serves(),
         "{:#?}",

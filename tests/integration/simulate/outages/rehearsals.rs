@@ -7,7 +7,7 @@ use pointsman_workflow::Rehearsal;
 use super::UNATTENDED;
 use pointsman_testbed::installation::Layout::{OneSite, ThreeSites, TwoDataCentres};
 use pointsman_testbed::installation::{
-    CONFIGURATION, Conditions, EU, FRA, Fault, Installation, LON, NYC, Node, Partition, US,
+    CONFIGURATION, Conditions, EU, FRA, Fault, Installation, LON, Moment, NYC, Node, Partition, US,
     WORKFLOW, setup,
 };
 
@@ -317,7 +317,7 @@ fn a_change_that_ends_the_recovery_is_a_hazard_except_at_a_start() {
 #[test]
 fn the_channels_hear_of_a_promotion_that_does_not_end() {
     let mut it = Installation::new(Conditions::usual(OneSite, false), &[UNATTENDED]);
-    it.begin(Fault::AgentsHang);
+    it.at_moment(Moment::Planned, |it| it.begin(Fault::AgentsHang));
     it.begin(Fault::ServerCrash(EU));
     it.within(100, |it| it.was_paged("has not promoted `db`"));
     it.end(Fault::AgentsHang);

@@ -125,7 +125,7 @@ impl Drop for Link<'_> {
         self.process.post(move |it| {
             it.send(pipe, move |it| {
                 it.hosts[region].sessions.close(pipe.connection);
-            })
+            });
         });
     }
 }
