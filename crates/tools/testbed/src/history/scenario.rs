@@ -275,7 +275,7 @@ impl Theme {
         }
     }
 
-    /// A mistake in a guard's timers shows only if several faults meet within a second.
+    /// A wrong timer of a guard has an effect only if several faults meet within a second.
     fn of_guards(rng: &mut Rng) -> Self {
         let mut possible = OF_GUARDS.repeat(2);
         possible.push(|_| Deed::Fault(Fault::EtcdRestore));
