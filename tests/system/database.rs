@@ -13,8 +13,8 @@ use pointsman_cluster::{LogMark, WriterLog};
 use pointsman_config::{MaximumLag, UnreachableWriter};
 use pointsman_io::{Clock, Net};
 use pointsman_workflow::{
-    Act, ApplicationOp, Call, DatabaseNode, DatabaseOp, DatabaseRole, ExecutionId, Hazard, Op,
-    Outcome, Owed, RetryAdvice,
+    Act, ApplicationOp, Call, DatabaseNode, DatabaseOp, DatabaseProduct, DatabaseRole, ExecutionId,
+    Hazard, Op, Outcome, Owed, RetryAdvice,
 };
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -70,12 +70,7 @@ pub(crate) fn bare_op(
         password: None,
         ca: None,
         identity: None,
-        patroni: None,
-        mysql: None,
-        redis: false,
-        sentinels: None,
-        provider: None,
-        cloud: None,
+        product: DatabaseProduct::Postgres,
         ignore_operator: false,
         application: ApplicationOp::default(),
         unreachable_writer: UnreachableWriter::Ask,

@@ -9,8 +9,8 @@ use pointsman_cluster::{GtidSet, LogMark, WriterLog};
 use pointsman_config::{MaximumLag, PostgresTls, UnreachableWriter};
 use pointsman_io::{Clock, Net};
 use pointsman_workflow::{
-    Act, ApplicationOp, Call, DatabaseNode, DatabaseOp, DatabaseRole, Hazard, MysqlOp, Op, Outcome,
-    RetryAdvice,
+    Act, ApplicationOp, Call, DatabaseNode, DatabaseOp, DatabaseProduct, DatabaseRole, Hazard,
+    MysqlOp, Op, Outcome, RetryAdvice,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -33,7 +33,7 @@ fn op(servers: &[Server], role: DatabaseRole, region: &str) -> DatabaseOp {
     DatabaseOp {
         password: Some(servers[0].password("points")),
         ca: Some(servers[0].ca().into()),
-        mysql: Some(Box::new(MysqlOp {
+        product: DatabaseProduct::Mysql(Box::new(MysqlOp {
             replication: Some(("replica".to_owned(), Some(servers[0].password("copy")))),
         })),
         application: ApplicationOp {
@@ -410,7 +410,7 @@ async fn roles_and_settings(kind: &Kind) {
         "replica".to_owned(),
         Some(servers[0].password(&"x".repeat(33))),
     ));
-    long.mysql = Some(Box::new(MysqlOp { replication }));
+    long.product = DatabaseProduct::Mysql(Box::new(MysqlOp { replication }));
     let found = format!(
         "{:?}",
         Agents::new(Net::new()).ready(&Op::Database(long)).await

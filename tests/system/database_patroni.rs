@@ -9,7 +9,7 @@ use pointsman_cluster::{LogMark, WriterLog};
 use pointsman_config::{MaximumLag, PatroniRest, UnreachableWriter};
 use pointsman_io::Clock;
 use pointsman_workflow::{
-    ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, RetryAdvice, State,
+    ApplicationOp, DatabaseNode, DatabaseOp, DatabaseProduct, DatabaseRole, RetryAdvice, State,
 };
 
 use crate::common::daemon::{Daemon, complete};
@@ -61,7 +61,7 @@ impl Regions {
             password: Some(self.secret("points", "points")),
             ca: None,
             identity: None,
-            patroni: Some(Box::new(PatroniRest {
+            product: DatabaseProduct::Patroni(Box::new(PatroniRest {
                 port: 8008,
                 tls: false,
                 ca: None,
@@ -69,11 +69,6 @@ impl Regions {
                 login,
                 spans_regions: false,
             })),
-            mysql: None,
-            redis: false,
-            sentinels: None,
-            provider: None,
-            cloud: None,
             ignore_operator: false,
             application: ApplicationOp::default(),
             unreachable_writer: UnreachableWriter::Ask,
@@ -129,7 +124,10 @@ async fn the_writer_moves_there_and_back_and_each_region_fails_over_automaticall
 
     // A user who may not change Patroni's configuration is refused before anything is fenced.
     let mut stranger = regions.writer("west");
-    stranger.patroni.as_mut().unwrap().login = None;
+    let DatabaseProduct::Patroni(rest) = &mut stranger.product else {
+        panic!("Patroni runs the servers");
+    };
+    rest.login = None;
     not_applied(
         apply(PROMOTE, stranger).await,
         RetryAdvice::Never,

@@ -15,7 +15,8 @@ use pointsman_cluster::{LogMark, WriterLog};
 use pointsman_config::{DatabaseTarget, HostPort, MaximumLag, PostgresTls, UnreachableWriter};
 use pointsman_io::{Clock, Net};
 use pointsman_workflow::{
-    DatabaseNode, DatabaseOp, DatabaseRole, Hazard, Op, Outcome, RetryAdvice, State,
+    DatabaseNode, DatabaseOp, DatabaseProduct, DatabaseRole, Hazard, Op, Outcome, RetryAdvice,
+    State,
 };
 use rustix::process::Signal;
 
@@ -62,7 +63,7 @@ fn writer(servers: &[Server], region: &str) -> DatabaseOp {
         .map(|(region, server)| node(region, server));
     DatabaseOp {
         password: Some(SecretRef::File(servers[0].file("password"))),
-        redis: true,
+        product: DatabaseProduct::Redis(None),
         maximum_lag: MaximumLag {
             time: PATIENCE,
             ..MaximumLag::default()

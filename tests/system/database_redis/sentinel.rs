@@ -2,6 +2,7 @@
 
 use pointsman_config::{RedisLogin, RedisSentinels, SentinelGroup, SentinelOptions};
 use pointsman_test_support::times;
+use pointsman_workflow::DatabaseProduct;
 use pointsman_workflow::LostCommits;
 
 use super::rejoin::{KEEPS_FILES, rejoin, saved_notes};
@@ -91,7 +92,7 @@ impl Regions {
             login: login("pointsman".to_owned()),
             groups,
         };
-        op.sentinels = Some(Box::new(sentinels));
+        op.product = DatabaseProduct::Redis(Some(Box::new(sentinels)));
         op.nodes = self
             .servers
             .iter()
@@ -439,7 +440,10 @@ async fn a_move_that_would_fight_with_sentinels_is_refused() {
     west.run("ACL SETUSER sentinel-west on");
 
     let mut unlisted = regions.writer(1);
-    unlisted.sentinels.as_mut().unwrap().master = "other".to_owned();
+    let DatabaseProduct::Redis(Some(sentinels)) = &mut unlisted.product else {
+        panic!("the servers have Sentinels");
+    };
+    "other".clone_into(&mut sentinels.master);
     not_applied(
         apply(PROMOTE, unlisted).await,
         RetryAdvice::Backoff,

@@ -143,7 +143,7 @@ impl Agents {
         } else {
             op.database()
         };
-        if is_restricted && database.is_some_and(|op| op.cloud.is_some()) {
+        if is_restricted && database.is_some_and(|op| op.cloud().is_some()) {
             return Some(
                 "this agent manages a database server, and runs no program of `promote_with`"
                     .to_owned(),
@@ -203,7 +203,7 @@ impl Agents {
             Op::Exec(op) => exec::perform(call, op, deadline).await,
             Op::Http(op) => http::perform(net, call, op, deadline).await,
             Op::Notify(op) => notify::perform(net, &self.mails, call, op, deadline).await,
-            Op::Rejoin(op) if op.database.redis => {
+            Op::Rejoin(op) if op.database.is_redis() => {
                 Box::pin(database::rejoin_redis(self, call, op, deadline)).await
             }
             Op::Rejoin(op) => database::rejoin(self, call, op, deadline).await,

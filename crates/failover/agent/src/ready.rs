@@ -40,7 +40,7 @@ impl Agents {
         }
 
         let found = match op {
-            Op::Rejoin(op) if op.database.redis => {
+            Op::Rejoin(op) if op.database.is_redis() => {
                 return database::rejoin_redis_ready(self, op, deadline).await;
             }
             Op::Rejoin(op) => return database::rejoin_ready(self, op, deadline).await,

@@ -54,7 +54,7 @@ pub async fn read_fences<S: ServerSession>(
     )
     .await;
 
-    let plan = history.plan_bars(&servers, &memories, op.mysql.is_some());
+    let plan = history.plan_bars(&servers, &memories, op.mysql().is_some());
     bars.rebuild(plan.as_ref())
         .await
         .map_err(describe_failure)?;

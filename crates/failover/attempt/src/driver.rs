@@ -235,7 +235,7 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
 
             // A demoted writer shows no fence, although applications are still shut out.
             self.report.saw_all &=
-                op.provider.is_none() || snapshot.reachable().any(|(_, it)| it.is_primary());
+                op.provider().is_none() || snapshot.reachable().any(|(_, it)| it.is_primary());
         }
 
         self.survey.find_hanging_writers().await;
@@ -742,7 +742,7 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
             .counted(id, plan, self.survey.snapshot(), counted);
 
         // A Redis server with data of its own saves it instead of following.
-        if is_nothing || has_branched || self.task.op.redis {
+        if is_nothing || has_branched || self.task.op.is_redis() {
             self.follow(plan, id).await;
         }
 
@@ -782,10 +782,10 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
         if task.call.act != Act::Apply {
             return;
         }
-        if task.op.cloud.is_some() {
+        if task.op.cloud().is_some() {
             return;
         }
-        if task.op.provider.is_some() {
+        if task.op.provider().is_some() {
             return Box::pin(self.repoint(id, writer)).await;
         }
 

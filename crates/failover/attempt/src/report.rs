@@ -79,7 +79,7 @@ impl<'a, P: Platform> Report<'a, P> {
     fn name(&self, id: ServerId) -> String {
         let op = self.task.op;
         let node = &self.task.op.nodes[id];
-        if op.patroni.is_some() {
+        if op.patroni().is_some() {
             node.region.clone()
         } else {
             op.name_of(node)
@@ -166,7 +166,7 @@ impl<'a, P: Platform> Report<'a, P> {
 
     pub fn took_over(&mut self, cut: &TookOver) {
         self.promoted = true;
-        if self.task.op.mysql.is_none() && !self.task.op.redis {
+        if self.task.op.mysql().is_none() && !self.task.op.is_redis() {
             self.output("promote_lsn", &lsn(cut.position));
         }
     }
@@ -313,7 +313,7 @@ impl<'a, P: Platform> Report<'a, P> {
                 text.push(format!(
                     "{name} {fault} ({why}), and its guard has stopped it"
                 ));
-            } else if op.cloud.is_some()
+            } else if op.cloud().is_some()
                 && snapshot
                     .state(*id)
                     .is_some_and(|it| it.role != WriteRole::Writer)
@@ -321,7 +321,7 @@ impl<'a, P: Platform> Report<'a, P> {
                 text.push(format!(
                     "{name} accepts no writes, and its commits have yet to be counted"
                 ));
-            } else if op.provider.is_some() && absence.is_none() {
+            } else if op.provider().is_some() && absence.is_none() {
                 text.push(format!("the cluster in {name} has yet to be fenced"));
             } else {
                 text.push(format!("{name} could not be fenced: {why}"));

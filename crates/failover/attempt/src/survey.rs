@@ -218,8 +218,7 @@ impl<'a, S: ServerSession> Survey<'a, S> {
         let mut absent_regions = BTreeSet::new();
         let by_region = task
             .op
-            .patroni
-            .as_ref()
+            .patroni()
             .is_some_and(|patroni| !patroni.spans_regions);
         absent_regions.extend(
             self.snapshot

@@ -38,7 +38,7 @@ impl RequestTerms {
 pub(super) fn replace_promotion(case: Case<'_>, plan: &mut AttemptPlan) {
     let promotion = plan.steps.iter().position(|step| *step == Step::Promote);
     let Some(at) = promotion else { return };
-    if case.op().cloud.is_none() {
+    if case.op().cloud().is_none() {
         return;
     }
 

@@ -292,12 +292,9 @@ fn left_standbys(case: Case<'_>, writer: Option<Reachable<'_>>) -> Option<String
     let op = case.op();
     let (writer, _) = writer?;
     let is_repointed = op.spanning_patroni().is_some()
-        || op.provider.is_some()
-        || op.redis
-        || op
-            .mysql
-            .as_ref()
-            .is_some_and(|mysql| mysql.replication.is_some());
+        || op.provider().is_some()
+        || op.is_redis()
+        || op.mysql().is_some_and(|mysql| mysql.replication.is_some());
     let direct = case.others(writer).filter(|(_, state)| {
         !state.is_primary()
             && case
@@ -310,7 +307,7 @@ fn left_standbys(case: Case<'_>, writer: Option<Reachable<'_>>) -> Option<String
             .clone()
             .all(|(_, state)| state.profile.rejoins_as.is_some());
     let names: Vec<String> = direct.map(|(id, _)| case.name(id)).collect();
-    if op.cloud.is_some() {
+    if op.cloud().is_some() {
         let advice =
             "after the promotion of one of them, the others must be replaced by new replicas";
         return (names.len() > 1).then(|| {
@@ -328,7 +325,7 @@ fn left_standbys(case: Case<'_>, writer: Option<Reachable<'_>>) -> Option<String
              the new writer until you or a `role: standby` stage repoint them{}",
             names.join(" and "),
             case.name(writer),
-            if op.mysql.is_some() {
+            if op.mysql().is_some() {
                 ""
             } else {
                 ", and may need pg_rewind"

@@ -53,8 +53,7 @@ impl<'a> Case<'a> {
     pub fn name(self, id: ServerId) -> String {
         if self
             .op()
-            .patroni
-            .as_ref()
+            .patroni()
             .is_some_and(|patroni| !patroni.spans_regions)
         {
             self.region(id).to_owned()
@@ -66,7 +65,7 @@ impl<'a> Case<'a> {
     /// The name of a server in hazards. Under Patroni this is the region, because any of its
     /// servers may be the leader.
     pub fn address(self, id: ServerId) -> String {
-        match self.op().patroni {
+        match self.op().patroni() {
             Some(_) => self.region(id).to_owned(),
             None => self.op().nodes[id].target.address.to_string(),
         }
@@ -98,7 +97,7 @@ impl<'a> Case<'a> {
     pub fn candidate(self) -> Result<Reachable<'a>, AttemptVerdict> {
         let op = self.op();
         let is_meant = |id: ServerId| {
-            self.is_own(id) && (op.patroni.is_some() || op.candidate() == Some(&op.nodes[id]))
+            self.is_own(id) && (op.patroni().is_some() || op.candidate() == Some(&op.nodes[id]))
         };
         if let Some((id, absence)) = self.snapshot.absent().find(|(id, _)| is_meant(*id)) {
             return Err(self.unreachable(id, absence));
@@ -175,13 +174,13 @@ impl<'a> Case<'a> {
             region: at.region.clone(),
             address: at.target.address.to_string(),
             // A privilege may concern this server's own database.
-            database: if op.mysql.is_some() {
+            database: if op.mysql().is_some() {
                 String::new()
             } else {
                 op.nodes[id].target.database.clone()
             },
             sql: sql.clone(),
-            redis: op.redis,
+            redis: op.is_redis(),
         };
 
         let on_subscribers = defect

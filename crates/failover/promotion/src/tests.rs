@@ -13,7 +13,8 @@ use pointsman_base::{Timestamp, Token};
 use pointsman_cluster::{GtidSet, LogMark, WriterLog};
 use pointsman_config::{DatabaseTarget, HostPort, MaximumLag, PostgresTls, UnreachableWriter};
 use pointsman_workflow::{
-    ApplicationOp, Approval, DatabaseNode, DatabaseOp, Hazard, OwedFence, WriterHealth,
+    ApplicationOp, Approval, DatabaseNode, DatabaseOp, DatabaseProduct, Hazard, OwedFence,
+    WriterHealth,
 };
 
 use super::*;
@@ -50,12 +51,7 @@ fn op(regions: &str) -> DatabaseOp {
         password: None,
         ca: None,
         identity: None,
-        patroni: None,
-        mysql: None,
-        redis: false,
-        sentinels: None,
-        provider: None,
-        cloud: None,
+        product: DatabaseProduct::Postgres,
         ignore_operator: false,
         application: ApplicationOp::default(),
         unreachable_writer: UnreachableWriter::Promote,
@@ -609,7 +605,7 @@ fn question(verdict: AttemptVerdict) -> String {
 #[test]
 fn a_question_recommends_only_a_move_that_is_possible() {
     let to_b = DatabaseOp {
-        mysql: Some(Box::default()),
+        product: DatabaseProduct::Mysql(Box::default()),
         ..op("abc")
     };
     let to_c = DatabaseOp {
@@ -722,7 +718,7 @@ fn a_completed_promotion_stands_against_the_server_that_it_replaced() {
 #[test]
 fn a_writer_that_has_lost_its_tail_never_overrules_its_replica() {
     let op = DatabaseOp {
-        mysql: Some(Box::default()),
+        product: DatabaseProduct::Mysql(Box::default()),
         ..op("ab")
     };
     let replica = || Some(gtids(WriteRole::Standby, "2", "0-1-40"));

@@ -152,7 +152,7 @@ pub(super) fn unfenced(case: Case<'_>, writer: &ReportedState) -> Vec<ServerId> 
         None => record.owed.as_deref() == Some(case.region(*id)),
     };
     let mut servers: Vec<ServerId> = (0..case.op().nodes.len()).filter(is_named).collect();
-    if case.op().patroni.is_some() {
+    if case.op().patroni().is_some() {
         servers.dedup_by_key(|id| case.region(*id));
     }
 
@@ -181,11 +181,10 @@ fn follows(
     (id, state): Reachable<'_>,
     (writer, writers): Reachable<'_>,
 ) -> Result<(), AttemptVerdict> {
-    let is_meant_to = case.op().redis
+    let is_meant_to = case.op().is_redis()
         || case
             .op()
-            .mysql
-            .as_ref()
+            .mysql()
             .is_some_and(|mysql| mysql.replication.is_some());
     let does = state.stalled.is_none()
         && case

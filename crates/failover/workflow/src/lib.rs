@@ -68,9 +68,10 @@ pub use agents::capacity::{
 };
 pub use agents::database::bootstrap::BootstrapOp;
 pub use agents::database::op::{
-    ApplicationOp, DatabaseContext, DatabaseNode, DatabaseOp, DatabaseRole, Lowered, MysqlOp,
-    OwedFence, PlannedRejoin, TookOver, WriterHealth,
+    ApplicationOp, DatabaseContext, DatabaseNode, DatabaseOp, DatabaseRole, Lowered, OwedFence,
+    PlannedRejoin, TookOver, WriterHealth,
 };
+pub use agents::database::product::{DatabaseProduct, MysqlOp};
 pub use agents::database::rejoin::{LostCommits, RejoinOp};
 pub use agents::database::request::{PromotionRequest, RequestState};
 pub use agents::definition::Recovery;

@@ -31,7 +31,7 @@ impl Execution {
 
     fn promotion_by(&self, stage: &Stage, op: &DatabaseOp) -> Promotion {
         // Patroni chooses the server itself.
-        let server = match op.patroni {
+        let server = match op.patroni() {
             Some(_) => None,
             None => op.candidate().map(|node| node.target.address.clone()),
         };

@@ -231,7 +231,7 @@ pub(super) fn judge_obligation(
     rng: &mut fastrand::Rng,
 ) -> Then {
     let mut after = OBLIGATION_RETRY.wait(attempt, rng);
-    if op.database().is_some_and(|op| op.provider.is_some()) {
+    if op.database().is_some_and(|op| op.provider().is_some()) {
         after = after.min(PROVIDER_INTERVAL_MAX);
     }
 
@@ -272,14 +272,9 @@ mod tests {
             password: None,
             ca: None,
             identity: None,
-            patroni: None,
+            product: crate::DatabaseProduct::Postgres,
             application: ApplicationOp::default(),
             unreachable_writer: UnreachableWriter::Ask,
-            mysql: None,
-            redis: false,
-            sentinels: None,
-            provider: None,
-            cloud: None,
             ignore_operator: false,
             maximum_lag: Default::default(),
             writer_log: None,

@@ -311,7 +311,7 @@ impl Database {
 
         // Any server of the promoted region counts if Patroni or Sentinels move the writer within
         // that region, or if the configuration no longer has the promoted server's address.
-        let moves_within_region = op.patroni.is_some() || op.sentinels.is_some();
+        let moves_within_region = op.patroni().is_some() || op.sentinels().is_some();
         let promoted_address = promotion.server.as_ref().filter(|&address| {
             !moves_within_region && op.nodes.iter().any(|node| node.target.address == *address)
         });

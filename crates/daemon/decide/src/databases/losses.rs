@@ -182,11 +182,7 @@ impl AppliedCall {
         } else {
             format!(", and it lacks at least {}", amounts.join(" and "))
         };
-        let unless = if op
-            .patroni
-            .as_ref()
-            .is_some_and(|patroni| patroni.spans_regions)
-        {
+        let unless = if op.patroni().is_some_and(|patroni| patroni.spans_regions) {
             ", unless Patroni discards those commits first"
         } else {
             ""

@@ -152,7 +152,7 @@ impl<'a> Replication<'a> {
         let is_fenced = |other: usize| self.role(other) == NodeRole::Fenced;
 
         // Patroni begins timelines in a fenced region too, so their numbers prove nothing there.
-        if self.op.patroni.is_some() && self.in_region(self.region(server)).any(is_fenced) {
+        if self.op.patroni().is_some() && self.in_region(self.region(server)).any(is_fenced) {
             return false;
         }
         if standby.timeline == writer.timeline {

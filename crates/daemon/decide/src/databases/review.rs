@@ -147,7 +147,7 @@ impl Oversight {
             routes: situation.writer_routes(database),
             hidden_writer: database.has_hidden_writer(),
             spanning_patroni: op.spanning_patroni().is_some(),
-            has_provider: op.provider.is_some(),
+            has_provider: op.provider().is_some(),
             changing_roles: engine
                 .holder(&op.cluster)
                 .is_some_and(|holder| holder.changes_roles),
@@ -204,7 +204,7 @@ impl Oversight {
             AlertKind::ReplacedWriter => OUTAGE_GRACE,
 
             // A replica needs a moment to connect to a new writer, and to catch up.
-            AlertKind::LoweredDurability if op.mysql.is_some() => OUTAGE_GRACE,
+            AlertKind::LoweredDurability if op.mysql().is_some() => OUTAGE_GRACE,
             AlertKind::LoweredDurability | AlertKind::DivergedStandbys => Duration::ZERO,
 
             AlertKind::IdleSlots if engine.holder(&op.cluster).is_some() => MOVE_GRACE,
@@ -249,7 +249,7 @@ fn stranded_standbys(
         Some(promotion) => replication.only_writer_region() == Some(&promotion.region),
         // Before any move, the operator may have set standbys up in ways that the probes cannot
         // follow.
-        None => op.sentinels.is_some(),
+        None => op.sentinels().is_some(),
     };
     if !should_follow_writer {
         return Vec::new();

@@ -46,7 +46,7 @@ impl Situation<'_> {
             .stages
             .iter()
             .filter_map(|stage| stage.op.database())
-            .any(|op| op.cloud.is_some());
+            .any(|op| op.cloud().is_some());
         if !uses_cloud {
             return None;
         }

@@ -19,7 +19,7 @@ impl Situation<'_> {
     /// The plan fixes the server. If each attempt chose one, two attempts could present their
     /// fencing tokens to different servers.
     pub(crate) fn choose_candidate(&self, op: &mut DatabaseOp) {
-        if op.role != DatabaseRole::Writer || op.patroni.is_some() {
+        if op.role != DatabaseRole::Writer || op.patroni().is_some() {
             return;
         }
         let Some(round) = self.newest_database_round(&op.cluster) else {

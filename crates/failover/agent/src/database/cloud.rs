@@ -34,7 +34,7 @@ pub(super) async fn test(task: Task<'_>, id: ServerId) -> Result<(), String> {
 }
 
 async fn run(task: Task<'_>, id: ServerId, verb: &str) -> CallResult<()> {
-    let Some(service) = &task.op.cloud else {
+    let Some(service) = task.op.cloud() else {
         return Ok(());
     };
 

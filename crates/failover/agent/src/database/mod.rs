@@ -25,7 +25,9 @@ use pointsman_attempt as attempt;
 use pointsman_config::{DatabaseHost, HostProduct};
 use pointsman_io::Deadline;
 use pointsman_promotion::WriterHistory;
-use pointsman_workflow::{Call, DatabaseOp, NodeFenceRecord, Outcome, ReadinessFinding, RejoinOp};
+use pointsman_workflow::{
+    Call, DatabaseOp, DatabaseProduct, NodeFenceRecord, Outcome, ReadinessFinding, RejoinOp,
+};
 
 use self::host::directory::{Directory, Layout};
 use self::mysql::rejoin::installation::Mysql;
@@ -55,10 +57,10 @@ pub(super) async fn perform(
             .unwrap_or_else(|ended| ended);
     }
 
-    match op.mysql {
-        Some(_) => Box::pin(attempt::perform::<mysql::Node>(task)).await,
-        None if op.redis => Box::pin(redis::perform(task)).await,
-        None => Box::pin(attempt::perform::<postgres::Node>(task)).await,
+    match op.product {
+        DatabaseProduct::Mysql(_) => Box::pin(attempt::perform::<mysql::Node>(task)).await,
+        DatabaseProduct::Redis(_) => Box::pin(redis::perform(task)).await,
+        _ => Box::pin(attempt::perform::<postgres::Node>(task)).await,
     }
 }
 
@@ -69,17 +71,15 @@ pub(super) async fn rejoin(
     op: &RejoinOp,
     deadline: Deadline,
 ) -> Outcome {
-    match op.database.mysql {
-        Some(_) => mysql::rejoin::perform(agents, call, op, deadline).await,
-        None if op.database.provider.is_some() => {
+    match op.database.product {
+        DatabaseProduct::Mysql(_) => mysql::rejoin::perform(agents, call, op, deadline).await,
+        DatabaseProduct::Provider(_) => {
             Box::pin(rejoin_provided::perform(agents, call, op, deadline))
                 .await
                 .unwrap_or_else(|ended| ended)
         }
-        None if op.database.cloud.is_some() => {
-            Box::pin(cloud::rejoin(agents, call, op, deadline)).await
-        }
-        None => postgres::rejoin::perform(agents, call, op, deadline).await,
+        DatabaseProduct::Cloud(_) => Box::pin(cloud::rejoin(agents, call, op, deadline)).await,
+        _ => postgres::rejoin::perform(agents, call, op, deadline).await,
     }
 }
 
@@ -89,15 +89,15 @@ pub(super) async fn rejoin_ready(
     op: &RejoinOp,
     deadline: Deadline,
 ) -> Vec<ReadinessFinding> {
-    match op.database.mysql {
-        Some(_) => Box::pin(mysql::rejoin::ready(agents, op, deadline)).await,
-        None if op.database.provider.is_some() => {
+    match op.database.product {
+        DatabaseProduct::Mysql(_) => Box::pin(mysql::rejoin::ready(agents, op, deadline)).await,
+        DatabaseProduct::Provider(_) => {
             Box::pin(rejoin_provided::ready(agents, op, deadline)).await
         }
-        None if op.database.cloud.is_some() => vec![ReadinessFinding::advice(
+        DatabaseProduct::Cloud(_) => vec![ReadinessFinding::advice(
             "a replaced instance cannot rejoin: the stage prints how to create a new replica",
         )],
-        None => Box::pin(postgres::rejoin::ready(agents, op, deadline)).await,
+        _ => Box::pin(postgres::rejoin::ready(agents, op, deadline)).await,
     }
 }
 
@@ -134,10 +134,14 @@ pub(super) async fn ready(
     op: &DatabaseOp,
     deadline: Deadline,
 ) -> Vec<ReadinessFinding> {
-    match op.mysql {
-        Some(_) => Box::pin(attempt::readiness::<mysql::Node>(agents, op, deadline)).await,
-        None if op.redis => Box::pin(attempt::readiness::<redis::Node>(agents, op, deadline)).await,
-        None => Box::pin(attempt::readiness::<postgres::Node>(agents, op, deadline)).await,
+    match op.product {
+        DatabaseProduct::Mysql(_) => {
+            Box::pin(attempt::readiness::<mysql::Node>(agents, op, deadline)).await
+        }
+        DatabaseProduct::Redis(_) => {
+            Box::pin(attempt::readiness::<redis::Node>(agents, op, deadline)).await
+        }
+        _ => Box::pin(attempt::readiness::<postgres::Node>(agents, op, deadline)).await,
     }
 }
 
@@ -147,12 +151,14 @@ pub(super) async fn remembered(
     op: &DatabaseOp,
     patience: Duration,
 ) -> Vec<NodeFenceRecord> {
-    match op.mysql {
-        Some(_) => Box::pin(attempt::remembered::<mysql::Node>(agents, op, patience)).await,
-        None if op.redis => {
+    match op.product {
+        DatabaseProduct::Mysql(_) => {
+            Box::pin(attempt::remembered::<mysql::Node>(agents, op, patience)).await
+        }
+        DatabaseProduct::Redis(_) => {
             Box::pin(attempt::remembered::<redis::Node>(agents, op, patience)).await
         }
-        None => Box::pin(attempt::remembered::<postgres::Node>(agents, op, patience)).await,
+        _ => Box::pin(attempt::remembered::<postgres::Node>(agents, op, patience)).await,
     }
 }
 
@@ -163,20 +169,20 @@ pub(super) async fn read_fences(
     history: Option<&WriterHistory>,
     site: &str,
 ) -> Result<Vec<NodeFenceRecord>, String> {
-    match op.mysql {
-        Some(_) => {
+    match op.product {
+        DatabaseProduct::Mysql(_) => {
             Box::pin(attempt::read_fences::<mysql::Node>(
                 agents, op, history, site,
             ))
             .await
         }
-        None if op.redis => {
+        DatabaseProduct::Redis(_) => {
             Box::pin(attempt::read_fences::<redis::Node>(
                 agents, op, history, site,
             ))
             .await
         }
-        None => {
+        _ => {
             Box::pin(attempt::read_fences::<postgres::Node>(
                 agents, op, history, site,
             ))

@@ -34,12 +34,7 @@ pub(super) const REJOIN_KEY: &str = "pointsman_rejoin";
 pub(super) async fn leadership(task: Task<'_>) -> RegionLeaders {
     let nodes = &task.op.nodes;
     let mut says = vec![None; nodes.len()];
-    if let Some(rest) = task
-        .op
-        .patroni
-        .as_deref()
-        .filter(|rest| !rest.spans_regions)
-    {
+    if let Some(rest) = task.op.patroni().filter(|rest| !rest.spans_regions) {
         let answers = join_all(nodes.iter().map(|node| leads(task, rest, node))).await;
         says = answers.into_iter().map(Result::ok).collect();
     }
@@ -78,7 +73,7 @@ fn among(nodes: &[DatabaseNode], says: &[Option<bool>]) -> RegionLeaders {
 
 /// Adds to a snapshot what Patroni has decided, and what would keep it from promoting a server.
 pub(super) async fn complete(task: Task<'_>, snapshot: &mut Snapshot, depth: Depth) {
-    let Some(rest) = task.op.patroni.as_deref() else {
+    let Some(rest) = task.op.patroni() else {
         return;
     };
 
@@ -204,7 +199,7 @@ pub(super) async fn switch_over(
     (leader, candidate): &(String, String),
     requested: &mut bool,
 ) -> CallResult<()> {
-    let Some(rest) = task.op.patroni.as_deref() else {
+    let Some(rest) = task.op.patroni() else {
         return Ok(());
     };
 

@@ -24,8 +24,7 @@ fn object(task: Task<'_>, id: ServerId) -> Result<&KubernetesObject, String> {
     let region = &task.op.nodes[id].region;
     let object = task
         .op
-        .provider
-        .as_deref()
+        .provider()
         .and_then(|DatabaseProvider::CloudnativePg(objects)| objects.get(region));
     object.ok_or_else(|| format!("`cloudnative_pg` names no Cluster in {region}"))
 }
@@ -41,7 +40,7 @@ pub(super) async fn observe(
             .is_none_or(|state| state.role == WriteRole::Writer)
     };
     let is_own = |id: ServerId| task.op.nodes[id].region == task.op.region;
-    let servers = if task.op.provider.is_some() {
+    let servers = if task.op.provider().is_some() {
         0..task.op.nodes.len()
     } else {
         0..0

@@ -56,10 +56,10 @@ pub(super) fn serialize_op<S: Serializer>(op: &Op, serializer: S) -> Result<S::O
         Op::Database(database) if database.hands_over_after_rewind() => {
             serializer.collect_map([("diverged_database", database)])
         }
-        Op::Database(database) if database.redis => {
+        Op::Database(database) if database.is_redis() => {
             serializer.collect_map([("redis_database", database)])
         }
-        Op::Database(database) if database.provider.is_some() => {
+        Op::Database(database) if database.provider().is_some() => {
             serializer.collect_map([("provided_database", database)])
         }
         Op::Capacity(capacity) if capacity.restores() => {

@@ -124,7 +124,7 @@ impl<'a> Transfer<'a> {
         candidate @ (id, state): Reachable<'_>,
         source: Option<ServerId>,
     ) -> Result<Self, AttemptVerdict> {
-        if case.op().provider.is_none() {
+        if case.op().provider().is_none() {
             return Ok(Self::NotNeeded);
         }
 

@@ -8,7 +8,7 @@ use super::*;
 fn a_late_reply_of_the_writers_api_is_awaited_once_the_writer_is_fenced() {
     let provider = DatabaseProvider::CloudnativePg(std::collections::BTreeMap::new());
     let op = DatabaseOp {
-        provider: Some(Box::new(provider)),
+        product: DatabaseProduct::Provider(Box::new(provider)),
         ..op("ab")
     };
     let declared = |name: &str, primary: &str| Declaration {

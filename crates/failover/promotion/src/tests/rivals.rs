@@ -246,7 +246,7 @@ fn a_demotion_token_proves_a_handover_only_while_it_describes_the_last_writer() 
     let is_handover = |[a, c]: [Declaration; 2], log: Value| {
         let provider = DatabaseProvider::CloudnativePg(std::collections::BTreeMap::new());
         let op = DatabaseOp {
-            provider: Some(Box::new(provider)),
+            product: DatabaseProduct::Provider(Box::new(provider)),
             ..watched(1, &log)
         };
         let mut servers = snapshot([None, Some(fenced(wal(WriteRole::Standby, 1, 50), 0)), None]);
@@ -282,7 +282,7 @@ fn a_switchover_by_patroni_asks_if_a_rewind_separates_the_servers() {
         login: None,
         spans_regions: true,
     };
-    op.patroni = Some(Box::new(rest));
+    op.product = DatabaseProduct::Patroni(Box::new(rest));
     let leader = ReportedState {
         chosen: true,
         ..named("a:1", wal(WriteRole::Writer, 1, 50))

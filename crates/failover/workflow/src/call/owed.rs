@@ -60,7 +60,7 @@ impl DatabaseOp {
     /// that region. So a server in the new writer's region is given a region of its own, named
     /// after the server.
     pub fn fence_of(&self, node: &DatabaseNode, mut fence: OwedFence) -> Owed {
-        let covers_region = self.patroni.is_some();
+        let covers_region = self.patroni().is_some();
         let is_in_writer_region = node.region == self.region;
         fence.server = (!covers_region).then(|| node.target.address.clone());
         fence.within = is_in_writer_region.then(|| node.region.clone());

@@ -184,7 +184,7 @@ impl Damaged {
             (None, _) => (CALL_TAKES, promotion::outcome(call, op, &views, now.wall)),
         };
 
-        if op.sentinels.is_some() {
+        if op.sentinels().is_some() {
             let why = format!(
                 "The Sentinels of {} are not simulated; they may fail over first.",
                 op.cluster

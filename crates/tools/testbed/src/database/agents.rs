@@ -429,7 +429,7 @@ impl Attempt {
     /// Repoints a MySQL server if a user for replication is configured. Otherwise the agent only
     /// gives advice.
     fn follow(&self, world: &mut World, at: usize, writer: usize, log: &Log) {
-        if self.op.redis {
+        if self.op.is_redis() {
             return self.follow_if_contained(world, at, (writer, log));
         }
 
@@ -444,8 +444,7 @@ impl Attempt {
         if !follows
             && self
                 .op
-                .mysql
-                .as_ref()
+                .mysql()
                 .is_some_and(|mysql| mysql.replication.is_some())
         {
             // RESET REPLICA discards the relay log.

@@ -11,7 +11,8 @@ use pointsman_config::{
     DatabaseProvider, DatabaseTarget, HostPort, MaximumLag, PostgresTls, UnreachableWriter,
 };
 use pointsman_workflow::{
-    Act, ApplicationOp, DatabaseContext, DatabaseNode, DatabaseOp, DatabaseRole, Hazard, MysqlOp,
+    Act, ApplicationOp, DatabaseContext, DatabaseNode, DatabaseOp, DatabaseProduct, DatabaseRole,
+    Hazard, MysqlOp,
 };
 
 use super::agents::host_agents;
@@ -103,6 +104,15 @@ impl Daemon {
         let has_gtids = cluster.product.has_gtids();
         let replication = (rng.u32(..3) > 0).then(|| ("replica".to_owned(), None));
         let entries = [0, 3, 1000][rng.usize(..3)];
+        let product = if has_gtids {
+            DatabaseProduct::Mysql(Box::new(MysqlOp { replication }))
+        } else if cluster.product == Product::Valkey {
+            DatabaseProduct::Redis(None)
+        } else if cluster.has_operator() {
+            DatabaseProduct::Provider(Box::new(DatabaseProvider::CloudnativePg(BTreeMap::new())))
+        } else {
+            DatabaseProduct::Postgres
+        };
         let op = DatabaseOp {
             cluster: "db".to_owned(),
             role: DatabaseRole::Writer,
@@ -111,14 +121,7 @@ impl Daemon {
             password: None,
             ca: None,
             identity: None,
-            patroni: None,
-            mysql: has_gtids.then(|| Box::new(MysqlOp { replication })),
-            redis: cluster.product == Product::Valkey,
-            sentinels: None,
-            provider: cluster
-                .has_operator()
-                .then(|| Box::new(DatabaseProvider::CloudnativePg(BTreeMap::new()))),
-            cloud: None,
+            product,
             ignore_operator: false,
             application: ApplicationOp::default(),
             unreachable_writer: if rng.u32(..3) == 0 {

@@ -619,7 +619,7 @@ impl World {
         // problem even if it is closed.
         let is_left_primary =
             |at| cluster.probed_role(at) == NodeRole::Fenced && !self.daemon.owes_fence(at);
-        let has_second_primary = self.daemon.op.provider.is_some()
+        let has_second_primary = self.daemon.op.provider().is_some()
             && !self.is_changing_roles()
             && self
                 .daemon

@@ -234,7 +234,7 @@ impl<P: Transport> ServerSession for Session<P> {
         };
         let position = self.change(task, finish).await?;
 
-        self.fenced_at = task.op.mysql.is_some().then_some(position);
+        self.fenced_at = task.op.mysql().is_some().then_some(position);
         self.reach(task, Milestone::Fenced);
         Ok(ProvenFence {
             proof: "no application can write".to_owned(),

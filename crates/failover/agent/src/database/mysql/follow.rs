@@ -17,7 +17,7 @@ const PASSWORD_MAX: usize = 32;
 
 /// Why this server would refuse the configured login for replication; `None` if it would not.
 pub(super) async fn blocker(node: &Node, task: Task<'_>) -> Option<String> {
-    let (_, password) = task.op.mysql.as_ref()?.replication.as_ref()?;
+    let (_, password) = task.op.mysql()?.replication.as_ref()?;
     match read_secret(password.as_ref()?, task.statement()).await {
         Err(failure) => Some(failure.description),
         Ok(password) => (node.state.product == Product::Mysql
@@ -36,12 +36,7 @@ pub(super) async fn follow(node: &mut Node, task: Task<'_>, writer: &DatabaseNod
     let region = task.op.name_of(&node.spec);
     let new = task.op.name_of(writer);
     super::role::give_up(node, task).await;
-    let Some((user, password)) = task
-        .op
-        .mysql
-        .as_ref()
-        .and_then(|op| op.replication.as_ref())
-    else {
+    let Some((user, password)) = task.op.mysql().and_then(|op| op.replication.as_ref()) else {
         let statements = statements(node, &writer.target.address, task, ("'…'", "'…'"));
         return format!(
             "to let {region} follow {new}, there: {};",

@@ -36,12 +36,8 @@ pub(super) async fn assume(
 ) -> Option<String> {
     let wanted = task.op.context.semi_sync.as_ref()?;
     let name = task.op.name_of(&node.spec);
-    let is_repointed = expects_replica
-        && task
-            .op
-            .mysql
-            .as_ref()
-            .is_some_and(|it| it.replication.is_some());
+    let is_repointed =
+        expects_replica && task.op.mysql().is_some_and(|it| it.replication.is_some());
     let until = task.deadline.within(
         CONNECTS_WITHIN
             .max(task.op.context.timeout)

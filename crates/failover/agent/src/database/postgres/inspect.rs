@@ -56,7 +56,7 @@ pub(super) async fn defects(
         defects.extend(standby(node, task, &name).await?);
     }
 
-    if depth == Depth::Notes && task.op.cloud.is_some() {
+    if depth == Depth::Notes && task.op.cloud().is_some() {
         defects.extend(super::trial::forbidden(node, task, state).await?);
     }
 
@@ -69,8 +69,8 @@ pub(super) async fn defects(
             defects.push(Defect::new(Concern::Fence, what));
         }
 
-        if task.op.patroni.is_none()
-            && task.op.provider.is_none()
+        if task.op.patroni().is_none()
+            && task.op.provider().is_none()
             && fence::roles(node, task)
                 .await?
                 .iter()
@@ -215,7 +215,7 @@ async fn standby(node: &Node, task: Task<'_>, name: &str) -> Result<Vec<Defect>,
     defects.extend(delayed.map(|defect| defect.fix(set("recovery_min_apply_delay", "0"))));
 
     // Patroni names the synchronous standbys of its own members.
-    if task.op.patroni.is_some() && task.op.nodes.len() <= 2 {
+    if task.op.patroni().is_some() && task.op.nodes.len() <= 2 {
         let waits = durability::synchronous(node, task)
             .await?
             .filter(|waits| !waits.is_met());

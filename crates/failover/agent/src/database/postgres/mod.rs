@@ -186,8 +186,7 @@ impl ServerSession for Node {
         let spec = self.spec.clone();
         let patroni = task
             .op
-            .patroni
-            .as_deref()
+            .patroni()
             .map(|rest| super::patroni::promote(task, rest, &spec).boxed());
         takeover::promote(self, task, patroni, requested).await
     }
@@ -288,7 +287,7 @@ impl ServerSession for Node {
                 .as_ref()
                 .and_then(|(stream, _)| stream.from.as_ref());
             let fork = lsn(record?.notes.took_over.as_ref()?.position);
-            return (task.op.patroni.is_none()
+            return (task.op.patroni().is_none()
                 && !from.is_some_and(|from| state.names.contains(from)))
             .then(|| {
                 format!(
@@ -317,7 +316,7 @@ impl ServerSession for Node {
             "{} is on timeline {own} and the writer on {newest}",
             self.region()
         );
-        Some(match task.op.patroni {
+        Some(match task.op.patroni() {
             Some(_) => format!(
                 "{behind}: to let it follow, run a stage with `role: standby`, or: patronictl \
                  edit-config --set standby_cluster.host={} --set standby_cluster.port={}",

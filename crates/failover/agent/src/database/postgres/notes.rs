@@ -59,7 +59,7 @@ pub(super) async fn left_behind(node: &Node, task: Task<'_>) -> Result<Vec<Defec
         ));
     }
 
-    if !row.get::<_, bool>("rewinds") && task.op.cloud.is_none() {
+    if !row.get::<_, bool>("rewinds") && task.op.cloud().is_none() {
         note(format!(
             "pg_rewind cannot make {name} a standby after a move: set wal_log_hints = on, which \
              takes a restart"

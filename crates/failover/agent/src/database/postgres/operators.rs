@@ -36,7 +36,7 @@ pub(super) async fn interference(
         "Zalando's operator, which lifts the fence. Change its object with an `exec` or `http` \
          stage",
     ];
-    if task.op.provider.is_some() || task.op.spanning_patroni().is_some() {
+    if task.op.provider().is_some() || task.op.spanning_patroni().is_some() {
         return Ok(None);
     }
 
@@ -122,7 +122,7 @@ pub(super) async fn await_restart(node: &mut Node, task: Task<'_>) -> CallResult
 }
 
 pub(super) async fn needs_restart(node: &Node, task: Task<'_>) -> bool {
-    if task.op.provider.is_none() {
+    if task.op.provider().is_none() {
         return false;
     }
 

@@ -44,7 +44,7 @@ pub(super) async fn outside_fence(
                 "is not in `application.roles` and may write",
                 "add it there, or stop that client",
             )
-        } else if task.op.cloud.is_some() {
+        } else if task.op.cloud().is_some() {
             (
                 "is a superuser or has REPLICATION",
                 "stop that client, or name the role in `provider_roles`",

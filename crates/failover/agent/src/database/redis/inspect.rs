@@ -75,7 +75,7 @@ pub(super) async fn defects(
 
     // With Sentinels, priority 0 is the usual way to keep them from promoting a replica in another
     // region.
-    if state.role == WriteRole::Standby && node.state.no_failover && task.op.sentinels.is_none() {
+    if state.role == WriteRole::Standby && node.state.no_failover && task.op.sentinels().is_none() {
         let what = format!("{name} is marked as not to be promoted: replica-priority is 0");
         defects.push(Defect::unfit("replica-priority", what).fix(set("replica-priority 100")));
     }

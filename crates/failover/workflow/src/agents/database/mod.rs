@@ -3,6 +3,7 @@
 
 pub(crate) mod bootstrap;
 pub(crate) mod op;
+pub(crate) mod product;
 pub(crate) mod rejoin;
 pub(crate) mod request;
 
@@ -15,7 +16,8 @@ use pointsman_config::{
 };
 use serde::Deserialize;
 
-use self::op::{ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, MysqlOp};
+use self::op::{ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole};
+use self::product::DatabaseProduct;
 use self::rejoin::LostCommits;
 use super::Spec;
 use super::definition::Definition;
@@ -199,12 +201,7 @@ pub(crate) fn plan(
         password: None,
         ca: None,
         identity: None,
-        patroni: None,
-        mysql: None,
-        redis: false,
-        sentinels: None,
-        provider: None,
-        cloud: None,
+        product: DatabaseProduct::of(&cluster.kind),
         ignore_operator: false,
         application: ApplicationOp::default(),
         unreachable_writer: failover.unreachable_writer,
@@ -267,9 +264,6 @@ fn with_product_settings(op: DatabaseOp, kind: &ClusterKind) -> DatabaseOp {
             password: settings.password.clone(),
             ca: settings.ca.as_deref().map(Box::from),
             identity: settings.identity.clone().map(Box::new),
-            patroni: settings.patroni.clone().map(Box::new),
-            provider: settings.provider.clone().map(Box::new),
-            cloud: settings.cloud.clone(),
             ignore_operator: settings.ignore_operator,
             may_commit_alone: settings.without_synchronous_standby == WithoutStandby::Commit,
             application: ApplicationOp {
@@ -285,9 +279,6 @@ fn with_product_settings(op: DatabaseOp, kind: &ClusterKind) -> DatabaseOp {
                 password: settings.login.password.clone(),
                 ca: access.ca.map(Box::from),
                 identity: access.identity.map(Box::new),
-                mysql: Some(Box::new(MysqlOp {
-                    replication: settings.replication.clone(),
-                })),
                 application: ApplicationOp {
                     proof: settings.proof.clone(),
                     ..ApplicationOp::default()
@@ -301,8 +292,6 @@ fn with_product_settings(op: DatabaseOp, kind: &ClusterKind) -> DatabaseOp {
                 password: settings.login.password.clone(),
                 ca: access.ca.map(Box::from),
                 identity: access.identity.map(Box::new),
-                redis: true,
-                sentinels: settings.sentinels.clone(),
                 ..op
             }
         }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use pointsman_base::{SecretRef, Token};
 use pointsman_cluster::{Branches, SemiSync, WriterLog};
 use pointsman_config::{
-    CloudService, DatabaseProvider, DatabaseTarget, HostPort, LagUnit, MaximumLag, MysqlUser,
-    PatroniRest, RedisSentinels, UnreachableWriter,
+    DatabaseTarget, HostPort, LagUnit, MaximumLag, PatroniRest, UnreachableWriter,
 };
 use serde::{Deserialize, Serialize};
 
+use super::product::DatabaseProduct;
 use crate::agents::Op;
 use crate::agents::definition::{Conflict, Directed, Operation, PlanContext, Recovery};
 use crate::agents::remote::PlannedAgent;
@@ -36,27 +36,12 @@ pub struct DatabaseOp {
     /// The client certificate and its key, as PEM files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<Box<(PathBuf, PathBuf)>>,
-    /// How to reach Patroni, if it runs the servers.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub patroni: Option<Box<PatroniRest>>,
-    /// The provider that runs the servers. Each region then has one node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub provider: Option<Box<DatabaseProvider>>,
-    /// The cloud service that runs the servers.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cloud: Option<Box<CloudService>>,
+    /// The kind of servers.
+    #[serde(flatten)]
+    pub product: DatabaseProduct,
     /// Roles are changed by SQL even on servers that a Kubernetes operator seems to manage.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ignore_operator: bool,
-    /// Settings for MySQL and MariaDB; `None` for other products.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub mysql: Option<Box<MysqlOp>>,
-    /// The servers are Redis or Valkey. An empty user is then the default user.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub redis: bool,
-    /// The Sentinels of these Redis or Valkey servers.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub sentinels: Option<Box<RedisSentinels>>,
     /// The applications' roles, which a fence shuts out.
     pub application: ApplicationOp,
     /// What to do when the old writer cannot be reached to be fenced.
@@ -251,25 +236,33 @@ impl DatabaseOp {
 
     /// The cloud provider's own database roles, which no fence shuts out.
     pub fn provider_roles(&self) -> &[String] {
-        self.cloud.as_ref().map_or(&[], |cloud| &cloud.roles)
+        self.cloud().map_or(&[], |cloud| &cloud.roles)
     }
 
     /// Whether Patroni, an operator or Sentinels may promote a listed standby in the writer's
     /// region. A cloud service does not count: its own standby is not listed, and takes over the
     /// writer's address.
     pub fn elects_locally(&self) -> bool {
-        self.patroni.is_some() || self.provider.is_some() || self.sentinels.is_some()
+        matches!(
+            self.product,
+            DatabaseProduct::Patroni(_)
+                | DatabaseProduct::Provider(_)
+                | DatabaseProduct::Redis(Some(_))
+        )
     }
 
     /// Whether Patroni, an operator or a cloud runs the servers. Each replaces a primary within its
     /// region, which begins a timeline, and manages slots and synchronous standbys.
     pub fn is_managed(&self) -> bool {
-        self.patroni.is_some() || self.provider.is_some() || self.cloud.is_some()
+        matches!(
+            self.product,
+            DatabaseProduct::Patroni(_) | DatabaseProduct::Provider(_) | DatabaseProduct::Cloud(_)
+        )
     }
 
     /// Whether the servers are PostgreSQL, and not [managed](Self::is_managed).
     pub fn is_plain_postgres(&self) -> bool {
-        self.mysql.is_none() && !self.redis && !self.is_managed()
+        self.product == DatabaseProduct::Postgres
     }
 
     /// The name of a server in messages: its region, with its address if the region has several.
@@ -288,25 +281,17 @@ impl DatabaseOp {
 
     /// How to reach Patroni, if it runs the servers of all regions as one cluster.
     pub fn spanning_patroni(&self) -> Option<&PatroniRest> {
-        self.patroni.as_deref().filter(|rest| rest.spans_regions)
+        self.patroni().filter(|rest| rest.spans_regions)
     }
 
     /// The unit in which the servers count their log.
     pub fn unit(&self) -> LagUnit {
-        if self.mysql.is_some() {
+        if self.mysql().is_some() {
             LagUnit::Entries
         } else {
             LagUnit::Bytes
         }
     }
-}
-
-/// The settings of a `database` stage that only MySQL and MariaDB need.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
-pub struct MysqlOp {
-    /// The user with which an old writer replicates from the new writer, and the reference to its
-    /// password.
-    pub replication: Option<MysqlUser>,
 }
 
 /// The role that a database node gets.
@@ -480,8 +465,8 @@ mod tests {
         };
 
         assert_eq!(
-            (op.maximum_lag, op.writer_log, op.mysql),
-            (MaximumLag::default(), None, None)
+            (op.maximum_lag, op.writer_log, op.product),
+            (MaximumLag::default(), None, DatabaseProduct::Postgres)
         );
     }
 }

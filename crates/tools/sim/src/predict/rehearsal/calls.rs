@@ -378,7 +378,7 @@ impl<'a> TestedWorld<'a> {
             ));
         }
 
-        if op.application.proof.is_none() && !op.redis {
+        if op.application.proof.is_none() && !op.is_redis() {
             remark(Remark::Trusted(format!(
                 "the new writer of `{}` admits applications (`application.proof` would test that)",
                 op.cluster
@@ -388,14 +388,14 @@ impl<'a> TestedWorld<'a> {
         if let Some(stage) = plan
             .stages
             .iter()
-            .find(|it| op.cloud.is_some() && it.name == call.stage)
+            .find(|it| op.cloud().is_some() && it.name == call.stage)
         {
             remark(Remark::Delay(stage.policy.timeout));
             remark(Remark::Trusted(format!(
                 "the provider of `{}` promotes within the stage's `timeout`",
                 op.cluster
             )));
-        } else if op.is_managed() || op.sentinels.is_some() {
+        } else if op.is_managed() || op.sentinels().is_some() {
             remark(Remark::Trusted(format!(
                 "the manager of `{}` does its part at once",
                 op.cluster

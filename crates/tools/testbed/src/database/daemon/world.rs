@@ -35,7 +35,7 @@ impl World {
         let round = self.cluster.round();
         let memory = &mut self.daemon.memory;
         memory.log = WriterLog::record_round(memory.log.take(), &round, now);
-        if !self.daemon.op.redis {
+        if !self.daemon.op.is_redis() {
             memory
                 .rewinds
                 .record_round(&self.daemon.op.addresses(), &round, now.wall);
@@ -104,7 +104,7 @@ impl World {
                 .any(|at| cluster.probed_role(at) == NodeRole::Silent)
                 && cluster.all().any(hears_absent),
             spanning_patroni: false,
-            has_provider: daemon.op.provider.is_some(),
+            has_provider: daemon.op.provider().is_some(),
             changing_roles: self.is_changing_roles(),
             armed: daemon.switches.0,
             automation: daemon.switches.1,

@@ -182,12 +182,7 @@ impl Attempt<'_> {
             ));
         }
 
-        let Some((user, password)) = task
-            .op
-            .mysql
-            .as_ref()
-            .and_then(|op| op.replication.as_ref())
-        else {
+        let Some((user, password)) = task.op.mysql().and_then(|op| op.replication.as_ref()) else {
             return Ok(());
         };
 

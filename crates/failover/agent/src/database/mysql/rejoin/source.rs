@@ -94,12 +94,7 @@ pub(super) async fn earlier_trial(
 
 /// The user and password for replication, as they are written in SQL.
 async fn login(task: Task<'_>) -> CallResult<(String, String)> {
-    let Some((user, password)) = task
-        .op
-        .mysql
-        .as_ref()
-        .and_then(|op| op.replication.as_ref())
-    else {
+    let Some((user, password)) = task.op.mysql().and_then(|op| op.replication.as_ref()) else {
         return Err(not_applied(
             format!("`{}` has no `replication` login", task.op.cluster),
             RetryAdvice::Never,

@@ -65,7 +65,7 @@ pub(crate) async fn perform(
             deadline,
         };
         let terms = Terms::new(call, &op);
-        match &op.database.patroni {
+        match op.database.patroni() {
             Some(rest) => patroni::perform(task, terms, rest, (host, id)).await,
             None => drive(Attempt::open(task, terms, host, id).await, deadline).await,
         }
@@ -112,7 +112,7 @@ pub(crate) async fn ready(
         op: &op.database,
         deadline,
     };
-    if let Some(rest) = &op.database.patroni {
+    if let Some(rest) = op.database.patroni() {
         found.extend(patroni::ready(task, rest, id).await);
     }
 
@@ -129,7 +129,7 @@ pub(crate) async fn ready(
 
         // Patroni maintains its own slots.
         let slots = facts::unused_slots(&node, task).await.ok()??;
-        if op.database.patroni.is_some() {
+        if op.database.patroni().is_some() {
             return None;
         }
 
@@ -188,8 +188,8 @@ pub(crate) async fn ready(
 
 /// The faults of the agent's file that would stop a rejoin halfway.
 fn blockers(host: &Host, op: &DatabaseOp) -> Vec<String> {
-    if op.patroni.is_some() != host.stop.is_empty() {
-        let fix = if op.patroni.is_some() {
+    if op.patroni().is_some() != host.stop.is_empty() {
+        let fix = if op.patroni().is_some() {
             "runs the server: remove"
         } else {
             "does not run the server: set"
@@ -201,7 +201,7 @@ fn blockers(host: &Host, op: &DatabaseOp) -> Vec<String> {
 
     let tools = tools::PROGRAMS
         .into_iter()
-        .chain(op.patroni.as_ref().map(|_| "pg_ctl"));
+        .chain(op.patroni().map(|_| "pg_ctl"));
     let tools = tools.map(|name| ("programs", host.product.programs.join(name)));
     host::blockers(host, Directory::of(host), tools)
 }

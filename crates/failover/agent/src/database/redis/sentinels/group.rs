@@ -50,7 +50,7 @@ pub(in crate::database::redis) struct Stopped {
 impl<'a> Group<'a> {
     /// The Sentinels of a region, if it has any.
     pub fn of(task: Task<'a>, region: &str) -> Option<Self> {
-        let all = task.op.sentinels.as_deref()?;
+        let all = task.op.sentinels()?;
         let (region, own) = all.groups.get_key_value(region)?;
         Some(Self {
             task,

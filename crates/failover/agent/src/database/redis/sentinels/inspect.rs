@@ -38,7 +38,7 @@ pub(super) async fn has_more_than(
 ) -> Result<bool, Failure> {
     let until = task.deadline.within(DISCONNECTS_WITHIN);
     while connections(node, task).await? > known {
-        if task.op.sentinels.is_none() || !pause(until).await {
+        if task.op.sentinels().is_none() || !pause(until).await {
             return Ok(true);
         }
     }
@@ -84,7 +84,7 @@ pub(in crate::database::redis) async fn defects(
     }
 
     if has_more_than(node, task, known).await? {
-        let what = match op.sentinels {
+        let what = match op.sentinels() {
             None => format!(
                 "Sentinels monitor {name}, and would undo a change of its role or start a failover \
                  of their own: list them under `sentinels`, or run SENTINEL REMOVE on each of them"
@@ -113,7 +113,7 @@ pub(in crate::database::redis) async fn defects(
 /// region and return before Pointsman reaches them, only a refused login keeps them from making the
 /// new primary a replica of the old one.
 async fn logins(spec: &DatabaseNode, task: Task<'_>, role: WriteRole) -> Vec<Defect> {
-    let Some(all) = task.op.sentinels.as_deref() else {
+    let Some(all) = task.op.sentinels() else {
         return Vec::new();
     };
 

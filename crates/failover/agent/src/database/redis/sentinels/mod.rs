@@ -139,7 +139,7 @@ pub(super) async fn resume(node: &mut Node, task: Task<'_>) -> Option<String> {
 
 /// The deadline for the steps of an attempt, which leaves time for [`settle`].
 pub(super) fn steps_deadline(task: Task<'_>) -> Deadline {
-    match task.op.sentinels {
+    match task.op.sentinels() {
         Some(_) => task.deadline.less(SETTLE_TIME.min(task.call.timeout / 4)),
         None => task.deadline,
     }
@@ -148,7 +148,7 @@ pub(super) fn steps_deadline(task: Task<'_>) -> Deadline {
 /// Completes an attempt. A move that failed leaves the writer monitored, whichever attempt stopped
 /// its Sentinels. A fence is not done while a Sentinel of its region may monitor.
 pub(super) async fn settle(task: Task<'_>, mut outcome: Outcome) -> Outcome {
-    if task.op.sentinels.is_none() {
+    if task.op.sentinels().is_none() {
         return outcome;
     }
 

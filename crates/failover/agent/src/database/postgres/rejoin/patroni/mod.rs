@@ -15,7 +15,7 @@ use pointsman_promotion::patroni_rejoin::{
 };
 use pointsman_promotion::rejoin::{Course, Installation, Lineage, STARTED_WITHIN};
 use pointsman_promotion::{Kinship, Log, ReportedState, ServerId, Unique};
-use pointsman_workflow::{DatabaseOp, Outcome, ReadinessFinding, RetryAdvice};
+use pointsman_workflow::{DatabaseOp, DatabaseProduct, Outcome, ReadinessFinding, RetryAdvice};
 
 use self::api::{Api, Cluster};
 use self::data::LogOf;
@@ -46,7 +46,7 @@ pub(super) async fn perform(
 ) -> CallResult<Outcome> {
     // Every server is observed, not only the leaders.
     let plain = DatabaseOp {
-        patroni: None,
+        product: DatabaseProduct::Postgres,
         ..terms.op.clone()
     };
     let task = Task { op: &plain, ..task };

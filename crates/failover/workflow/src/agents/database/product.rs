@@ -1,0 +1,189 @@
+//! The kind of servers that a `database` stage acts on, and who manages them.
+
+use pointsman_config::{
+    CloudService, ClusterKind, DatabaseProvider, MysqlUser, PatroniRest, RedisSentinels,
+};
+use serde::{Deserialize, Serialize};
+
+use super::op::DatabaseOp;
+
+/// The kind of servers in a database, with the settings that only this kind has.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(from = "StoredProduct", into = "StoredProduct")]
+pub enum DatabaseProduct {
+    /// PostgreSQL, whose roles only Pointsman and operators change.
+    #[default]
+    Postgres,
+    /// PostgreSQL under Patroni.
+    Patroni(Box<PatroniRest>),
+    /// PostgreSQL under a Kubernetes operator. Each region has one node.
+    Provider(Box<DatabaseProvider>),
+    /// PostgreSQL as a cloud service.
+    Cloud(Box<CloudService>),
+    /// MySQL or MariaDB.
+    Mysql(Box<MysqlOp>),
+    /// Redis or Valkey, with its Sentinels if it has any. An empty user is the default user.
+    Redis(Option<Box<RedisSentinels>>),
+}
+
+/// The settings of a `database` stage that only MySQL and MariaDB need.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub struct MysqlOp {
+    /// The user with which an old writer replicates from the new writer, and the reference to its
+    /// password.
+    pub replication: Option<MysqlUser>,
+}
+
+impl DatabaseProduct {
+    /// The product of a configured database. The configuration allows at most one of `patroni`,
+    /// `cloudnative_pg` and `promote_with`.
+    pub(super) fn of(kind: &ClusterKind) -> Self {
+        match kind {
+            ClusterKind::Postgres(settings) => {
+                if let Some(rest) = &settings.patroni {
+                    Self::Patroni(Box::new(rest.clone()))
+                } else if let Some(provider) = &settings.provider {
+                    Self::Provider(Box::new(provider.clone()))
+                } else if let Some(cloud) = &settings.cloud {
+                    Self::Cloud(cloud.clone())
+                } else {
+                    Self::Postgres
+                }
+            }
+            ClusterKind::Mysql(settings) => Self::Mysql(Box::new(MysqlOp {
+                replication: settings.replication.clone(),
+            })),
+            ClusterKind::Redis(settings) => Self::Redis(settings.sentinels.clone()),
+            _ => Self::Postgres,
+        }
+    }
+}
+
+impl DatabaseOp {
+    /// How to reach Patroni, if it runs the servers.
+    pub fn patroni(&self) -> Option<&PatroniRest> {
+        match &self.product {
+            DatabaseProduct::Patroni(rest) => Some(rest),
+            _ => None,
+        }
+    }
+
+    /// The Kubernetes operator that runs the servers.
+    pub fn provider(&self) -> Option<&DatabaseProvider> {
+        match &self.product {
+            DatabaseProduct::Provider(provider) => Some(provider),
+            _ => None,
+        }
+    }
+
+    /// The cloud service that runs the servers.
+    pub fn cloud(&self) -> Option<&CloudService> {
+        match &self.product {
+            DatabaseProduct::Cloud(cloud) => Some(cloud),
+            _ => None,
+        }
+    }
+
+    /// The settings for MySQL and MariaDB; `None` for other products.
+    pub fn mysql(&self) -> Option<&MysqlOp> {
+        match &self.product {
+            DatabaseProduct::Mysql(mysql) => Some(mysql),
+            _ => None,
+        }
+    }
+
+    /// Whether the servers are Redis or Valkey.
+    pub fn is_redis(&self) -> bool {
+        matches!(self.product, DatabaseProduct::Redis(_))
+    }
+
+    /// The Sentinels of Redis or Valkey servers.
+    pub fn sentinels(&self) -> Option<&RedisSentinels> {
+        match &self.product {
+            DatabaseProduct::Redis(sentinels) => sentinels.as_deref(),
+            _ => None,
+        }
+    }
+}
+
+/// The form that journals and calls to agents have in all releases: one key for each product.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct StoredProduct {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    patroni: Option<Box<PatroniRest>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    provider: Option<Box<DatabaseProvider>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cloud: Option<Box<CloudService>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mysql: Option<Box<MysqlOp>>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    redis: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sentinels: Option<Box<RedisSentinels>>,
+}
+
+impl From<StoredProduct> for DatabaseProduct {
+    fn from(stored: StoredProduct) -> Self {
+        if let Some(mysql) = stored.mysql {
+            Self::Mysql(mysql)
+        } else if stored.redis {
+            Self::Redis(stored.sentinels)
+        } else if let Some(rest) = stored.patroni {
+            Self::Patroni(rest)
+        } else if let Some(provider) = stored.provider {
+            Self::Provider(provider)
+        } else if let Some(cloud) = stored.cloud {
+            Self::Cloud(cloud)
+        } else {
+            Self::Postgres
+        }
+    }
+}
+
+impl From<DatabaseProduct> for StoredProduct {
+    fn from(product: DatabaseProduct) -> Self {
+        let mut stored = Self::default();
+        match product {
+            DatabaseProduct::Postgres => {}
+            DatabaseProduct::Patroni(rest) => stored.patroni = Some(rest),
+            DatabaseProduct::Provider(provider) => stored.provider = Some(provider),
+            DatabaseProduct::Cloud(cloud) => stored.cloud = Some(cloud),
+            DatabaseProduct::Mysql(mysql) => stored.mysql = Some(mysql),
+            DatabaseProduct::Redis(sentinels) => {
+                stored.redis = true;
+                stored.sentinels = sentinels;
+            }
+        }
+
+        stored
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_product_keeps_its_released_keys() {
+        let plan = |product: &str| {
+            format!(
+                r#"{{"cluster":"db","role":"writer","region":"us","nodes":[],"password":null,"ca":null,{product}"application":{{"roles":[],"proof":null,"database":null}},"unreachable_writer":"ask","maximum_lag":{{"bytes":1,"time":{{"secs":10,"nanos":0}}}}}}"#
+            )
+        };
+
+        for (keys, product) in [
+            ("", DatabaseProduct::Postgres),
+            (r#""redis":true,"#, DatabaseProduct::Redis(None)),
+            (
+                r#""mysql":{"replication":null},"#,
+                DatabaseProduct::Mysql(Box::default()),
+            ),
+        ] {
+            let op: DatabaseOp = serde_json::from_str(&plan(keys)).unwrap();
+            assert_eq!(op.product, product);
+            assert_eq!(serde_json::to_string(&op).unwrap(), plan(keys));
+        }
+    }
+}
