@@ -72,11 +72,7 @@ impl Fences {
 
             // A cluster that chooses its own writer has no guards, and so it has no bars.
             let history = if rebuilds_bars && op.spanning_patroni().is_none() {
-                Some(
-                    daemon
-                        .oversight()
-                        .writer_history(daemon.situation(), &op.cluster, now),
-                )
+                Some(daemon.situation().writer_history(&op.cluster, now))
             } else {
                 None
             };

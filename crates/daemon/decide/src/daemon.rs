@@ -70,6 +70,7 @@ use std::sync::Arc;
 
 use pointsman_base::{GroupId, Mono, Named, RegionId};
 use pointsman_check::EarlyProbe;
+use pointsman_database::Databases;
 use pointsman_health_tracker::HealthTracker;
 use pointsman_order::{Off, Reply};
 use pointsman_policy::Duty;
@@ -89,16 +90,12 @@ use crate::orders::idempotency::ReplyCache;
 use crate::orders::reply::{OrderId, Replies};
 use crate::situation::arming::Arming;
 use crate::situation::load::{Drains, Readings};
-use crate::situation::log_positions::Positions;
-use crate::situation::nodes::Nodes;
-use crate::situation::writers::Writers;
 use crate::status::recording::Recorder;
 use crate::steering::Balancer;
 use crate::storage::Storage;
 use crate::storage::retention::Retention;
 use crate::storage::update_log::UpdateLog;
 use crate::traffic::anycast::Anycast;
-use crate::traffic::missed_promotions::MissedPromotions;
 use crate::traffic::policy_change::Assignments;
 use crate::traffic::quarantine::AssumedQuarantines;
 use crate::triggers::Triggers;
@@ -175,12 +172,11 @@ pub struct Daemon {
     health_tracker: HealthTracker,
     readings: Readings,
     drains: Drains,
-    positions: Positions,
+    databases: Databases,
     /// The database servers that keep refusing or ignoring probes.
     refusals: ConnectionFailures,
     /// See [`Effects::heartbeats`].
     heartbeats: Vec<(GroupId, usize)>,
-    nodes: Nodes,
     oversight: Oversight,
     notices: Notices,
     site_blockers: SiteBlockers,
@@ -188,14 +184,12 @@ pub struct Daemon {
     assumed_quarantine: AssumedQuarantines,
     evacuations: Evacuations,
     arming: Arming,
-    missed_promotions: MissedPromotions,
     anycast: Anycast,
     traffic: Traffic,
     assignments: Assignments,
     balancer: Balancer,
     aliases: Aliases,
     triggers: Triggers,
-    writers: Writers,
     engine: Engine,
     /// The order that has switched automation off; `None` while automation is on.
     automation_off: Option<Off>,

@@ -41,6 +41,7 @@ pub use orders::permissions::RequestReach;
 pub use orders::preview::{Forecast, GuardBlocker};
 pub use orders::reply::OrderId;
 pub use pointsman_check::{LoadSample, Reading};
+pub use pointsman_database::database_servers;
 pub use pointsman_evacuation::{EvacuationState, EvacuationView, StepState};
 pub use pointsman_health_tracker::{
     GroupState, HealthChange, HealthTracker, changed_checks, check_fingerprint,
@@ -63,7 +64,6 @@ pub use pointsman_store_protocol::{Ahead, Write};
 pub use situation::Situation;
 pub use situation::agreement::Agreement;
 pub use situation::load;
-pub use situation::log_positions::database_servers;
 pub use status::live_state::{LiveState, MemberState};
 pub use status::recording;
 pub use storage::Storage;

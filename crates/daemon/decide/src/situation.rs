@@ -7,14 +7,14 @@ pub(crate) mod agreement;
 pub(crate) mod arming;
 pub(crate) mod failover_facts;
 pub mod load;
-pub(crate) mod log_positions;
-pub(crate) mod nodes;
+mod seen;
 pub(crate) mod writers;
 
 use std::sync::Arc;
 
 use pointsman_base::{Mono, Now, RegionId, ScopeId, no_such};
 use pointsman_config::{Mode, SwitchedBy};
+use pointsman_database::Databases;
 use pointsman_health_tracker::HealthTracker;
 use pointsman_order::{Off, Refused, RefusedKind};
 use pointsman_routing::{Outside, Setup, Traffic};
@@ -23,9 +23,6 @@ use pointsman_workflow::{By, Call, Engine, Gate, ObligationView};
 
 use self::arming::Arming;
 use self::load::{Drains, LoadView, Readings};
-use self::log_positions::Positions;
-use self::nodes::Nodes;
-use self::writers::Writers;
 use crate::storage::Storage;
 
 /// Health, orders and executions at one moment.
@@ -36,9 +33,7 @@ pub struct Situation<'a> {
     pub(crate) traffic: &'a Traffic,
     pub(crate) readings: &'a Readings,
     pub(crate) engine: &'a Engine,
-    pub(crate) writers: &'a Writers,
-    pub(crate) nodes: &'a Nodes,
-    pub(crate) positions: &'a Positions,
+    pub(crate) databases: &'a Databases,
     pub(crate) arming: &'a Arming,
     pub(crate) outside: &'a Outside,
     pub(crate) storage: &'a Storage,

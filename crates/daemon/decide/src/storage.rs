@@ -3,7 +3,6 @@
 mod knowledge;
 mod lead;
 mod local;
-pub(crate) mod map;
 mod orders;
 pub(crate) mod parked;
 pub(crate) mod retention;

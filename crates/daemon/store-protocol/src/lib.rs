@@ -12,6 +12,7 @@ mod key;
 mod outbox;
 mod protocol;
 mod state_key;
+mod stored;
 pub mod updates;
 
 pub use feed::{Attempt, Campaign, Feed, Interruption, KeyChange};
@@ -20,3 +21,4 @@ pub use key::{COPY, ENDED, Key, OPEN, STATE, is_copy_key, state_key_of_copy};
 pub use outbox::{Limit, Outbox, Values, Write, Written};
 pub use protocol::{Changes, Head, Leader, LeaderWrite, SharedEvent, SharedWork, StoreUsage};
 pub use state_key::{CEILING, EVACUATIONS, LOSSES, PROMOTIONS, REWINDS, SETS, StateKey, ZONES};
+pub use stored::{StateChange, Stored};

@@ -5,13 +5,12 @@ use std::collections::BTreeSet;
 use pointsman_base::{ClusterId, RegionId};
 use pointsman_config::Config;
 
-use super::agents::database;
 use super::agents::remote::named_agents;
 use super::direction::{Direction, RequestedDirection, other_region};
 use super::plan::{Plan, PlannedStage, Ties, Undo};
 use super::{
-    DatabaseOp, DatabaseRole, OnFailure, Op, PlannedAgent, RemoteOp, Spec, Stage, StagePolicy,
-    TargetChoice, Unplannable, Workflow, template,
+    DatabaseOp, OnFailure, Op, PlannedAgent, RemoteOp, Spec, Stage, StagePolicy, TargetChoice,
+    Unplannable, Workflow, template,
 };
 
 impl Workflow {
@@ -235,9 +234,6 @@ pub fn databases(config: &Config, workflows: &[Workflow]) -> Vec<DatabaseOp> {
     let clusters: BTreeSet<ClusterId> = workflows.iter().flat_map(Workflow::clusters).collect();
     clusters
         .into_iter()
-        .filter_map(|cluster| {
-            let region = database::first_region(config, cluster)?;
-            database::plan(config, cluster, DatabaseRole::Reader, region).ok()
-        })
+        .filter_map(|cluster| DatabaseOp::for_inspection(config, cluster))
         .collect()
 }

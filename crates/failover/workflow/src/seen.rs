@@ -91,6 +91,12 @@ impl NodeRole {
         matches!(self, Self::Writer | Self::Stuck | Self::Fenced)
     }
 
+    /// Whether it is a primary that lets applications in. One whose commits hang, or that is
+    /// read-only by default, may commit at any time.
+    pub fn admits_applications(self) -> bool {
+        matches!(self, Self::Writer | Self::Stuck)
+    }
+
     /// Whether it has reported its role.
     pub fn answers(self) -> bool {
         !matches!(self, Self::Silent | Self::Refuses)

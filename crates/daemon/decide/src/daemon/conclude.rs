@@ -1,7 +1,9 @@
 //! Decides once for all inputs since the last conclusion, and compiles the next table.
 
 use pointsman_base::{Mono, Now};
+use pointsman_database::MissedPromotions;
 use pointsman_routing::MovedServices;
+use pointsman_sites::Knowledge;
 
 use crate::daemon::{Daemon, Effects};
 use crate::steering;
@@ -25,7 +27,7 @@ impl Daemon {
 
         self.update_facts(now);
         edit_traffic!(self, expire(now));
-        edit_traffic!(self, restore_lost_dials(&mut self.arming, &self.nodes, now));
+        edit_traffic!(self, restore_lost_dials(&mut self.arming, now));
 
         // A trigger that begins to wait changes TTLs, and a dial changes answers. Traffic is
         // decided again after each of them, so that one table has all the consequences.
@@ -79,10 +81,7 @@ impl Daemon {
     fn update_facts(&mut self, now: Now) {
         self.storage.watch_disk(now.mono);
 
-        self.writers.note_promotions(&mut self.storage, now);
-        let last_promotion = |cluster: &str| self.oversight.last_promotion(&self.engine, cluster);
-        self.writers
-            .explain_moves(&mut self.storage, last_promotion, now.wall);
+        self.databases.conclude(&self.engine, now);
 
         self.update_health(now);
         self.step_sites(now);
@@ -93,8 +92,15 @@ impl Daemon {
         self.storage
             .assess_knowledge(&self.setup, keyless_zones, &self.updates);
 
-        self.missed_promotions.forget_if_current(&mut self.storage);
-        self.outside.promoted = self.missed_promotions.by_service(self.situation());
+        // `Knowledge::None` is no reason to forget missed promotions: a site that lacks only its
+        // DNSSEC keys still answers from the older copy.
+        if matches!(self.storage.knowledge(), None | Some(Knowledge::Current)) {
+            self.databases
+                .set_missed_promotions(MissedPromotions::default());
+        }
+        self.store_database_changes();
+
+        self.outside.promoted = self.situation().missed_writers();
         self.outside.isolated = self.situation().isolated_services();
     }
 

@@ -10,20 +10,33 @@ impl Daemon {
     /// Acts on the probes of databases, and on the outcomes of calls, since the last conclusion.
     pub(super) fn oversee_databases(&mut self, now: Now) {
         self.oversight
-            .settle_rebuilt(&mut self.positions, &self.storage, now);
-        for cluster in self.writers.take_relocated() {
+            .settle_rebuilt(&mut self.databases, &self.storage, now);
+        for cluster in self.databases.take_relocated() {
             self.oversight.end_protection(&cluster, now);
         }
 
-        for cluster in self.oversight.take_new_rounds(now) {
+        let outdated = self.databases.take_ended_calls(now);
+        for cluster in self.oversight.take_new_rounds(&outdated) {
             self.review_database(&cluster, now);
             self.oversight
-                .update_protection(&self.positions, &cluster, now);
+                .update_protection(&self.databases, &cluster, now);
             self.evaluate_returns(&cluster, now);
+        }
+
+        self.store_database_changes();
+        for (key, value) in self.databases.take_shared_changes() {
+            self.storage.remember(&key, value.as_ref());
         }
 
         let outputs = self.oversight.report_and_store(&mut self.storage, now);
         self.emit(outputs);
+    }
+
+    /// Queues what this site has learned about databases for its own store.
+    pub(super) fn store_database_changes(&mut self) {
+        for change in self.databases.take_local_changes() {
+            self.storage.write_local(change);
+        }
     }
 
     /// Updates the alerts of a database. Every site logs them, but only the site that decides
@@ -37,8 +50,13 @@ impl Daemon {
         };
 
         let enforcement = if self.storage.decides() {
-            self.oversight
-                .enforce_promotion(&mut self.engine, cluster, &review, now)
+            self.oversight.enforce_promotion(
+                &mut self.databases,
+                &mut self.engine,
+                cluster,
+                &review,
+                now,
+            )
         } else {
             Enforcement::default()
         };

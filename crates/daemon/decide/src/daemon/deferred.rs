@@ -193,9 +193,9 @@ impl Daemon {
         }
 
         if std::mem::take(&mut self.notices.stale) {
-            let obsolete_keys =
-                self.notices
-                    .gather_notices(situation!(self), &self.nodes, &self.oversight, now);
+            let obsolete_keys = self
+                .notices
+                .gather_notices(situation!(self), &self.oversight, now);
             for key in obsolete_keys {
                 self.storage.remove_local(key);
             }

@@ -53,9 +53,7 @@ impl Daemon {
 
         if self.engine.needs_observations() {
             let services: Vec<String> = self.engine.dials().map(str::to_owned).collect();
-            let seen = self
-                .nodes
-                .seen(self.situation(), services.iter().map(String::as_str));
+            let seen = self.situation().seen(services.iter().map(String::as_str));
             self.engine.observe(seen, now.mono);
         }
     }
@@ -70,8 +68,8 @@ impl Daemon {
         match call.op.inner_mut() {
             Op::Database(op) => {
                 self.oversight.update_restoration_address(op);
-                self.positions.inform(op);
-                self.positions.add_context(&self.setup.config, op);
+                self.databases.add_writer_log(op);
+                self.databases.add_context(&self.setup.config, op);
                 op.context.closed_regions = self.planner().closed_regions(&call.execution, op, now);
 
                 op.lost_writer = lost_writer;
@@ -85,13 +83,13 @@ impl Daemon {
                     op.refusing = self.refusals.lasting(&op.cluster, now.mono);
                 }
 
-                self.oversight.add_last_promotion(&self.engine, op);
+                self.databases.add_last_promotion(&self.engine, op);
                 add_rejoins(&self.setup, &self.engine, op, Some(&call.execution));
             }
             Op::Rejoin(op) => {
-                self.positions
+                self.databases
                     .add_context(&self.setup.config, &mut op.database);
-                self.oversight
+                self.databases
                     .add_last_promotion(&self.engine, &mut op.database);
             }
             _ => {}

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use pointsman_base::Now;
 use pointsman_check::{Hint, LoadSample, Sample};
 use pointsman_cluster::{Round, WriterClues};
+use pointsman_database::{Database, ModelEvent, Observer};
 use pointsman_store_protocol::StateKey;
 use pointsman_workflow::{
     Call, DatabaseRole, LateOutcome, NodeFenceRecord, Op, Outcome, OutcomeReceipt,
@@ -35,7 +36,6 @@ impl Daemon {
     pub fn round(&mut self, mut round: Round, now: Now) {
         let config = Arc::clone(&self.setup.config);
         let group = round.group;
-        let began = now.mono - round.took;
         let cluster = config.groups[group].cluster;
         let name = config.clusters.name(cluster);
 
@@ -48,32 +48,20 @@ impl Daemon {
         }
 
         // Read this before the round is recorded, because it holds only until the first probe.
-        let was_stuck = self.nodes.was_stuck(name);
-        self.record_servers(name, &round, was_stuck, now);
-        self.oversight.oversee_round(
-            &self.setup,
-            &self.health_tracker,
-            self.storage.sites(),
-            &mut self.engine,
-            &round,
-            now,
-        );
+        let was_stuck = self.databases.get(name).is_some_and(Database::was_stuck);
+        self.observe_database(name, &round, now);
 
         let has_worked = self.health_tracker.groups[group].has_worked();
         let clues = WriterClues {
             was_stuck,
             ..self
                 .oversight
-                .writer_clues(name, has_worked, self.storage.sites())
+                .writer_clues(self.situation(), name, has_worked)
         };
         let changes = self.health_tracker.round(&config, &round, clues, now);
         self.health_tracker.groups[group].round = Some(round);
         self.events
             .extend(report_changes(&self.setup, &self.health_tracker, changes));
-
-        let roles = self.situation().roles(cluster);
-        self.writers
-            .locate_writer(&self.setup, &mut self.storage, cluster, roles, began, now);
 
         let group_state = &mut self.health_tracker.groups[group];
         if let Some(endpoints) = group_state.take_working_endpoints(&config.groups[group]) {
@@ -82,30 +70,27 @@ impl Daemon {
         }
     }
 
-    /// Records what a round shows about each server of a cluster: its log position, whether it
-    /// refuses connections, and its role.
-    fn record_servers(&mut self, cluster: &str, round: &Round, was_stuck: bool, now: Now) {
-        let config = &self.setup.config;
-
-        // The first call takes the shared record of rewinds. The second adds what this round has
-        // shown.
-        self.oversight
-            .share_rewinds(&mut self.positions, &self.storage, cluster);
-        self.positions.round(config, round, now);
-        self.oversight
-            .share_rewinds(&mut self.positions, &self.storage, cluster);
+    /// Records what a round shows about each server, if the cluster is a database.
+    fn observe_database(&mut self, cluster: &str, round: &Round, now: Now) {
+        let config = &Arc::clone(&self.setup.config);
         self.refusals.round(config, round, now.mono);
 
-        // A blind site would wrongly record all nodes as unreachable.
-        if self.health_tracker.self_check.blind().is_some() {
-            return;
-        }
+        let observer = Observer {
+            is_blind: self.health_tracker.self_check.blind().is_some(),
+            is_leader: self.storage.decides(),
+            has_stuck_writer: self.health_tracker.groups[round.group].has_stuck_writer(),
+        };
+        let events = self.databases.observe(config, round, observer, now);
+        self.store_database_changes();
 
-        let kind = &config.clusters[config.groups[round.group].cluster].kind;
-        let needs_heartbeat = kind.heartbeat().is_some()
-            && (was_stuck || self.health_tracker.groups[round.group].has_stuck_writer());
-        if let Some((key, nodes)) = self.nodes.take(config, round, needs_heartbeat, now) {
-            self.storage.put_local(key, nodes);
+        if events.contains(&ModelEvent::Probed)
+            && let Some(model) = self.databases.get(cluster)
+        {
+            let sites = self.storage.sites();
+            self.oversight
+                .take_round(config, sites, cluster, model, now);
+            self.oversight
+                .retry_obligations(&mut self.engine, cluster, &events);
         }
     }
 
@@ -115,12 +100,12 @@ impl Daemon {
             && op.role == DatabaseRole::Writer
             && (matches!(outcome, Outcome::Applied { .. }) || outcome.promoted().is_some())
         {
-            self.writers.promoted(&op.cluster, &op.region);
+            self.databases.note_promotion(&op.cluster, &op.region);
         }
 
         self.notices.channels.note_call(call, &outcome);
         self.oversight
-            .oversee_outcome(&self.storage, call, &outcome);
+            .oversee_outcome(&mut self.databases, &self.storage, call, &outcome);
 
         // A database that refuses a token may have a newer one than the daemon read at its start.
         if matches!(outcome, Outcome::Stale { .. }) && matches!(call.op.inner(), Op::Database(_)) {
@@ -169,7 +154,8 @@ impl Daemon {
 
     /// Takes the fence records of the [doubted databases](crate::Situation::doubted_databases).
     pub fn promotions_read(&mut self, found: &[NodeFenceRecord]) {
-        let missed = self.missed_promotions.with(self.situation(), found);
-        self.missed_promotions.replace(missed, &mut self.storage);
+        let missed = self.situation().missed_promotions_with(found);
+        self.databases.set_missed_promotions(missed);
+        self.store_database_changes();
     }
 }

@@ -104,6 +104,7 @@ impl Daemon {
         self.arming = Arming::new(&term.state, self.storage.head());
         self.notices.reread(&term.state);
         self.rehearsal_alarm.reread(&term.state);
+        self.databases.reread(&term.state);
         self.oversight.reread(&term.state);
         self.evacuations = Evacuations::read(&term.state);
 
@@ -145,6 +146,7 @@ impl Daemon {
         });
         self.notices.stale = true;
 
+        self.databases.reread(&state);
         self.oversight.reread(&state);
         self.evacuations = Evacuations::read(&state);
         self.resync_with_copy(now);

@@ -81,7 +81,8 @@ impl Daemon {
     /// Stores the log positions of database writers that are due. With `all`, stores all of them
     /// now.
     pub fn store_log_positions(&mut self, all: bool, now: Now) {
-        self.positions.store_changes(all, now, &mut self.storage);
+        self.databases.queue_positions(all, now);
+        self.store_database_changes();
     }
 
     /// Stores the advice to BGP speakers, for the process that continues to serve.

@@ -145,13 +145,12 @@ impl Daemon {
         wanted: &dyn Fn(&ExecutionView) -> bool,
     ) -> Vec<ExecutionView> {
         self.oversight
-            .executions(self.situation(), &self.nodes, now, settled_max, wanted)
+            .executions(self.situation(), now, settled_max, wanted)
     }
 
     /// One execution, by its id or an unambiguous part of it.
     pub fn execution(&self, name: &str, now: Now) -> Option<ExecutionView> {
-        self.oversight
-            .execution(self.situation(), &self.nodes, name, now)
+        self.oversight.execution(self.situation(), name, now)
     }
 
     /// Whether this site carries out orders itself: it is the leader, or it shares no store.

@@ -73,7 +73,8 @@ impl Daemon {
             .retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
 
         self.triggers.reconfigure(&self.setup, &setup);
-        self.writers.reconfigure(&setup);
+        self.databases.configure(&setup.config, &setup.workflows);
+        self.store_database_changes();
         self.readings.reconfigure(&new);
         self.duties = new
             .regions

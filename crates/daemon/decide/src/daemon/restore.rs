@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use pointsman_base::{Mono, Now, Timestamp};
 use pointsman_config::Config;
+use pointsman_database::Databases;
 use pointsman_health_tracker::{HealthTracker, Probation};
 use pointsman_policy::{DrainTarget, Duty, Override};
 use pointsman_routing::{ConnectionFailures, Countdowns, MovedServices, Outside, Setup, Traffic};
@@ -24,9 +25,6 @@ use crate::orders::idempotency::ReplyCache;
 use crate::orders::reply::Replies;
 use crate::situation::arming::Arming;
 use crate::situation::load::{Drains, Readings};
-use crate::situation::log_positions::Positions;
-use crate::situation::nodes::Nodes;
-use crate::situation::writers::Writers;
 use crate::status::kube_services::apply_readiness;
 use crate::status::recording::Recorder;
 use crate::steering::Balancer;
@@ -35,7 +33,6 @@ use crate::storage::parked::{is_unknown_to, local_dials};
 use crate::storage::retention::Retention;
 use crate::storage::update_log::UpdateLog;
 use crate::traffic::anycast::Anycast;
-use crate::traffic::missed_promotions::MissedPromotions;
 use crate::traffic::policy_change::Assignments;
 use crate::traffic::quarantine::AssumedQuarantines;
 use crate::triggers::Triggers;
@@ -103,15 +100,18 @@ impl Daemon {
             None => state.clone(),
         };
 
+        let mut databases = Databases::restored(config, &setup.former_servers, &state);
+        databases.reread(&shared_state);
+        databases.configure(config, &setup.workflows);
+
         let mut daemon = Self {
             stored_health: StoredHealth::of(config, &health_tracker),
             health_tracker,
             readings: Readings::default(),
             drains: Drains::restored(&state),
-            positions: Positions::restored(&setup, &state),
+            databases,
             refusals: ConnectionFailures::default(),
             heartbeats: Vec::new(),
-            nodes: Nodes::new(&state),
             oversight: Oversight::new(&setup, &shared_state, &state),
             notices: Notices::new(&state),
             site_blockers: SiteBlockers::restored(&state),
@@ -119,7 +119,6 @@ impl Daemon {
             assumed_quarantine: AssumedQuarantines::default(),
             evacuations: Evacuations::read(&shared_state),
             arming: Arming::new(&state, head),
-            missed_promotions: MissedPromotions::restored(&state),
             anycast: Anycast::restored(&state),
             traffic,
             assignments: Assignments::restored(&state),
@@ -130,7 +129,6 @@ impl Daemon {
             },
             aliases,
             triggers: Triggers::new(&setup),
-            writers: Writers::new(&setup, &state),
             engine,
             automation_off: read_value(&state, StateKey::Automation),
             storage: Storage::new(sites, storeless, &state, epoch, head),

@@ -5,30 +5,24 @@ use pointsman_base::Now;
 use pointsman_promotion::{OpenPromotion, WriterHistory};
 use pointsman_workflow::DatabaseRole;
 
-use crate::databases::Oversight;
 use crate::situation::Situation;
 
-impl Oversight {
+impl Situation<'_> {
     /// What is recorded about the writer of a cluster.
-    pub fn writer_history(
-        &self,
-        situation: Situation<'_>,
-        cluster: &str,
-        now: Now,
-    ) -> WriterHistory {
-        let current = self.history.last(situation.engine, cluster);
-        let promotion = current.or_else(|| self.history.stored(cluster)).cloned();
+    pub fn writer_history(&self, cluster: &str, now: Now) -> WriterHistory {
+        let current = self.last_promotion(cluster);
+        let promotion = current
+            .or_else(|| self.databases.stored_promotion(cluster))
+            .cloned();
         let superseded = current.is_none() && promotion.is_some();
 
         WriterHistory {
             promotion,
             superseded,
-            open: situation.open_promotions(cluster, now).unwrap_or_default(),
+            open: self.open_promotions(cluster, now).unwrap_or_default(),
         }
     }
-}
 
-impl Situation<'_> {
     /// The promotions that the execution which holds a cluster has not completed yet; `None` if no
     /// execution holds the cluster.
     fn open_promotions(&self, cluster: &str, now: Now) -> Option<Vec<OpenPromotion>> {

@@ -6,14 +6,6 @@ use pointsman_workflow::{DatabaseOp, Engine, ExecutionId, triggered_rejoins};
 use super::Oversight;
 
 impl Oversight {
-    /// Adds the token of its cluster's last promotion to an operation.
-    pub(crate) fn add_last_promotion(&self, engine: &Engine, op: &mut DatabaseOp) {
-        op.promoted = self
-            .history
-            .last(engine, &op.cluster)
-            .and_then(|promotion| promotion.token);
-    }
-
     /// Directs the restoration of synchronous replication to the writer, if its address has
     /// changed. A fence keeps its address, because the replaced server may still run there.
     pub(crate) fn update_restoration_address(&self, op: &mut DatabaseOp) {
@@ -23,7 +15,7 @@ impl Oversight {
         let Some(database) = self.databases.get(&op.cluster) else {
             return;
         };
-        let Some(writer) = database.replication().only_writer() else {
+        let Some(writer) = database.topology().only_writer() else {
             return;
         };
 

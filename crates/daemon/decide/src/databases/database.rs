@@ -3,17 +3,16 @@
 mod restore_fences;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use pointsman_base::{ClusterId, Mono, ServiceId};
-use pointsman_cluster::{DatabaseFacts, NodeView, Round};
+use pointsman_cluster::{DatabaseFacts, NodeView};
+use pointsman_database::{Topology, facts, role};
 use pointsman_routing::Setup;
 use pointsman_workflow::{DatabaseOp, NodeRole, Promotion, databases};
 
 use super::Successor;
 use super::alerts::Alerts;
-use crate::databases::replication::Replication;
-use crate::situation::nodes;
-use crate::situation::nodes::facts;
 
 /// The state of one database. Servers are identified by their position in the configuration.
 #[derive(Debug)]
@@ -23,14 +22,12 @@ pub(crate) struct Database {
     /// The state of each server in the newest round; empty before the first round.
     probed: Vec<ProbedServer>,
     /// What the servers have answered in that round.
-    views: Vec<NodeView>,
+    views: Arc<[NodeView]>,
     /// The regions whose servers answer only other sites.
     hidden: BTreeMap<String, HiddenRegion>,
     /// For each region, since when only other sites have had any reply from it. A refused
     /// connection counts as a reply, so the time is kept when a server there crashes.
     pub(super) cut_off_since: BTreeMap<String, Mono>,
-    /// When an agent's call to this cluster last ended. Earlier rounds may not show its effect.
-    last_call: Option<Mono>,
     /// For each server, the last obligation that was opened to restore its fence.
     fence_backoffs: BTreeMap<usize, restore_fences::Backoff>,
     /// Since when the only writer has been another server than the promoted one.
@@ -55,7 +52,6 @@ pub(crate) struct ProbedServer {
     pub role: NodeRole,
     /// Zero if the server does not answer.
     pub progress: LogProgress,
-    pub(super) streaming: bool,
     /// It is a standby that streams from a server that does not answer.
     has_silent_sender: bool,
 }
@@ -85,15 +81,6 @@ impl HiddenRegion {
     pub(super) fn has_writer(&self) -> bool {
         !self.writer_seen_by.is_empty()
     }
-}
-
-/// How a round differs from the one before.
-#[derive(Debug, Default)]
-pub(super) struct RoundChanges {
-    /// A role has changed, or replication has started or stopped.
-    pub(super) roles_changed: bool,
-    /// Servers that answer again, or have begun to accept writes.
-    pub(super) returned: Vec<usize>,
 }
 
 impl Database {
@@ -133,10 +120,9 @@ impl Database {
             scope,
             alerts: Alerts::default(),
             probed: Vec::new(),
-            views: Vec::new(),
+            views: Arc::default(),
             hidden: BTreeMap::new(),
             cut_off_since: BTreeMap::new(),
-            last_call: None,
             fence_backoffs: BTreeMap::new(),
             superseded_since: None,
         }
@@ -157,11 +143,8 @@ impl Database {
         &self.probed
     }
 
-    pub(crate) fn replication(&self) -> Replication<'_> {
-        Replication {
-            op: &self.scope.op,
-            views: &self.views,
-        }
+    pub(crate) fn topology(&self) -> Topology<'_> {
+        Topology::new(&self.scope.op, &self.views)
     }
 
     /// Whether a standby or another site reaches a writer that does not answer this site.
@@ -171,11 +154,12 @@ impl Database {
 
     /// Whether no site reaches a writer, although a standby is still connected to one.
     pub(super) fn only_standbys_reach_writer(&self) -> bool {
-        let admits_applications =
-            |server: &ProbedServer| matches!(server.role, NodeRole::Writer | NodeRole::Stuck);
         self.has_hidden_writer()
             && !self.writes_for_other_sites()
-            && !self.probed.iter().any(admits_applications)
+            && !self
+                .probed
+                .iter()
+                .any(|server| server.role.admits_applications())
     }
 
     /// Whether another site sees a writer that this site does not reach, and the sites do not agree
@@ -219,46 +203,28 @@ impl Database {
         }
     }
 
-    pub(super) fn call_ended(&mut self, now: Mono) {
-        self.last_call = Some(now);
+    /// Takes the newest round that the model trusts.
+    pub(super) fn take_round(&mut self, views: Arc<[NodeView]>) {
+        self.views = views;
+        self.probed = self.probed_servers();
     }
 
-    /// Records a round. Returns `None` and ignores the round if it began before the last call
-    /// ended, or has another number of servers than the configuration.
-    pub(super) fn record_round(&mut self, round: &Round, now: Mono) -> Option<RoundChanges> {
-        let is_outdated = self.last_call.is_some_and(|call| now - round.took < call);
-        if is_outdated || round.views.len() != self.scope.op.nodes.len() {
-            return None;
-        }
+    fn probed_servers(&self) -> Vec<ProbedServer> {
+        let is_any_silent = self.views.iter().any(|view| role(view) == NodeRole::Silent);
 
-        let probed = self.servers_in(round);
-        let changes = self.changes_to(&probed);
-
-        self.probed = probed;
-        self.views.clone_from(&round.views);
-        Some(changes)
-    }
-
-    fn servers_in(&self, round: &Round) -> Vec<ProbedServer> {
-        let is_any_silent = round
-            .views
-            .iter()
-            .any(|view| nodes::role(view) == NodeRole::Silent);
-
-        let mut servers = Vec::with_capacity(round.views.len());
-        for view in &round.views {
+        let mut servers = Vec::with_capacity(self.views.len());
+        for view in self.views.iter() {
             let streaming_standby = facts(view).filter(|facts| facts.standby && facts.streaming);
             let has_silent_sender = is_any_silent
-                && streaming_standby.is_some_and(|standby| !self.sender_answers(standby, round));
+                && streaming_standby.is_some_and(|standby| !self.sender_answers(standby));
             let progress = facts(view).map(|facts| LogProgress {
                 timeline: facts.timeline,
                 received: facts.received,
             });
 
             servers.push(ProbedServer {
-                role: nodes::role(view),
+                role: role(view),
                 progress: progress.unwrap_or_default(),
-                streaming: streaming_standby.is_some(),
                 has_silent_sender,
             });
         }
@@ -267,8 +233,8 @@ impl Database {
     }
 
     /// Whether the server that a standby streams from has answered in this round.
-    fn sender_answers(&self, standby: &DatabaseFacts, round: &Round) -> bool {
-        let mut servers = self.scope.op.nodes.iter().zip(&round.views);
+    fn sender_answers(&self, standby: &DatabaseFacts) -> bool {
+        let mut servers = self.scope.op.nodes.iter().zip(self.views.iter());
         servers.any(|(node, view)| {
             let Some(facts) = facts(view) else {
                 return false;
@@ -279,30 +245,6 @@ impl Database {
                 None => standby.source.as_ref() == Some(&facts.name),
             }
         })
-    }
-
-    /// Compares a new round with the recorded one.
-    fn changes_to(&self, probed: &[ProbedServer]) -> RoundChanges {
-        let mut changes = RoundChanges::default();
-        for (position, server) in probed.iter().enumerate() {
-            // The role in `self.probed` may come from another site, so this site's own view is
-            // used.
-            let recorded_role = self.views.get(position).map(nodes::role);
-            if let Some(role) = recorded_role
-                && (role != server.role || self.probed[position].streaming != server.streaming)
-            {
-                changes.roles_changed = true;
-            }
-
-            let old_role = recorded_role.unwrap_or(NodeRole::Silent);
-            let answers_again = server.role.answers() && !old_role.answers();
-            let became_writer = server.role == NodeRole::Writer && old_role != NodeRole::Writer;
-            if answers_again || became_writer {
-                changes.returned.push(position);
-            }
-        }
-
-        changes
     }
 
     /// The servers that count as the writer after a promotion.

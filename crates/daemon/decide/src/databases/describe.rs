@@ -155,7 +155,7 @@ fn roles(database: &Database, servers: impl IntoIterator<Item = usize>) -> Strin
 
 /// A clause such as "eu-west is a standby".
 fn role(database: &Database, server: usize) -> String {
-    if let Some(NodeView::Denied(why)) = database.replication().views.get(server) {
+    if let NodeView::Denied(why) = database.topology().view(server) {
         return format!("{} rejects the check ({why})", database.name_of(server));
     }
 

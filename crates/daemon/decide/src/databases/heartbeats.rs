@@ -1,7 +1,5 @@
 //! Decides whether this site may test a database server by committing a heartbeat.
 
-use pointsman_workflow::Engine;
-
 use super::Oversight;
 use crate::situation::Situation;
 
@@ -14,11 +12,16 @@ impl Oversight {
         cluster: &str,
         server: usize,
     ) -> bool {
-        !self.is_replaced_but_unfenced(situation.engine, cluster, server)
+        !self.is_replaced_but_unfenced(situation, cluster, server)
             && situation.blocker_to_heartbeats().is_none()
     }
 
-    fn is_replaced_but_unfenced(&self, engine: &Engine, cluster: &str, server: usize) -> bool {
+    fn is_replaced_but_unfenced(
+        &self,
+        situation: Situation<'_>,
+        cluster: &str,
+        server: usize,
+    ) -> bool {
         let Some(database) = self.databases.get(cluster) else {
             return false;
         };
@@ -27,10 +30,10 @@ impl Oversight {
         };
 
         // An owed fence alone proves nothing: a `reader` stage leaves one before any promotion.
-        let Some(promotion) = self.history.last(engine, cluster) else {
+        let Some(promotion) = situation.last_promotion(cluster) else {
             return false;
         };
-        promotion.region != node.region && engine.owes_fence(cluster, node)
+        promotion.region != node.region && situation.engine.owes_fence(cluster, node)
     }
 }
 

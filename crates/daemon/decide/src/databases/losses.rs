@@ -9,13 +9,12 @@ use std::collections::BTreeMap;
 
 use pointsman_base::Timestamp;
 use pointsman_store_protocol::LOSSES;
+use pointsman_store_protocol::{StateChange, Stored};
 use pointsman_workflow::{
     ARCHIVE_GAP, Call, CountedLoss, DatabaseOp, DatabaseRole, ExecutionId, ExecutionView,
     LOST_AT_LEAST, LOST_TRANSACTIONS,
 };
 use serde_json::Value;
-
-use crate::storage::map::{StateChange, Stored};
 
 /// Maximum number of counts that are kept for one execution, and of executions with counts. The
 /// oldest are dropped.

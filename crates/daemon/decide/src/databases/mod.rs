@@ -3,7 +3,7 @@
 //! ```text
 //!  probes ─► KnownRoles ─► assess ─┬─► problems ─► alerts ─► status, metrics, log, channels
 //!  journal ─► last promotion ─┘    └─► obligations that restore a fence
-//!  probes ─► Replication ─► protection, and the triggers that wait for a return
+//!  probes ─► Topology ─► protection, and the triggers that wait for a return
 //!  agents' outcomes ─► losses ─► reports, channels
 //! ```
 //! Every site assesses what it sees, and what the others report (`elsewhere`).
@@ -17,24 +17,20 @@ pub(crate) mod describe;
 mod differences;
 mod elsewhere;
 mod heartbeats;
-mod history;
 mod losses;
 mod notify;
 mod protection;
-mod replication;
 mod returned;
 mod review;
 mod rewinds;
-mod streaming_standbys;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pointsman_cluster::RewindRecord;
 use pointsman_sites::DatabaseRoles;
-use pointsman_store_protocol::REWINDS;
-use pointsman_workflow::{Engine, Promotion};
+use pointsman_store_protocol::{StateChange, Stored};
+use pointsman_workflow::Engine;
 use serde_json::Value;
 
 pub use self::alerts::AlertView;
@@ -49,12 +45,10 @@ pub use protection::{ProtectionView, Unprotected};
 pub(super) use returned::AfterPromotion;
 
 use self::database::Database;
-use self::history::History;
 use self::losses::Losses;
 use self::notify::{NOTIFIED, Notified};
 use self::protection::Protection;
 use super::Setup;
-use crate::storage::map::{StateChange, Stored};
 
 /// What the triggers are about to do. An alert is delayed while a trigger is about to fix its
 /// problem.
@@ -72,18 +66,11 @@ pub struct Oversight {
     databases: BTreeMap<String, Database>,
     /// Clusters with a round that has not been assessed.
     with_new_round: BTreeSet<String>,
-    /// Clusters to which a call has ended since the last conclusion.
-    with_ended_call: BTreeSet<String>,
-    /// Counts the rounds that have shown a change of roles or replication.
-    role_changes: u64,
-    history: History,
     losses: Losses,
     notified: Stored<Notified>,
-    rewinds: Stored<RewindRecord>,
     /// Rebuilds that are not in the record of rewinds yet.
     rebuilt: Vec<rewinds::Rebuilt>,
     protection: Protection,
-    followers: Stored<streaming_standbys::Followers>,
     /// The roles that this site reports to the other sites.
     reported: DatabaseRoles,
     /// Clusters with a region that only other sites have reached for some time.
@@ -110,15 +97,10 @@ impl Oversight {
             databases: Database::all(setup),
             protection: Protection::read(local_state),
             with_new_round: BTreeSet::new(),
-            with_ended_call: BTreeSet::new(),
-            role_changes: 0,
-            followers: Stored::read(streaming_standbys::KEY, local_state),
             reported: DatabaseRoles::default(),
             partly_hidden: BTreeSet::new(),
-            history: History::read(state),
             losses: Losses::read(state),
             notified: Stored::read(NOTIFIED, state),
-            rewinds: Stored::read(REWINDS, state),
             rebuilt: Vec::new(),
         };
 
@@ -128,18 +110,14 @@ impl Oversight {
 
     /// Reads the shared state again, when this site begins to lead.
     pub(super) fn reread(&mut self, state: &BTreeMap<String, Value>) {
-        self.history = History::read(state);
         self.losses = Losses::read(state);
         self.notified = Stored::read(NOTIFIED, state);
-        self.rewinds = Stored::read(REWINDS, state);
     }
 
     /// Applies a change of the shared state that the leader site has written.
     pub(super) fn follow(&mut self, key: &str, text: Option<&str>) {
-        self.history.follow(key, text);
         self.losses.follow(key, text);
         self.notified.follow(key, text);
-        self.rewinds.follow(key, text);
     }
 
     /// Applies a new configuration. A database whose servers are unchanged keeps its state.
@@ -157,38 +135,13 @@ impl Oversight {
     fn forget_unwatched(&mut self) {
         let is_watched = |cluster: &str| self.databases.contains_key(cluster);
         self.protection.retain(is_watched);
-        self.followers.retain(is_watched);
         self.partly_hidden.retain(|cluster| is_watched(cluster));
         Arc::make_mut(&mut self.reported).retain(|cluster, _| is_watched(cluster));
     }
 
-    /// The last promotion of a cluster; `None` if there was none, or it is superseded.
-    pub(crate) fn last_promotion<'a>(
-        &'a self,
-        engine: &'a Engine,
-        cluster: &str,
-    ) -> Option<&'a Promotion> {
-        self.history.last(engine, cluster)
-    }
-
-    /// A number that changes whenever a server's role or replication does.
-    pub(super) fn role_changes(&self) -> u64 {
-        self.role_changes
-    }
-
-    fn take_local_changes(&mut self) -> Vec<StateChange> {
-        let mut changes = self.protection.unprotected.take_changes();
-        changes.extend(self.followers.take_changes());
-        changes
-    }
-
     fn take_shared_changes(&mut self) -> Vec<StateChange> {
-        [
-            self.history.take_changes(),
-            self.losses.take_changes(),
-            self.notified.take_changes(),
-            self.rewinds.take_changes(),
-        ]
-        .concat()
+        let mut changes = self.losses.take_changes();
+        changes.extend(self.notified.take_changes());
+        changes
     }
 }

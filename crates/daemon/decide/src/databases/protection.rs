@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::{Now, Timestamp};
+use pointsman_store_protocol::Stored;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use self::judge::Finding;
 pub use self::judge::Unprotected;
-use crate::storage::map::Stored;
 
 /// Prefix of the state keys that say since when a database is unprotected; the cluster's name
 /// follows.

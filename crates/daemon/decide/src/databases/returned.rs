@@ -1,10 +1,10 @@
 //! Determines whether a region is reachable after a promotion elsewhere, and still has to follow
 //! the new writer.
 
-use pointsman_routing::Setup;
-use pointsman_workflow::{Engine, NodeRole, ObligationId, Plan, Return};
+use pointsman_workflow::{NodeRole, ObligationId, Plan, Return};
 
 use crate::databases::Oversight;
+use crate::situation::Situation;
 
 /// The state of a region after the last promotion of a database elsewhere.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -23,16 +23,17 @@ pub(crate) enum AfterPromotion {
     },
 }
 
-impl Oversight {
+impl Situation<'_> {
     /// The return that an operator handles by starting this plan; `None` if no trigger with
     /// `returns` has such a plan.
-    pub(crate) fn return_of(&self, setup: &Setup, engine: &Engine, plan: &Plan) -> Option<Return> {
+    pub(crate) fn return_of(&self, plan: &Plan) -> Option<Return> {
+        let Situation { setup, engine, .. } = self;
         let trigger = setup.return_trigger_of(plan)?;
         let cluster = setup.config.clusters.name(trigger.cluster).to_string();
 
         let last_promotion = engine
             .last_promotion(&cluster)
-            .or(self.history.stored(&cluster));
+            .or(self.databases.stored_promotion(&cluster));
         let promotion = last_promotion
             .and_then(|promotion| promotion.execution.number())
             .unwrap_or_default();
@@ -43,12 +44,14 @@ impl Oversight {
             promotion,
         })
     }
+}
 
+impl Oversight {
     /// Whether the newest round shows the only writer of a database in this region.
     pub(crate) fn has_writer(&self, cluster: &str, region: &str) -> bool {
         self.databases
             .get(cluster)
-            .is_some_and(|database| database.replication().only_writer_region() == Some(region))
+            .is_some_and(|database| database.topology().only_writer_region() == Some(region))
     }
 
     /// What the newest round shows about a region; `None` if the region has not returned, or the
@@ -56,16 +59,17 @@ impl Oversight {
     /// connections counts as returned.
     pub(crate) fn after_promotion(
         &self,
-        engine: &Engine,
+        situation: Situation<'_>,
         cluster: &str,
         region: &str,
         even_if_stopped: bool,
     ) -> Option<AfterPromotion> {
-        let replication = self.databases.get(cluster)?.replication();
-        let promotion = self.history.last(engine, cluster)?;
-        let waiting_writer = replication.waiting_writer();
-        let writer = replication.only_writer().or(waiting_writer)?;
-        if promotion.region == region || promotion.region != replication.region(writer) {
+        let topology = self.databases.get(cluster)?.topology();
+        let engine = situation.engine;
+        let promotion = situation.last_promotion(cluster)?;
+        let waiting_writer = topology.waiting_writer();
+        let writer = topology.only_writer().or(waiting_writer)?;
+        if promotion.region == region || promotion.region != topology.region(writer) {
             return None;
         }
 
@@ -78,13 +82,13 @@ impl Oversight {
         // Only a standby that is connected directly can confirm commits.
         let must_be_direct = waiting_writer.is_some() && engine.awaits_standbys(cluster);
         let follows_writer = |server: usize| {
-            replication.follows(server, writer)
-                && !(must_be_direct && replication.cascades(server, writer))
+            topology.follows(server, writer)
+                && !(must_be_direct && topology.cascades(server, writer))
         };
-        let detached_roles: Vec<NodeRole> = replication
+        let detached_roles: Vec<NodeRole> = topology
             .in_region(region)
             .filter(|&server| !follows_writer(server))
-            .map(|server| replication.role(server))
+            .map(|server| topology.role(server))
             .collect();
         if detached_roles.is_empty() {
             return Some(AfterPromotion::Follows(returned));
@@ -93,10 +97,10 @@ impl Oversight {
         // A stopped server cannot be fenced. The rejoin starts it as a standby, which meets the
         // obligation.
         let is_stopped_but_back = |role: NodeRole| even_if_stopped && role == NodeRole::Refuses;
-        let unfenced = replication
+        let unfenced = topology
             .in_region(region)
-            .filter(|&server| !is_stopped_but_back(replication.role(server)))
-            .find_map(|server| engine.fence_owed(cluster, &replication.op.nodes[server]));
+            .filter(|&server| !is_stopped_but_back(topology.role(server)))
+            .find_map(|server| engine.fence_owed(cluster, &topology.op.nodes[server]));
 
         let has_returned = detached_roles.into_iter().any(|role| match role {
             NodeRole::Fenced => true,

@@ -9,6 +9,7 @@ use pointsman_workflow::{Engine, Gate, Promotion};
 
 use super::alerts::AlertChange;
 use super::database::Database;
+use super::differences::{asynchronous_writer, diverged_standbys, idle_slots};
 use super::{
     AlertKind, Assessment, KnownRoles, Oversight, PendingMoves, Problem, Route, Server, assess,
 };
@@ -53,7 +54,7 @@ impl Oversight {
         let Situation { setup, engine, .. } = situation;
         let database = self.databases.get(cluster)?;
 
-        let mut assessment = assess(&self.known_roles(situation, triggers, database));
+        let mut assessment = assess(&known_roles(situation, triggers, database));
         if database.only_standbys_reach_writer() && engine.holder(cluster).is_none() {
             assessment.problems.push(Problem::UnreachableWriter);
         }
@@ -61,17 +62,18 @@ impl Oversight {
             assessment.problems.push(Problem::CrashingWriter);
         }
 
-        let replication = database.replication();
-        if let Some(writer) = replication.only_writer() {
-            let positions = situation.positions;
+        let topology = database.topology();
+        if let Some(writer) = topology.only_writer()
+            && let Some(model) = situation.databases.get(cluster)
+        {
             let problems = &mut assessment.problems;
             let was_diverged = database.alerts.is_present(AlertKind::DivergedStandbys);
-            problems.extend(replication.diverged_standbys(positions, writer, was_diverged));
-            problems.extend(replication.asynchronous_writer(positions, writer));
+            problems.extend(diverged_standbys(topology, model, writer, was_diverged));
+            problems.extend(asynchronous_writer(topology, model, writer));
 
             // Before the first promotion, any slot on a standby is the operator's own.
-            if self.history.stored(cluster).is_some() {
-                problems.extend(replication.idle_slots());
+            if situation.databases.stored_promotion(cluster).is_some() {
+                problems.extend(idle_slots(topology));
             }
         }
 
@@ -115,45 +117,6 @@ impl Oversight {
         self.databases
             .get(cluster)
             .is_some_and(|database| database.alerts.raised(kind).is_some())
-    }
-
-    /// Collects the input of [`assess`].
-    fn known_roles(
-        &self,
-        situation: Situation<'_>,
-        triggers: &impl PendingMoves,
-        database: &Database,
-    ) -> KnownRoles {
-        let engine = situation.engine;
-        let op = &database.scope.op;
-        let promotion = self.history.last(engine, &op.cluster);
-
-        let servers = op
-            .nodes
-            .iter()
-            .zip(database.probed())
-            .map(|(node, probed)| Server {
-                region: node.region.clone(),
-                role: probed.role,
-                fence_owed: engine.owes_fence(&op.cluster, node),
-            })
-            .collect();
-
-        KnownRoles {
-            stranded: stranded_standbys(database, promotion, triggers),
-            commits_alone: server_with_lowered_durability(engine, database),
-            servers,
-            successor: promotion.map(|promotion| database.successor(promotion)),
-            routes: situation.writer_routes(database),
-            hidden_writer: database.has_hidden_writer(),
-            spanning_patroni: op.spanning_patroni().is_some(),
-            has_provider: op.provider().is_some(),
-            changing_roles: engine
-                .holder(&op.cluster)
-                .is_some_and(|holder| holder.changes_roles),
-            armed: engine.is_armed(),
-            automation: situation.gate() == Gate::Open,
-        }
     }
 
     /// How long a problem may last without an alert.
@@ -217,6 +180,44 @@ impl Oversight {
     }
 }
 
+/// Collects the input of [`assess`].
+fn known_roles(
+    situation: Situation<'_>,
+    triggers: &impl PendingMoves,
+    database: &Database,
+) -> KnownRoles {
+    let engine = situation.engine;
+    let op = &database.scope.op;
+    let promotion = situation.last_promotion(&op.cluster);
+
+    let servers = op
+        .nodes
+        .iter()
+        .zip(database.probed())
+        .map(|(node, probed)| Server {
+            region: node.region.clone(),
+            role: probed.role,
+            fence_owed: engine.owes_fence(&op.cluster, node),
+        })
+        .collect();
+
+    KnownRoles {
+        stranded: stranded_standbys(database, promotion, triggers),
+        commits_alone: server_with_lowered_durability(engine, database),
+        servers,
+        successor: promotion.map(|promotion| database.successor(promotion)),
+        routes: situation.writer_routes(database),
+        hidden_writer: database.has_hidden_writer(),
+        spanning_patroni: op.spanning_patroni().is_some(),
+        has_provider: op.provider().is_some(),
+        changing_roles: engine
+            .holder(&op.cluster)
+            .is_some_and(|holder| holder.changes_roles),
+        armed: engine.is_armed(),
+        automation: situation.gate() == Gate::Open,
+    }
+}
+
 /// Whether an execution is moving the writer, or a trigger will start one after its hold-down.
 fn is_moving_or_about_to(
     setup: &Setup,
@@ -242,11 +243,11 @@ fn stranded_standbys(
     triggers: &impl PendingMoves,
 ) -> Vec<usize> {
     let op = &database.scope.op;
-    let replication = database.replication();
+    let topology = database.topology();
 
     let should_follow_writer = match last_promotion {
         // No standby should follow a writer that the last promotion has replaced.
-        Some(promotion) => replication.only_writer_region() == Some(&promotion.region),
+        Some(promotion) => topology.only_writer_region() == Some(&promotion.region),
         // Before any move, the operator may have set standbys up in ways that the probes cannot
         // follow.
         None => op.sentinels().is_some(),
@@ -255,7 +256,7 @@ fn stranded_standbys(
         return Vec::new();
     }
 
-    let mut stranded = replication.stranded();
+    let mut stranded = topology.stranded();
     stranded.retain(|&server| !triggers.will_rejoin(&op.cluster, database.region_of(server)));
     stranded
 }
@@ -268,7 +269,7 @@ fn server_with_lowered_durability(engine: &Engine, database: &Database) -> Optio
     op.nodes
         .iter()
         .position(|node| node.target.address == *address)
-        .or_else(|| database.replication().only_writer())
+        .or_else(|| database.topology().only_writer())
 }
 
 impl Situation<'_> {

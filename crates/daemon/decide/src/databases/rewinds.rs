@@ -1,15 +1,11 @@
-//! Shares the rewinds of databases between the sites, and ends them after a rebuild or by an
-//! operator's order.
-//!
-//! A rewind is a writer's log going backwards, as after a restore. Its standbys then count as
-//! diverged until they are rebuilt, or an operator confirms that they have the writer's data.
+//! Ends the rewind of a database after a rebuild, or by an operator's order.
 
 use pointsman_base::{Now, no_such};
+use pointsman_database::Databases;
 use pointsman_order::{Refused, RefusedKind};
 use pointsman_workflow::{Call, Op, Outcome, REBUILT};
 
 use super::Oversight;
-use crate::situation::log_positions::Positions;
 use crate::storage::Storage;
 
 /// A server that has become a copy of `source`. Both are named by their configured addresses.
@@ -21,25 +17,6 @@ pub(super) struct Rebuilt {
 }
 
 impl Oversight {
-    /// Applies the shared record of rewinds. The leader site adds the rewinds that only it has
-    /// seen.
-    pub(crate) fn share_rewinds(
-        &mut self,
-        positions: &mut Positions,
-        storage: &Storage,
-        cluster: &str,
-    ) {
-        let Some(rewinds) = positions.rewinds_mut(cluster) else {
-            return;
-        };
-        if let Some(record) = rewinds.reconcile(self.rewinds.get(cluster))
-            && storage.decides()
-        {
-            self.rewinds.set(cluster, Some(record.clone()));
-            self.role_changes += 1;
-        }
-    }
-
     /// Queues the servers that a rejoin has rebuilt for [`Self::settle_rebuilt`].
     pub(super) fn queue_rebuilt(&mut self, call: &Call, outcome: &Outcome) {
         let (Op::Rejoin(op), Outcome::Applied { outputs, .. }) = (call.op.inner(), outcome) else {
@@ -61,25 +38,14 @@ impl Oversight {
     }
 
     /// Records that the queued servers no longer differ from their sources.
-    pub(crate) fn settle_rebuilt(
-        &mut self,
-        positions: &mut Positions,
-        storage: &Storage,
-        now: Now,
-    ) {
+    pub(crate) fn settle_rebuilt(&mut self, model: &mut Databases, storage: &Storage, now: Now) {
         for rebuilt in std::mem::take(&mut self.rebuilt) {
-            // Start from the shared record, change it, and then share the result.
-            let cluster = &rebuilt.cluster;
-            self.share_rewinds(positions, storage, cluster);
-
-            if let Some(database) = self.databases.get(cluster)
-                && let Some(rewinds) = positions.rewinds_mut(cluster)
-            {
-                let servers = database.scope.op.addresses();
-                rewinds.settle(&servers, &rebuilt.server, &rebuilt.source, now.wall);
-            }
-
-            self.share_rewinds(positions, storage, cluster);
+            let Rebuilt {
+                cluster,
+                server,
+                source,
+            } = &rebuilt;
+            model.note_rebuilt(cluster, server, source, storage.decides(), now.wall);
         }
     }
 
@@ -87,7 +53,7 @@ impl Oversight {
     /// another site may have seen one.
     pub(crate) fn confirm_standby(
         &mut self,
-        positions: &mut Positions,
+        model: &mut Databases,
         storage: &mut Storage,
         cluster: &str,
         server: &str,
@@ -104,10 +70,10 @@ impl Oversight {
             return Err(RefusedKind::NotFound.because(no_such("server", server, &known)));
         };
 
-        let replication = database.replication();
-        let followed_writer = replication
+        let topology = database.topology();
+        let followed_writer = topology
             .only_writer()
-            .filter(|&writer| replication.follows(standby, writer));
+            .filter(|&writer| topology.follows(standby, writer));
         let Some(writer) = followed_writer else {
             return Err(RefusedKind::Conflict.because(format!(
                 "{server} is not seen to stream from the only writer of `{cluster}`: rebuild it as \
@@ -122,10 +88,10 @@ impl Oversight {
             server: server.to_owned(),
             source,
         });
-        self.settle_rebuilt(positions, storage, now);
+        self.settle_rebuilt(model, storage, now);
 
         // The reply is sent after the next write to the store, so that write must have the record.
-        for (key, value) in self.rewinds.take_changes() {
+        for (key, value) in model.take_shared_changes() {
             storage.remember(&key, value.as_ref());
         }
 

@@ -3,17 +3,18 @@
 use std::collections::BTreeSet;
 
 use pointsman_base::Now;
-use pointsman_cluster::Round;
-use pointsman_health_tracker::HealthTracker;
-use pointsman_routing::Setup;
+use pointsman_cluster::WriterClues;
+use pointsman_config::Config;
+use pointsman_database::{Databases, ModelEvent};
 use pointsman_sites::Sites;
-use pointsman_workflow::{Engine, NodeFenceRecord, Subject};
+use pointsman_workflow::{Engine, Subject};
 
 use super::review::Review;
 use crate::Event;
 use crate::databases::{Oversight, describe};
 use crate::events::database::DatabaseEvent;
 use crate::events::notice::Output;
+use crate::situation::Situation;
 use crate::storage::Storage;
 
 /// What was done to enforce the last promotion of a database.
@@ -25,44 +26,75 @@ pub(crate) struct Enforcement {
 }
 
 impl Oversight {
-    /// Records a round of probes, and retries the fences of servers that answer again.
-    pub(crate) fn oversee_round(
+    /// Takes the round that the model has just accepted, and adds what only other sites see.
+    pub(crate) fn take_round(
         &mut self,
-        setup: &Setup,
-        health_tracker: &HealthTracker,
+        config: &Config,
         sites: Option<&Sites>,
-        engine: &mut Engine,
-        round: &Round,
+        cluster: &str,
+        model: &pointsman_database::Database,
         now: Now,
     ) {
-        let config = &setup.config;
-        let cluster: &str = config.clusters.name(config.groups[round.group].cluster);
         let Some(database) = self.databases.get_mut(cluster) else {
             return;
         };
-
-        // A blind site would wrongly record all servers as unreachable. A round that arrives just
-        // after an agent's call may not show the effect of that call.
-        if health_tracker.self_check.blind().is_some() || self.with_ended_call.contains(cluster) {
-            return;
-        }
-        let Some(changes) = database.record_round(round, now.mono) else {
-            return;
-        };
+        database.take_round(model.views());
         self.with_new_round.insert(cluster.to_owned());
 
-        if changes.roles_changed {
-            self.role_changes += 1;
-            engine.retry_restorations(cluster);
-        }
-        for server in changes.returned {
-            engine.retry_fences(cluster, &database.scope.op.nodes[server]);
-        }
-
-        self.record_followers(cluster);
         if let Some(sites) = sites {
             self.compare_with_sites(config, sites, cluster, now.mono);
         }
+    }
+
+    /// Retries the obligations that may succeed after these events.
+    pub(crate) fn retry_obligations(
+        &self,
+        engine: &mut Engine,
+        cluster: &str,
+        events: &[ModelEvent],
+    ) {
+        let Some(database) = self.databases.get(cluster) else {
+            return;
+        };
+
+        for event in events {
+            match *event {
+                ModelEvent::Probed => {}
+                ModelEvent::RolesChanged => engine.retry_restorations(cluster),
+                ModelEvent::Returned(server) => {
+                    engine.retry_fences(cluster, &database.scope.op.nodes[server]);
+                }
+            }
+        }
+    }
+
+    /// The facts that help to judge the silence of a cluster's writer. `addresses_have_worked`: the
+    /// configured addresses are known to be right.
+    pub(crate) fn writer_clues(
+        &self,
+        situation: Situation<'_>,
+        cluster: &str,
+        addresses_have_worked: bool,
+    ) -> WriterClues {
+        let Some(model) = situation.databases.get(cluster) else {
+            return WriterClues::default();
+        };
+        let mut clues = model.writer_clues(addresses_have_worked);
+
+        if let Some(writer) = clues.writer
+            && let Some(database) = self.databases.get(cluster)
+        {
+            let region = database.region_of(writer);
+            let nodes = &database.scope.op.nodes;
+            let servers = nodes.iter().filter(|node| node.region == region).count();
+
+            clues.is_stopped = situation
+                .sites
+                .is_some_and(|sites| sites.guards_have_stopped(cluster, region, servers));
+            clues.is_doubtful = database.writes_for_other_sites();
+        }
+
+        clues
     }
 
     /// Retries the fences of the servers that answer. A new leader would otherwise begin their
@@ -77,29 +109,18 @@ impl Oversight {
         }
     }
 
-    /// Drops the recorded promotions that the databases do not confirm.
-    pub(crate) fn adopt_promotions(&mut self, engine: &Engine, found: &[NodeFenceRecord]) {
-        for cluster in self.databases.keys() {
-            self.history.adopt(engine, cluster, found);
-        }
-    }
-
-    /// The databases that have a new round which no call has outdated.
-    pub(crate) fn take_new_rounds(&mut self, now: Now) -> BTreeSet<String> {
-        for cluster in std::mem::take(&mut self.with_ended_call) {
-            self.with_new_round.remove(&cluster);
-            if let Some(database) = self.databases.get_mut(&cluster) {
-                database.call_ended(now.mono);
-            }
-        }
-
-        std::mem::take(&mut self.with_new_round)
+    /// The databases that have a new round, except those in which a call has `outdated` it.
+    pub(crate) fn take_new_rounds(&mut self, outdated: &BTreeSet<String>) -> BTreeSet<String> {
+        let mut clusters = std::mem::take(&mut self.with_new_round);
+        clusters.retain(|cluster| !outdated.contains(cluster));
+        clusters
     }
 
     /// Keeps the recorded promotion current, and restores fences that were undone.
     #[must_use]
     pub(crate) fn enforce_promotion(
         &mut self,
+        model: &mut Databases,
         engine: &mut Engine,
         cluster: &str,
         review: &Review,
@@ -115,8 +136,8 @@ impl Oversight {
             description,
         };
 
-        self.history.keep(engine, cluster);
-        let promotion = self.history.last(engine, cluster).cloned();
+        model.keep_promotion(engine, cluster);
+        let promotion = model.last_promotion(engine, cluster).cloned();
         let enforced_token = match &promotion {
             Some(promotion) if assessment.may_restore => promotion.token,
             _ => None,
@@ -130,7 +151,7 @@ impl Oversight {
 
         let mut events = Vec::new();
         if is_superseded {
-            self.history.supersede(engine, cluster);
+            model.supersede_promotion(engine, cluster);
             let description = describe::superseded(database, &promotion);
             events.push(event(DatabaseEvent::Superseded, description));
         }
@@ -163,7 +184,7 @@ impl Oversight {
     /// Reports losses and resolved alerts, and stores what has changed.
     #[must_use]
     pub(crate) fn report_and_store(&mut self, storage: &mut Storage, now: Now) -> Vec<Output> {
-        for (key, value) in self.take_local_changes() {
+        for (key, value) in self.protection.unprotected.take_changes() {
             storage.set_local(key, value.as_ref());
         }
 

@@ -16,7 +16,6 @@ use super::{
 use crate::databases::Oversight;
 use crate::notifications::Notices;
 use crate::situation::Situation;
-use crate::situation::nodes::Nodes;
 use crate::storage::Storage;
 use crate::workflows::schedule::SCHEDULE;
 
@@ -206,7 +205,6 @@ impl Notices {
     pub(crate) fn gather_notices(
         &mut self,
         situation: Situation<'_>,
-        nodes: &Nodes,
         oversight: &Oversight,
         now: Now,
     ) -> Vec<String> {
@@ -224,7 +222,7 @@ impl Notices {
         } else {
             situation.engine.waiting(now)
         };
-        oversight.add_headlines(situation, nodes, &mut waiting);
+        oversight.add_headlines(situation, &mut waiting);
         let console = situation.setup.config.console_url.as_deref();
         for view in &waiting {
             let ask = |decision: &Decision| {
@@ -269,7 +267,7 @@ impl Notices {
         {
             let is_wanted = collector || !channels.is_empty();
             let view = if is_wanted {
-                oversight.execution(situation, nodes, &execution, now)
+                oversight.execution(situation, &execution, now)
             } else {
                 None
             };

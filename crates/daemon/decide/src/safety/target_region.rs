@@ -2,11 +2,11 @@
 
 use pointsman_base::{ClusterId, RegionId};
 use pointsman_cluster::DatabaseFacts;
+use pointsman_database::facts;
 use pointsman_failover::{Repair, unfit};
 use pointsman_workflow::{Direction, RequestedDirection, Workflow};
 
 use crate::situation::Situation;
-use crate::situation::nodes::facts;
 
 /// The tiers of target regions, the best first. The target comes from the first tier that has a
 /// region. Within a tier, the workflow's own order of regions decides.
@@ -141,9 +141,8 @@ impl Situation<'_> {
         let mut furthest_here = None;
         let mut furthest_elsewhere = None;
         for (member, server) in responding {
-            let has_diverged = self
-                .positions
-                .has_diverged(config.clusters.name(cluster), &member.endpoint.to_string());
+            let has_diverged =
+                self.has_diverged(config.clusters.name(cluster), &member.endpoint.to_string());
             let can_be_promoted =
                 server.standby && !server.no_failover && !server.replays_late && !has_diverged;
             if !can_be_promoted {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use pointsman_base::{ClusterId, Mono, Now, RegionId, ServiceId};
 use pointsman_cluster::DatabaseFacts;
 use pointsman_config::{Layer, LayerChecks, Trigger};
+use pointsman_database::{Database, facts};
 use pointsman_failover::{
     Case, FailoverProgress, MoveDecision, NeededPromotion, Repair, ServiceHealth, TargetFailure,
     decide,
@@ -16,7 +17,6 @@ use pointsman_workflow::{
 };
 
 use crate::situation::Situation;
-use crate::situation::nodes::facts;
 
 /// A promotion would end the errors of the application, and there is no doubt that the writer is
 /// lost.
@@ -113,7 +113,7 @@ impl<'a> Situation<'a> {
             known.health.is_bad().then_some(known.since)
         };
         self.engine
-            .lost_writer(call, self.nodes.of(cluster)?, &lost_at, now)
+            .lost_writer(call, self.databases.get(cluster)?.regions()?, &lost_at, now)
     }
 
     /// Whether a cluster's writer cannot commit, or is in a region that serves; `None` if neither
@@ -267,7 +267,7 @@ impl<'a> Situation<'a> {
 
     fn needed_promotion(&self, cluster: ClusterId) -> NeededPromotion {
         let config = &self.setup.config;
-        let database = self.nodes.of(config.clusters.name(cluster));
+        let database = self.database(cluster).and_then(Database::regions);
         let lost_at = database.and_then(|database| database.nobody_since);
         let is_stuck = database
             .into_iter()

@@ -145,7 +145,11 @@ impl Situation<'_> {
         assignments: &Assignments,
         balancer: &Balancer,
     ) -> BTreeMap<String, Value> {
-        let mut state: StoredState = self.writers.state().chain(assignments.state()).collect();
+        let mut state: StoredState = self
+            .databases
+            .writer_state()
+            .chain(assignments.state())
+            .collect();
         self.add_order_state(&mut state);
         self.add_health_state(&mut state);
         self.add_service_state(&mut state);

@@ -15,13 +15,12 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
+use pointsman_store_protocol::StateChange;
 use pointsman_store_protocol::updates::{SetKey, ZoneHead, read_set, set_entry, set_key};
 use pointsman_store_protocol::{Head, Limit, SETS, StateKey};
 use pointsman_update::{Format, UpdatedSet, Updates, ZoneUpdates};
 use pointsman_wire::{Name, RecordType};
 use serde_json::Value;
-
-use super::map::StateChange;
 
 /// The largest commit whose sets are written to their own keys at once, in a store that limits its
 /// transactions. This leaves room in every transaction for the leader's other values.

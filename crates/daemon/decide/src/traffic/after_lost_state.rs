@@ -4,48 +4,48 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{ClusterId, Now, RegionId, ServiceId};
+use pointsman_database::Database;
 use pointsman_policy::Dial;
 use pointsman_routing::Setup;
 use pointsman_workflow::DialOp;
 
 use crate::situation::arming::Arming;
-use crate::situation::nodes::Nodes;
 use crate::traffic::editor::TrafficEditor;
 
 impl TrafficEditor<'_> {
     /// Restores the dials that were lost with the state directory. This happens once, as soon as
     /// every node of the services' databases has been probed.
-    pub(crate) fn restore_lost_dials(&mut self, arming: &mut Arming, nodes: &Nodes, now: Now) {
+    pub(crate) fn restore_lost_dials(&mut self, arming: &mut Arming, now: Now) {
         if !arming.forgot_dials {
             return;
         }
 
         let clusters = &self.setup.config.clusters;
-        let probed: BTreeSet<&str> = nodes.probed().map(|(name, _)| name.as_str()).collect();
+        let is_probed = |cluster: &str| {
+            self.databases
+                .get(cluster)
+                .and_then(Database::probed_regions)
+                .is_some()
+        };
         let are_all_probed = services_with_database(self.setup)
             .iter()
-            .all(|(_, cluster)| probed.contains(&**clusters.name(*cluster)));
+            .all(|(_, cluster)| is_probed(clusters.name(*cluster)));
 
         if are_all_probed {
             arming.forgot_dials = false;
-            self.follow_writers(nodes, false, now);
+            self.follow_writers(false, now);
         }
     }
 
     /// Dials each service to the region of its database's writer, if exactly one node writes and
     /// the service sends its clients elsewhere. A service that has a dial already is skipped unless
     /// `replace_dials` is set. Returns a line for the operator about each attempt.
-    pub(crate) fn follow_writers(
-        &mut self,
-        nodes: &Nodes,
-        replace_dials: bool,
-        now: Now,
-    ) -> Vec<String> {
+    pub(crate) fn follow_writers(&mut self, replace_dials: bool, now: Now) -> Vec<String> {
         let config = &*self.setup.config;
         let mut lines = Vec::new();
         for (service, cluster) in services_with_database(self.setup) {
             let database = config.clusters.name(cluster);
-            let Some(writer) = nodes.only_writer(self.setup, database) else {
+            let Some(writer) = self.only_writer(database) else {
                 continue;
             };
             if self.traffic.dial(service).is_some() && !replace_dials {
@@ -88,13 +88,11 @@ impl TrafficEditor<'_> {
             ),
         }
     }
-}
 
-impl Nodes {
     /// The region of the only node that accepts writes; `None` unless every node has been probed
     /// and exactly one is a writer.
-    fn only_writer(&self, setup: &Setup, database: &str) -> Option<RegionId> {
-        let (_, probed) = self.probed().find(|(name, _)| *name == database)?;
+    fn only_writer(&self, database: &str) -> Option<RegionId> {
+        let probed = self.databases.get(database)?.probed_regions()?;
 
         let mut writers = probed.writers();
         let (region, _) = writers.next()?;
@@ -102,7 +100,7 @@ impl Nodes {
             return None;
         }
 
-        setup.config.regions.id(region)
+        self.setup.config.regions.id(region)
     }
 }
 

@@ -7,6 +7,7 @@ mod shared;
 
 use pointsman_base::{Now, RegionId, ServiceId, Timestamp, listed};
 use pointsman_config::SwitchedBy;
+use pointsman_database::Databases;
 use pointsman_health_tracker::HealthTracker;
 use pointsman_order::{Off, Order};
 use pointsman_policy::Override;
@@ -16,7 +17,7 @@ use pointsman_store_protocol::StateKey;
 pub(crate) use self::dials::{DialRefused, may_dial};
 use crate::events::Event;
 use crate::situation::agreement::Agreement;
-use crate::situation::writers::Writers;
+use crate::situation::writers::has_cooldown;
 use crate::storage::Storage;
 
 /// The parts of the daemon that an order on traffic reads and changes.
@@ -25,7 +26,7 @@ pub(crate) struct TrafficEditor<'a> {
     pub(crate) outside: &'a Outside,
     pub(crate) health_tracker: &'a HealthTracker,
     pub(crate) traffic: &'a mut Traffic,
-    pub(crate) writers: &'a mut Writers,
+    pub(crate) databases: &'a mut Databases,
     /// The order that has switched automation off; `None` while automation is on.
     pub(crate) off: &'a mut Option<Off>,
     pub(crate) storage: &'a mut Storage,
@@ -46,15 +47,16 @@ impl TrafficEditor<'_> {
 
     /// Ends the cooldown of a region. Returns whether the region had one.
     pub(crate) fn end_cooldown(&mut self, region: RegionId, now: Timestamp) -> bool {
-        let had_cooldown = self
-            .writers
-            .has_cooldown(self.setup, self.traffic, region, now);
+        let had_cooldown = has_cooldown(self.setup, self.traffic, self.databases, region, now);
 
         let name = self.setup.config.regions.name(region).clone();
         for service in self.traffic.end_cooldown(&name) {
             self.store_service(service);
         }
-        self.writers.end_cooldown(self.storage, &name);
+        self.databases.end_cooldown(&name);
+        for change in self.databases.take_local_changes() {
+            self.storage.write_local(change);
+        }
 
         had_cooldown
     }

@@ -10,103 +10,41 @@ use std::collections::{BTreeMap, BTreeSet};
 use pointsman_base::{ClusterId, Now, RegionId, ServiceId, Token, listed};
 use pointsman_cluster::NodeView;
 use pointsman_config::SwitchedBy;
+use pointsman_database::MissedPromotions;
 use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_policy::Rule;
 use pointsman_sites::Knowledge;
 use pointsman_workflow::{DatabaseOp, Fence, NodeFenceRecord, databases};
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::safety::refusal::overriding_all;
 use crate::situation::Situation;
-use crate::situation::writers::Role;
-use crate::storage::Storage;
 
-/// The promotions are stored locally, so that a restart does not bring the old answers back.
-const KEY: &str = "missed-promotions";
 /// Maximum number of commands that one message suggests.
 const COMMANDS_MAX: usize = 10;
 
-/// By database, the newest promotion that this site's copy lacks.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct MissedPromotions(BTreeMap<String, Promotion>);
-
-/// Promotions are ordered by their fencing tokens, so the greatest is the newest.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-struct Promotion {
-    token: Token,
-    /// The region that was promoted.
-    writer: String,
-}
-
-impl MissedPromotions {
-    pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
-        state
-            .get(KEY)
-            .and_then(|value| Self::deserialize(value).ok())
-            .unwrap_or_default()
-    }
-
-    /// A copy that also has the missed promotions which these fence records show.
-    pub(crate) fn with(&self, situation: Situation<'_>, found: &[NodeFenceRecord]) -> Self {
-        let mut promotions = self.0.clone();
-        for node in found {
-            let Ok(Some(fence)) = &node.last_move else {
-                continue;
-            };
-            let Some(writer) = &fence.writer else {
-                continue;
-            };
-
-            let is_newest = promotions
-                .get(&node.cluster)
-                .is_none_or(|known| known.token < fence.token);
-            if is_newest && situation.has_missed(&node.cluster, fence) {
-                let promotion = Promotion {
-                    token: fence.token,
-                    writer: writer.clone(),
-                };
-                promotions.insert(node.cluster.clone(), promotion);
-            }
-        }
-
-        Self(promotions)
-    }
-
-    /// Replaces the promotions, and stores them if they have changed.
-    pub(crate) fn replace(&mut self, new: Self, storage: &mut Storage) {
-        if *self == new {
-            return;
-        }
-
-        let value = if new.0.is_empty() { None } else { Some(&new) };
-        storage.set_local(KEY, value);
-        *self = new;
-    }
-
-    /// Forgets the promotions once this site's copy is current, or if there is no shared store.
-    pub(crate) fn forget_if_current(&mut self, storage: &mut Storage) {
-        // `Knowledge::None` is no reason to forget them: a site that lacks only its DNSSEC keys
-        // still answers from the older copy.
-        if matches!(storage.knowledge(), None | Some(Knowledge::Current)) {
-            self.replace(Self::default(), storage);
-        }
+impl Situation<'_> {
+    /// The missed promotions, including those which these fence records show.
+    pub(crate) fn missed_promotions_with(&self, found: &[NodeFenceRecord]) -> MissedPromotions {
+        self.databases
+            .missed_promotions()
+            .with(found, |cluster, fence| self.has_missed(cluster, fence))
     }
 
     /// For each service, the region to which the newest missed promotion of one of its databases
     /// has moved the writer. This is the value of `Outside::promoted`.
-    pub(crate) fn by_service(&self, situation: Situation<'_>) -> BTreeMap<ServiceId, RegionId> {
+    pub(crate) fn missed_writers(&self) -> BTreeMap<ServiceId, RegionId> {
+        let missed = self.databases.missed_promotions();
         let mut writers = BTreeMap::new();
-        if self.0.is_empty() {
+        if missed.is_empty() {
             return writers;
         }
 
-        let config = &situation.setup.config;
+        let config = &self.setup.config;
         for (id, service) in config.services.iter() {
-            let newest = situation
+            let newest = self
                 .clusters_of(id)
                 .into_iter()
-                .filter_map(|cluster| self.0.get(&**config.clusters.name(cluster)))
+                .filter_map(|cluster| missed.of(config.clusters.name(cluster)))
                 .max();
 
             if let Some(promotion) = newest
@@ -119,9 +57,7 @@ impl MissedPromotions {
 
         writers
     }
-}
 
-impl Situation<'_> {
     /// The databases whose fence records must be read, because they may contradict this site's
     /// answers. There are none unless the site answers from an older copy of the shared state.
     pub fn doubted_databases(&self) -> Vec<DatabaseOp> {
@@ -170,7 +106,7 @@ impl Situation<'_> {
     fn writes_elsewhere(&self, cluster: ClusterId, service: ServiceId) -> bool {
         let config = &self.setup.config;
         self.roles(cluster).into_iter().any(|(region, role)| {
-            role == Role::Writer && !self.traffic.is_dialled_to(config, service, region)
+            role.admits_applications() && !self.traffic.is_dialled_to(config, service, region)
         })
     }
 

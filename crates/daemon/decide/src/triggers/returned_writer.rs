@@ -144,7 +144,7 @@ impl Triggers {
         let seen = &mut self.returns.watches.entry(key.clone()).or_default().seen;
         let before = seen.take();
         let (returned, writer, unfenced, is_awaited) = match planner.oversight.after_promotion(
-            planner.situation.engine,
+            planner.situation,
             &key.cluster,
             &key.region,
             trigger.even_if_stopped,

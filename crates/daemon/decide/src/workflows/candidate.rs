@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::Now;
 use pointsman_cluster::{DatabaseFacts, NodeView, Round};
+use pointsman_database::facts;
 use pointsman_workflow::{DatabaseOp, DatabaseRole, ExecutionId, Plan};
 
 use crate::safety::harmful_orders::PlanProgress;
 use crate::situation::Situation;
-use crate::situation::nodes::facts;
 use crate::workflows::planner::Planner;
 
 impl Situation<'_> {
@@ -33,7 +33,7 @@ impl Situation<'_> {
         let mut not_diverged = in_region.clone();
         not_diverged.retain(|&server| {
             let address = op.nodes[server].target.address.to_string();
-            !self.positions.has_diverged(&op.cluster, &address)
+            !self.has_diverged(&op.cluster, &address)
         });
 
         // An operation promotes the first server of its region.

@@ -81,9 +81,7 @@ impl Planner<'_> {
             return Some(alert(text, None));
         }
 
-        let last_promotion = self
-            .oversight
-            .last_promotion(self.situation.engine, cluster);
+        let last_promotion = self.situation.last_promotion(cluster);
         let impact = describe::problem(database, problem, last_promotion);
         let disagreement = describe::disagreement(database, &self.situation.setup.config.site.name);
         let Remedy { advice, order } = self.remedy(database, problem, now);

@@ -5,17 +5,11 @@ use pointsman_workflow::{ExecutionView, Moved, Seen, headline};
 
 use crate::databases::Oversight;
 use crate::situation::Situation;
-use crate::situation::nodes::Nodes;
 
 impl Oversight {
     /// Adds to each execution a headline with the current situation, a warning about clients that
     /// it leaves behind, and its counted losses.
-    pub(crate) fn add_headlines(
-        &self,
-        situation: Situation<'_>,
-        nodes: &Nodes,
-        views: &mut [ExecutionView],
-    ) {
+    pub(crate) fn add_headlines(&self, situation: Situation<'_>, views: &mut [ExecutionView]) {
         let moved_services = views
             .iter()
             .flat_map(|view| &view.moves)
@@ -23,7 +17,7 @@ impl Oversight {
                 Moved::Service(name) => Some(name.as_str()),
                 Moved::Database(_) => None,
             });
-        let seen = nodes.seen(situation, moved_services);
+        let seen = situation.seen(moved_services);
 
         for view in views.iter_mut() {
             view.headline = full_headline(situation, view, &seen);
@@ -38,7 +32,6 @@ impl Oversight {
     pub(crate) fn executions(
         &self,
         situation: Situation<'_>,
-        nodes: &Nodes,
         now: Now,
         settled_max: usize,
         wanted: &dyn Fn(&ExecutionView) -> bool,
@@ -59,7 +52,7 @@ impl Oversight {
             views.push(view);
         }
 
-        self.add_headlines(situation, nodes, &mut views);
+        self.add_headlines(situation, &mut views);
         views
     }
 
@@ -67,7 +60,6 @@ impl Oversight {
     pub(crate) fn execution(
         &self,
         situation: Situation<'_>,
-        nodes: &Nodes,
         name: &str,
         now: Now,
     ) -> Option<ExecutionView> {
@@ -76,7 +68,7 @@ impl Oversight {
             view.owner = situation.sites.and_then(|sites| sites.leader());
         }
 
-        self.add_headlines(situation, nodes, std::slice::from_mut(&mut view));
+        self.add_headlines(situation, std::slice::from_mut(&mut view));
         Some(view)
     }
 }

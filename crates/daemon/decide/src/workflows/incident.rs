@@ -90,7 +90,7 @@ impl Situation<'_> {
         // A silent writer makes its region fail only after a while, so the outage began with the
         // silence. A much longer silence was caused by this site's own network.
         plan.clusters()
-            .filter_map(|cluster| self.nodes.of(cluster)?.nobody_since)
+            .filter_map(|cluster| self.databases.get(cluster)?.regions()?.nobody_since)
             .filter(|&since| region_failed.duration_since(since).as_secs() <= SILENCE_MAX_SECONDS)
             .fold(region_failed, Ord::min)
     }

@@ -109,9 +109,11 @@ impl Planner<'_> {
             .scope
             .map(|id| config.scopes.all.name(id).to_string());
 
-        let mut plan = situation.positions.informed(plan);
+        // Another site may continue the execution, and its own positions may be older.
         for database in plan.databases_mut() {
-            self.oversight
+            situation.databases.add_writer_log(database);
+            situation
+                .databases
                 .add_last_promotion(situation.engine, database);
             situation.choose_candidate(database);
         }

@@ -82,7 +82,7 @@ impl Planner<'_> {
                 .and_then(|view| view.id.number()),
             open: engine.len(),
             moving,
-            role_changes: self.oversight.role_changes(),
+            role_changes: self.situation.databases.role_changes(),
         }
     }
 
@@ -143,18 +143,18 @@ impl Planner<'_> {
         let Situation {
             setup,
             engine,
-            positions,
+            databases,
             ..
         } = self.situation;
 
         for stage in &mut plan.stages {
             match stage.op.inner_mut() {
                 Op::Database(op) => {
-                    positions.add_context(&setup.config, op);
+                    databases.add_context(&setup.config, op);
                     op.context.wants_takeovers = true;
                     add_rejoins(setup, engine, op, None);
                 }
-                Op::Rejoin(op) => positions.add_context(&setup.config, &mut op.database),
+                Op::Rejoin(op) => databases.add_context(&setup.config, &mut op.database),
                 _ => {}
             }
         }

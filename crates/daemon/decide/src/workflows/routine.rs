@@ -38,10 +38,7 @@ impl Planner<'_> {
         plan.ties
             .follows
             .keys()
-            .filter_map(|cluster| {
-                self.oversight
-                    .last_promotion(self.situation.engine, cluster)
-            })
+            .filter_map(|cluster| self.situation.last_promotion(cluster))
             .any(|promotion| promotion.occasion == Some(Occasion::Routine))
     }
 }

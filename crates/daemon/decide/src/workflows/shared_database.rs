@@ -21,7 +21,7 @@ impl<'a> Planner<'a> {
     ) -> Option<(&'a Promotion, RegionId)> {
         let Situation { setup, engine, .. } = self.situation;
         let name = setup.config.clusters.name(cluster);
-        let promotion = self.oversight.last_promotion(engine, name)?;
+        let promotion = self.situation.last_promotion(name)?;
         if engine.promoter(name).is_some() {
             return None;
         }

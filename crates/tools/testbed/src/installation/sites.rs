@@ -162,11 +162,11 @@ impl Running {
             .clusters
             .get(&op.cluster)
             .map_or(Duration::ZERO, |cluster| cluster.schedule.timeout);
-        let history = config.store.etcd.is_some().then(|| {
-            daemon
-                .oversight()
-                .writer_history(daemon.situation(), &op.cluster, now)
-        });
+        let history = config
+            .store
+            .etcd
+            .is_some()
+            .then(|| daemon.situation().writer_history(&op.cluster, now));
         let name = config.site.name.clone();
         self.spawn(Purpose::Fences, async move |agents| {
             Finished::Records(

@@ -27,7 +27,9 @@ impl Daemon {
         let adoption = self
             .arming
             .begin_adoption(&mut self.engine, &mut self.storage, found)?;
-        self.oversight.adopt_promotions(&self.engine, found);
+        for cluster in self.oversight.watched_databases() {
+            self.databases.adopt_promotion(&self.engine, cluster, found);
+        }
         let mut lines = adoption.lines;
 
         // The databases have seen calls that the state does not record. Its open executions, its
@@ -40,7 +42,7 @@ impl Daemon {
                 &self.arming,
                 &mut self.storage,
             ));
-            lines.extend(edit_traffic!(self, follow_writers(&self.nodes, true, now)));
+            lines.extend(edit_traffic!(self, follow_writers(true, now)));
         }
 
         self.arming.arm();

@@ -194,7 +194,7 @@ impl Daemon {
 
             OrderKind::ConfirmStandby { cluster, server } => {
                 let effect = self.oversight.confirm_standby(
-                    &mut self.positions,
+                    &mut self.databases,
                     &mut self.storage,
                     &cluster,
                     &server,

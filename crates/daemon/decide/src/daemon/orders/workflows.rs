@@ -37,7 +37,7 @@ impl Daemon {
         let gate = self.situation().gate();
 
         // The operator may be starting what a trigger would start for a returned writer.
-        if let Some(returned) = self.oversight.return_of(&self.setup, &self.engine, &plan) {
+        if let Some(returned) = self.situation().return_of(&plan) {
             let receipt = self
                 .engine
                 .order_for_return(plan, by, returned, &gate, &mut self.rng)?;

@@ -1,6 +1,7 @@
 //! Collects losses from the outcomes of calls, and reports them.
 
 use pointsman_base::{Now, Timestamp};
+use pointsman_database::Databases;
 use pointsman_workflow::{Call, ExecutionView, ONLY_THERE, Op, Outcome};
 
 use super::{AppliedCall, DETAIL_MAX, LossMessage};
@@ -12,12 +13,18 @@ use crate::storage::Storage;
 
 impl Oversight {
     /// Records the outcome of a call, if it went to a database.
-    pub(crate) fn oversee_outcome(&mut self, storage: &Storage, call: &Call, outcome: &Outcome) {
+    pub(crate) fn oversee_outcome(
+        &mut self,
+        model: &mut Databases,
+        storage: &Storage,
+        call: &Call,
+        outcome: &Outcome,
+    ) {
         // Even an attempt that has not finished may have promoted a server.
         if let Some(op) = call.op.database()
             && outcome.promoted().is_some()
         {
-            self.with_ended_call.insert(op.cluster.clone());
+            model.note_ended_call(&op.cluster);
         }
 
         self.queue_rebuilt(call, outcome);
@@ -33,7 +40,7 @@ impl Oversight {
         // restores synchronous replication does neither.
         match call.op.inner() {
             Op::Database(op) if op.owed.as_ref().is_none_or(|owed| owed.restores.is_none()) => {
-                self.with_ended_call.insert(op.cluster.clone());
+                model.note_ended_call(&op.cluster);
             }
             Op::Rejoin(_) if outputs.contains_key(ONLY_THERE) => {}
             _ => return,

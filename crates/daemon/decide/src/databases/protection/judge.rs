@@ -6,11 +6,9 @@ use std::time::Duration;
 
 use pointsman_base::show_span;
 use pointsman_cluster::{DatabaseFacts, NodeView};
+use pointsman_database::{Database, Topology};
 use pointsman_workflow::NodeRole;
 use serde::{Deserialize, Serialize};
-
-use crate::databases::replication::Replication;
-use crate::situation::log_positions::Positions;
 
 /// A standby may always take this long to apply what it has received, however little may be lost.
 const REPLAY_LAG_MIN: Duration = Duration::from_secs(10);
@@ -61,163 +59,175 @@ impl Finding {
     }
 }
 
-impl Replication<'_> {
-    /// Whether the database is protected; `None` if this round cannot tell. `has_hidden_writer`: a
-    /// standby or another site reaches a writer that does not answer this site.
-    pub(super) fn protection(
-        self,
-        positions: &Positions,
-        has_hidden_writer: bool,
-    ) -> Option<Finding> {
-        let Some(writer) = self.only_writer() else {
-            return self.protection_without_single_writer(has_hidden_writer);
-        };
-        let remote_servers = || {
-            self.servers()
-                .filter(move |&server| self.region(server) != self.region(writer))
-        };
+/// Whether the database is protected; `None` if this round cannot tell. `has_hidden_writer`: a
+/// standby or another site reaches a writer that does not answer this site.
+pub(super) fn protection(
+    topology: Topology<'_>,
+    model: &Database,
+    has_hidden_writer: bool,
+) -> Option<Finding> {
+    let Some(writer) = topology.only_writer() else {
+        return protection_without_single_writer(topology, has_hidden_writer);
+    };
+    let remote_servers = || {
+        topology
+            .servers()
+            .filter(move |&server| topology.region(server) != topology.region(writer))
+    };
 
-        // The later a reason is declared, the closer its server is to protecting the database.
-        let best = remote_servers()
-            .map(|server| self.protection_by(server, writer, positions))
-            .min_by_key(|finding| finding.reason.map(Reverse));
-        let Some(best) = best else {
-            let description = format!("all servers are in {}", self.region(writer));
-            return Some(Finding::unprotected(Unprotected::NoStandby, description));
-        };
+    // The later a reason is declared, the closer its server is to protecting the database.
+    let best = remote_servers()
+        .map(|server| protection_by(topology, server, writer, model))
+        .min_by_key(|finding| finding.reason.map(Reverse));
+    let Some(best) = best else {
+        let description = format!("all servers are in {}", topology.region(writer));
+        return Some(Finding::unprotected(Unprotected::NoStandby, description));
+    };
 
-        if !best.is_protected() && remote_servers().any(|server| self.is_unmeasured(server)) {
-            return None;
-        }
-        Some(best)
+    if !best.is_protected() && remote_servers().any(|server| is_unmeasured(topology, server)) {
+        return None;
+    }
+    Some(best)
+}
+
+fn protection_without_single_writer(
+    topology: Topology<'_>,
+    has_hidden_writer: bool,
+) -> Option<Finding> {
+    let primaries = topology.unfenced_primaries();
+    if primaries.len() > 1 {
+        let names: Vec<String> = primaries
+            .iter()
+            .map(|&server| topology.name(server))
+            .collect();
+        let description = format!("{} accept writes", names.join(" and "));
+        return Some(Finding::unprotected(
+            Unprotected::SeveralWriters,
+            description,
+        ));
     }
 
-    fn protection_without_single_writer(self, has_hidden_writer: bool) -> Option<Finding> {
-        let primaries = self.unfenced_primaries();
-        if primaries.len() > 1 {
-            let names: Vec<String> = primaries.iter().map(|&server| self.name(server)).collect();
-            let description = format!("{} accept writes", names.join(" and "));
-            return Some(Finding::unprotected(
-                Unprotected::SeveralWriters,
-                description,
-            ));
-        }
-
-        let may_have_unseen_writer = has_hidden_writer
-            || self.servers().any(|server| self.is_unmeasured(server))
-            || self
-                .servers()
-                .all(|server| self.role(server) == NodeRole::Silent);
-        if primaries.is_empty() && may_have_unseen_writer {
-            return None;
-        }
-
-        Some(Finding::unprotected(
-            Unprotected::NoWriter,
-            "no server accepts writes",
-        ))
+    let may_have_unseen_writer = has_hidden_writer
+        || topology
+            .servers()
+            .any(|server| is_unmeasured(topology, server))
+        || topology
+            .servers()
+            .all(|server| topology.role(server) == NodeRole::Silent);
+    if primaries.is_empty() && may_have_unseen_writer {
+        return None;
     }
 
-    /// Whether the probe itself has failed, so that the server may be in any state.
-    fn is_unmeasured(self, server: usize) -> bool {
-        matches!(
-            self.views[server],
-            NodeView::Denied(_) | NodeView::Malformed(_) | NodeView::Unmeasured(_)
-        )
-    }
+    Some(Finding::unprotected(
+        Unprotected::NoWriter,
+        "no server accepts writes",
+    ))
+}
 
-    /// Whether one server in another region could take over from the writer.
-    fn protection_by(self, server: usize, writer: usize, positions: &Positions) -> Finding {
-        let name = self.name(server);
-        let source = self.name(writer);
+/// Whether the probe itself has failed, so that the server may be in any state.
+fn is_unmeasured(topology: Topology<'_>, server: usize) -> bool {
+    matches!(
+        topology.view(server),
+        NodeView::Denied(_) | NodeView::Malformed(_) | NodeView::Unmeasured(_)
+    )
+}
 
-        let standby = self.facts(server).filter(|facts| facts.standby);
-        let (Some(standby), Some(writer_facts)) = (standby, self.facts(writer)) else {
-            let state = match self.role(server) {
-                NodeRole::Fenced => "is fenced",
-                NodeRole::Refuses => "refuses connections",
-                _ => "does not answer",
-            };
-            let description =
-                format!("the writer in {source} has no standby in another region: {name} {state}");
-            return Finding::unprotected(Unprotected::NoStandby, description);
+/// Whether one server in another region could take over from the writer.
+fn protection_by(
+    topology: Topology<'_>,
+    server: usize,
+    writer: usize,
+    model: &Database,
+) -> Finding {
+    let name = topology.name(server);
+    let source = topology.name(writer);
+
+    let standby = topology.facts(server).filter(|facts| facts.standby);
+    let (Some(standby), Some(writer_facts)) = (standby, topology.facts(writer)) else {
+        let state = match topology.role(server) {
+            NodeRole::Fenced => "is fenced",
+            NodeRole::Refuses => "refuses connections",
+            _ => "does not answer",
         };
+        let description =
+            format!("the writer in {source} has no standby in another region: {name} {state}");
+        return Finding::unprotected(Unprotected::NoStandby, description);
+    };
 
-        if self.has_diverged(positions, server, writer) {
-            let description = format!(
-                "the standby in {name} may have other data, because the writer's log went \
+    if topology.are_on_different_branches(model.branches(), server, writer) {
+        let description = format!(
+            "the standby in {name} may have other data, because the writer's log went \
                  backwards"
-            );
-            return Finding::unprotected(Unprotected::Diverged, description);
-        }
-
-        if !self.follows(server, writer) {
-            let description =
-                format!("the standby in {name} does not stream from the writer in {source}");
-            return Finding::unprotected(Unprotected::NotStreaming, description);
-        }
-
-        if standby.replays_late {
-            let description =
-                format!("the replay of the standby in {name} is paused, delayed or filtered");
-            return Finding::unprotected(Unprotected::Delayed, description);
-        }
-
-        if let Some(finding) = self.log_problem(&name, standby, writer_facts, positions) {
-            return finding;
-        }
-
-        Finding {
-            reason: None,
-            description: format!("the standby in {name} streams from the writer in {source}"),
-        }
+        );
+        return Finding::unprotected(Unprotected::Diverged, description);
     }
 
-    /// Why a standby that streams from the writer cannot be trusted to have the writer's log.
-    fn log_problem(
-        self,
-        name: &str,
-        standby: &DatabaseFacts,
-        writer: &DatabaseFacts,
-        positions: &Positions,
-    ) -> Option<Finding> {
-        let bounds = self.op.maximum_lag;
-        let lagging = |exceeded: String| {
-            let description = format!("the standby in {name} is behind by more than {exceeded}");
-            Finding::unprotected(Unprotected::Lagging, description)
-        };
+    if !topology.follows(server, writer) {
+        let description =
+            format!("the standby in {name} does not stream from the writer in {source}");
+        return Finding::unprotected(Unprotected::NotStreaming, description);
+    }
 
-        if writer.received.saturating_sub(standby.received) > bounds.log {
-            let size = bounds.size(self.op.unit());
-            return Some(lagging(format!("{size} (`maximum_lag_on_failover`)")));
-        }
+    if standby.replays_late {
+        let description =
+            format!("the replay of the standby in {name} is paused, delayed or filtered");
+        return Finding::unprotected(Unprotected::Delayed, description);
+    }
 
-        // The other tests need the recorded history of this writer's log.
-        let log = positions
-            .of(&self.op.cluster)
-            .filter(|log| log.system == writer.system && log.timeline == writer.timeline)?;
+    if let Some(finding) = log_problem(topology, &name, standby, writer_facts, model) {
+        return finding;
+    }
 
-        if log.lacked_by(standby.received).behind > bounds.time {
-            let time = show_span(bounds.time);
-            return Some(lagging(format!("{time} (`maximum_lag_time_on_failover`)")));
-        }
+    Finding {
+        reason: None,
+        description: format!("the standby in {name} streams from the writer in {source}"),
+    }
+}
 
-        if log.lacked_by(standby.replayed).behind > bounds.time.max(REPLAY_LAG_MIN) {
-            let description = format!(
-                "the standby in {name} receives the log, but does not keep up with applying it"
-            );
-            return Some(Finding::unprotected(Unprotected::NotApplying, description));
-        }
+/// Why a standby that streams from the writer cannot be trusted to have the writer's log.
+fn log_problem(
+    topology: Topology<'_>,
+    name: &str,
+    standby: &DatabaseFacts,
+    writer: &DatabaseFacts,
+    model: &Database,
+) -> Option<Finding> {
+    let bounds = topology.op.maximum_lag;
+    let lagging = |exceeded: String| {
+        let description = format!("the standby in {name} is behind by more than {exceeded}");
+        Finding::unprotected(Unprotected::Lagging, description)
+    };
 
-        if log.was_rewound() {
-            let description = "the writer or its log has changed outside a workflow, so a failover \
+    if writer.received.saturating_sub(standby.received) > bounds.log {
+        let size = bounds.size(topology.op.unit());
+        return Some(lagging(format!("{size} (`maximum_lag_on_failover`)")));
+    }
+
+    // The other tests need the recorded history of this writer's log.
+    let log = model
+        .writer_log()
+        .filter(|log| log.system == writer.system && log.timeline == writer.timeline)?;
+
+    if log.lacked_by(standby.received).behind > bounds.time {
+        let time = show_span(bounds.time);
+        return Some(lagging(format!("{time} (`maximum_lag_time_on_failover`)")));
+    }
+
+    if log.lacked_by(standby.replayed).behind > bounds.time.max(REPLAY_LAG_MIN) {
+        let description = format!(
+            "the standby in {name} receives the log, but does not keep up with applying it"
+        );
+        return Some(Finding::unprotected(Unprotected::NotApplying, description));
+    }
+
+    if log.was_rewound() {
+        let description = "the writer or its log has changed outside a workflow, so a failover \
                  asks until all servers answer and follow it: repair the others, or remove them \
                  from the configuration";
-            return Some(Finding::unprotected(Unprotected::Diverged, description));
-        }
-
-        None
+        return Some(Finding::unprotected(Unprotected::Diverged, description));
     }
+
+    None
 }
 
 #[cfg(test)]
@@ -328,20 +338,20 @@ mod tests {
             ("ab", vec![denied(), of(0)], None),
             ("ab", vec![silent(), silent()], None),
         ] {
-            let found = Replication {
-                op: &op(regions),
-                views: &views,
-            }
-            .protection(&Positions::default(), false);
+            let found = protection(
+                Topology::new(&op(regions), &views),
+                &Database::default(),
+                false,
+            );
             assert_eq!(found.map(|it| it.reason), expected, "{regions}: {views:#?}");
         }
 
         assert_eq!(
-            Replication {
-                op: &op("ab"),
-                views: &[silent(), of(0)]
-            }
-            .protection(&Positions::default(), true),
+            protection(
+                Topology::new(&op("ab"), &[silent(), of(0)]),
+                &Database::default(),
+                true
+            ),
             None
         );
     }
@@ -362,11 +372,11 @@ mod tests {
                 position: END,
                 at: Timestamp::UNIX_EPOCH + Duration::from_secs(seconds),
             });
-            let found = Replication {
-                op: &op("ab"),
-                views: &views,
-            }
-            .protection(&Positions::with_log(&op("ab").cluster, log), false);
+            let found = protection(
+                Topology::new(&op("ab"), &views),
+                &Database::with_log(log),
+                false,
+            );
             assert_eq!(found.unwrap().reason, reason);
         }
     }

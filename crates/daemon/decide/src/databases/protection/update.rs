@@ -1,10 +1,11 @@
 //! Updates the protection of each database from its rounds, and shows it.
 
 use pointsman_base::Now;
+use pointsman_database::Databases;
 
 use super::ProtectionView;
 use crate::databases::Oversight;
-use crate::situation::log_positions::Positions;
+use crate::databases::protection::judge;
 
 impl Oversight {
     /// The protection of every database that a workflow moves.
@@ -21,14 +22,15 @@ impl Oversight {
     }
 
     /// Judges the newest round of a database.
-    pub(crate) fn update_protection(&mut self, positions: &Positions, cluster: &str, now: Now) {
+    pub(crate) fn update_protection(&mut self, databases: &Databases, cluster: &str, now: Now) {
         let Some(database) = self.databases.get(cluster) else {
             return;
         };
+        let Some(model) = databases.get(cluster) else {
+            return;
+        };
 
-        let finding = database
-            .replication()
-            .protection(positions, database.has_hidden_writer());
+        let finding = judge::protection(database.topology(), model, database.has_hidden_writer());
         if let Some(finding) = finding {
             self.protection.update(cluster, finding, now);
         }

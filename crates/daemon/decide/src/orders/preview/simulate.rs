@@ -40,10 +40,7 @@ impl Situation<'_> {
                 if let Some(before) = traffic.release(id) {
                     notes.push(format!("ends the override: {before}"));
                 }
-                if self
-                    .writers
-                    .has_cooldown(self.setup, self.traffic, id, now.wall)
-                {
+                if self.has_cooldown(id, now.wall) {
                     notes.push(format!(
                         "ends the cooldown, so workflows may move back to {region} automatically"
                     ));

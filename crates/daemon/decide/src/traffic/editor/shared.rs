@@ -125,7 +125,10 @@ impl TrafficEditor<'_> {
                 publisher.zones.share(key.to_string(), version);
             }
             StateKey::Automation => self.apply_shared_automation(text.and_then(parse)),
-            StateKey::Other(key) => oversight.follow(key, text),
+            StateKey::Other(key) => {
+                self.databases.follow(key, text);
+                oversight.follow(key, text);
+            }
             _ => {}
         }
     }

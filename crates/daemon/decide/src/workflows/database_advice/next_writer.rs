@@ -71,7 +71,7 @@ fn cannot_catch_up(database: &Database, standby: usize, primary: usize) -> bool 
         return true;
     }
 
-    primary_progress > standby_progress && !database.replication().follows(standby, primary)
+    primary_progress > standby_progress && !database.topology().follows(standby, primary)
 }
 
 /// The first server of the last writer's region. The role never moves within a region, so no server

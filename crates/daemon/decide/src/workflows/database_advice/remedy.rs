@@ -42,8 +42,8 @@ impl Planner<'_> {
     pub(super) fn remedy(&self, database: &Database, problem: &Problem, now: Now) -> Remedy {
         let situation = self.situation;
         let promoted = self
-            .oversight
-            .last_promotion(situation.engine, &database.scope.op.cluster)
+            .situation
+            .last_promotion(&database.scope.op.cluster)
             .map(|promotion| database.successor(promotion).servers)
             .unwrap_or_default();
         let last_writer_region = situation
@@ -293,7 +293,7 @@ impl Adviser<'_> {
             return None;
         }
 
-        let writer_region = database.replication().only_writer_region()?;
+        let writer_region = database.topology().only_writer_region()?;
         let region = Some(database.region_of(server));
         let plan = return_triggers(self.situation.setup)
             .filter(|(_, trigger)| trigger.cluster == database.scope.id)

@@ -12,11 +12,11 @@ use pointsman_base::{Mono, Now};
 use pointsman_evacuation::{Evacuation, EvacuationState, EvacuationStep, EvacuationView};
 use pointsman_order::{EvacuationVerb, Order, OrderKind, Refused, RefusedKind};
 use pointsman_store_protocol::EVACUATIONS;
+use pointsman_store_protocol::Stored;
 use serde_json::Value;
 
 pub(crate) use self::advance::{Due, DueStep};
 use crate::events::notice::{Notice, Output};
-use crate::storage::map::Stored;
 use crate::{Event, Planner, Remark, SitesEvent, Situation, Storage};
 
 /// The last evacuation of each region. At most one is open, so that two cannot move services

@@ -221,6 +221,16 @@ pub(crate) fn plan(
     Ok(with_product_settings(op, &cluster.kind))
 }
 
+impl DatabaseOp {
+    /// An operation of which only the servers and the login matter; `None` unless the cluster is a
+    /// database with one writer over all its regions.
+    pub fn for_inspection(config: &Config, cluster: ClusterId) -> Option<Self> {
+        config.clusters[cluster].kind.failover()?;
+        let region = first_region(config, cluster)?;
+        plan(config, cluster, DatabaseRole::Reader, region).ok()
+    }
+}
+
 /// The region of a cluster's first server. It serves to plan an operation for which only the list
 /// of servers and the login matter.
 pub(crate) fn first_region(config: &Config, id: ClusterId) -> Option<RegionId> {

@@ -7,12 +7,12 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 /// A state key and its new value; `None` removes the key.
-pub(crate) type StateChange = (String, Option<Value>);
+pub type StateChange = (String, Option<Value>);
 
 /// The values under one prefix, by the rest of their key. A value that cannot be read counts as
 /// missing.
 #[derive(Debug)]
-pub(crate) struct Stored<T> {
+pub struct Stored<T> {
     prefix: &'static str,
     values: BTreeMap<String, T>,
     /// The names whose changes the store has not been given yet.
@@ -20,7 +20,8 @@ pub(crate) struct Stored<T> {
 }
 
 impl<T: Serialize + DeserializeOwned> Stored<T> {
-    pub(crate) fn read(prefix: &'static str, state: &BTreeMap<String, Value>) -> Self {
+    /// Reads the values under a prefix from the stored state.
+    pub fn read(prefix: &'static str, state: &BTreeMap<String, Value>) -> Self {
         let mut values = BTreeMap::new();
         for (key, value) in state {
             if let Some(name) = key.strip_prefix(prefix)
@@ -37,38 +38,43 @@ impl<T: Serialize + DeserializeOwned> Stored<T> {
         }
     }
 
-    pub(crate) fn get(&self, name: &str) -> Option<&T> {
+    /// The value with this name.
+    pub fn get(&self, name: &str) -> Option<&T> {
         self.values.get(name)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &T)> {
+    /// All values, by name.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &T)> {
         self.values
             .iter()
             .map(|(name, value)| (name.as_str(), value))
     }
 
     /// Sets or removes a value, and queues that for the store.
-    pub(crate) fn set(&mut self, name: &str, value: Option<T>) {
+    pub fn set(&mut self, name: &str, value: Option<T>) {
         self.replace(name, value);
         self.changed.insert(name.to_owned());
     }
 
     /// Removes the values whose names do not pass `is_kept`, also from the store.
-    pub(crate) fn retain(&mut self, is_kept: impl Fn(&str) -> bool) {
+    pub fn retain(&mut self, is_kept: impl Fn(&str) -> bool) {
         let removed = self.values.keys().filter(|name| !is_kept(name));
         self.changed.extend(removed.cloned());
         self.values.retain(|name, _| is_kept(name));
     }
 
     /// Applies a change that the leader site has written, if its key has this prefix.
-    pub(crate) fn follow(&mut self, key: &str, text: Option<&str>) {
+    pub fn follow(&mut self, key: &str, text: Option<&str>) {
         if let Some(name) = key.strip_prefix(self.prefix) {
             self.replace(name, text.and_then(|text| serde_json::from_str(text).ok()));
         }
     }
 
     /// The changes that the store has not been given yet.
-    pub(crate) fn take_changes(&mut self) -> Vec<StateChange> {
+    ///
+    /// # Panics
+    /// A value cannot be written as JSON.
+    pub fn take_changes(&mut self) -> Vec<StateChange> {
         let mut changes = Vec::new();
         for name in std::mem::take(&mut self.changed) {
             let value = self.values.get(&name).map(|value| {

@@ -4,26 +4,19 @@ use std::collections::BTreeSet;
 
 use pointsman_policy::UNKNOWN;
 use pointsman_region::Known;
-use pointsman_workflow::SeenDatabase;
-
-use pointsman_workflow::{Seen, SeenNode, SeenRegion, SeenService};
+use pointsman_workflow::{Seen, SeenDatabase, SeenRegion, SeenService};
 
 use crate::situation::Situation;
-use crate::situation::nodes::Nodes;
 
-impl Nodes {
+impl Situation<'_> {
     /// The current facts about every region, every database, and these services.
-    pub(crate) fn seen<'a>(
-        &self,
-        situation: Situation<'_>,
-        services: impl IntoIterator<Item = &'a str>,
-    ) -> Seen {
+    pub(crate) fn seen<'a>(&self, services: impl IntoIterator<Item = &'a str>) -> Seen {
         let Situation {
             setup,
             traffic,
             storage,
             ..
-        } = situation;
+        } = *self;
         let config = &setup.config;
 
         // Another site only shows executions, by what the leader has written.
@@ -33,11 +26,11 @@ impl Nodes {
                 .regions
                 .names()
                 .map(str::to_owned)
-                .chain(situation.engine.health_keys()),
+                .chain(self.engine.health_keys()),
         );
         let regions = keys.into_iter().filter_map(|key| {
             let (scope, id) = config.read_health_key(&key)?;
-            let situation = situation.in_scope(scope);
+            let situation = self.in_scope(scope);
             let agreed = situation.agreed(id);
             if !follows && !agreed.is_current() {
                 return None;
@@ -79,27 +72,17 @@ impl Nodes {
                 },
             ))
         });
-        let databases = self.probed().map(|(name, database)| {
-            (
-                name.clone(),
-                SeenDatabase {
-                    is_crashing: situation.is_crashing(name),
-                    ..database.clone()
-                },
-            )
+        let databases = self.databases.iter().filter_map(|(name, database)| {
+            let seen = SeenDatabase {
+                is_crashing: self.is_crashing(name),
+                ..database.probed_regions()?.clone()
+            };
+            Some((name.to_owned(), seen))
         });
         Seen {
             regions: regions.collect(),
             databases: databases.collect(),
             services: services.collect(),
         }
-    }
-
-    /// The databases of which this process has probed every node.
-    pub(crate) fn probed(&self) -> impl Iterator<Item = (&String, &SeenDatabase)> {
-        let seen = |node: &SeenNode| node.seen != Default::default();
-        self.databases
-            .iter()
-            .filter(move |(_, database)| database.nodes.values().all(seen))
     }
 }

@@ -1,54 +1,85 @@
 //! Determines from one round of probes which server is the writer, and which standbys follow it.
 
-use pointsman_cluster::{DatabaseFacts, NodeView};
+use pointsman_cluster::{Branches, DatabaseFacts, NodeView};
 use pointsman_workflow::{DatabaseOp, NodeRole};
 
-use crate::situation::log_positions::Positions;
-use crate::situation::nodes::{facts, role};
+use crate::role::{facts, role};
 
 /// One round of a database. Servers are identified by their position.
-#[derive(Clone, Copy)]
-pub(crate) struct Replication<'a> {
-    pub(super) op: &'a DatabaseOp,
-    pub(super) views: &'a [NodeView],
+#[derive(Clone, Copy, Debug)]
+pub struct Topology<'a> {
+    /// The configured servers.
+    pub op: &'a DatabaseOp,
+    pub(crate) views: &'a [NodeView],
 }
 
-impl<'a> Replication<'a> {
-    pub(super) fn servers(self) -> impl Iterator<Item = usize> {
+impl<'a> Topology<'a> {
+    /// The round with these answers, in the order of the configuration.
+    pub fn new(op: &'a DatabaseOp, views: &'a [NodeView]) -> Self {
+        Self { op, views }
+    }
+
+    /// The positions of all servers; none before the first round.
+    pub fn servers(self) -> impl Iterator<Item = usize> {
         0..self.views.len()
     }
 
-    pub(super) fn role(self, server: usize) -> NodeRole {
+    /// The answer of a server, or why there is none.
+    pub fn view(self, server: usize) -> &'a NodeView {
+        &self.views[server]
+    }
+
+    /// The role of a server.
+    pub fn role(self, server: usize) -> NodeRole {
         role(&self.views[server])
     }
 
     /// What a server has reported; `None` if it has not answered.
-    pub(super) fn facts(self, server: usize) -> Option<&'a DatabaseFacts> {
+    pub fn facts(self, server: usize) -> Option<&'a DatabaseFacts> {
         facts(&self.views[server])
     }
 
-    pub(super) fn region(self, server: usize) -> &'a str {
+    /// Whether a server is a standby that streams from any server.
+    pub fn is_streaming(self, server: usize) -> bool {
+        self.facts(server)
+            .is_some_and(|facts| facts.standby && facts.streaming)
+    }
+
+    /// The configured address of a server.
+    pub fn address(self, server: usize) -> String {
+        self.op.nodes[server].target.address.to_string()
+    }
+
+    /// The server with this configured address.
+    pub fn position(self, address: &str) -> Option<usize> {
+        (0..self.op.nodes.len()).find(|&server| self.address(server) == address)
+    }
+
+    /// The region of a server.
+    pub fn region(self, server: usize) -> &'a str {
         &self.op.nodes[server].region
     }
 
-    pub(super) fn in_region(self, region: &str) -> impl Iterator<Item = usize> {
+    /// The servers of a region.
+    pub fn in_region(self, region: &str) -> impl Iterator<Item = usize> {
         self.servers()
             .filter(move |&server| self.region(server) == region)
     }
 
-    pub(super) fn name(self, server: usize) -> String {
+    /// What to call a server in messages.
+    pub fn name(self, server: usize) -> String {
         self.op.name_of(&self.op.nodes[server])
     }
 
     /// Primaries that admit applications, even if their commits hang.
-    pub(super) fn unfenced_primaries(self) -> Vec<usize> {
+    pub fn unfenced_primaries(self) -> Vec<usize> {
         self.servers()
-            .filter(|&server| matches!(self.role(server), NodeRole::Writer | NodeRole::Stuck))
+            .filter(|&server| self.role(server).admits_applications())
             .collect()
     }
 
     /// The server that accepts writes, if no other server admits applications.
-    pub(crate) fn only_writer(self) -> Option<usize> {
+    pub fn only_writer(self) -> Option<usize> {
         match self.unfenced_primaries()[..] {
             [writer] if self.role(writer) == NodeRole::Writer => Some(writer),
             _ => None,
@@ -56,12 +87,12 @@ impl<'a> Replication<'a> {
     }
 
     /// The region of [`Self::only_writer`].
-    pub(crate) fn only_writer_region(self) -> Option<&'a str> {
+    pub fn only_writer_region(self) -> Option<&'a str> {
         self.only_writer().map(|writer| self.region(writer))
     }
 
     /// The only server that admits applications, if its commits wait for a synchronous standby.
-    pub(super) fn waiting_writer(self) -> Option<usize> {
+    pub fn waiting_writer(self) -> Option<usize> {
         let [server] = self.unfenced_primaries()[..] else {
             return None;
         };
@@ -71,7 +102,7 @@ impl<'a> Replication<'a> {
     }
 
     /// Whether a standby is known to stream from another server than the writer.
-    pub(super) fn cascades(self, server: usize, writer: usize) -> bool {
+    pub fn cascades(self, server: usize, writer: usize) -> bool {
         self.facts(server)
             .and_then(|standby| self.sender(standby))
             .is_some_and(|sender| sender != writer)
@@ -79,7 +110,7 @@ impl<'a> Replication<'a> {
 
     /// The standbys that answer and do not get the only writer's log. A delayed standby connects
     /// only once it has replayed the log that it has, so it is never among them.
-    pub(super) fn stranded(self) -> Vec<usize> {
+    pub fn stranded(self) -> Vec<usize> {
         let Some(writer) = self.only_writer() else {
             return Vec::new();
         };
@@ -95,7 +126,7 @@ impl<'a> Replication<'a> {
 
     /// Whether a server is a standby that streams from the writer, directly or through other
     /// standbys.
-    pub(crate) fn follows(self, server: usize, writer: usize) -> bool {
+    pub fn follows(self, server: usize, writer: usize) -> bool {
         let Some(writer_facts) = self.facts(writer) else {
             return false;
         };
@@ -121,11 +152,14 @@ impl<'a> Replication<'a> {
     }
 
     /// Whether a recorded rewind separates a server from the writer.
-    pub(super) fn has_diverged(self, positions: &Positions, server: usize, writer: usize) -> bool {
-        let address = |position: usize| self.op.nodes[position].target.address.to_string();
-        positions
-            .branches(&self.op.cluster)
-            .is_some_and(|branches| branches.differ(&address(server), &address(writer)))
+    pub fn are_on_different_branches(
+        self,
+        branches: Option<&Branches>,
+        server: usize,
+        writer: usize,
+    ) -> bool {
+        branches
+            .is_some_and(|branches| branches.differ(&self.address(server), &self.address(writer)))
     }
 
     /// The configured server that a standby streams from, found by its address or else its name.

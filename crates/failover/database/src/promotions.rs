@@ -4,20 +4,13 @@
 //! release. The stored copy outlasts the journal's oldest executions, and says whether the
 //! promotion still describes the cluster.
 
-use std::collections::BTreeMap;
-
-use pointsman_store_protocol::PROMOTIONS;
 use pointsman_workflow::{Engine, NodeFenceRecord, Promotion};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
-use crate::storage::map::{StateChange, Stored};
-
-#[derive(Debug)]
-pub(super) struct History(Stored<Entry>);
+use crate::Databases;
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Entry {
+pub(crate) struct PromotionRecord {
     #[serde(flatten)]
     promotion: Promotion,
     /// The writer has been moved since, without an execution that this state knows.
@@ -25,99 +18,87 @@ struct Entry {
     superseded: bool,
 }
 
-impl History {
-    pub(super) fn read(state: &BTreeMap<String, Value>) -> Self {
-        Self(Stored::read(PROMOTIONS, state))
-    }
-
+impl Databases {
     /// The last promotion of a cluster; `None` if there was none, or it is superseded.
-    pub(super) fn last<'a>(&'a self, engine: &'a Engine, cluster: &str) -> Option<&'a Promotion> {
-        let stored = || {
-            self.0
-                .get(cluster)
-                .filter(|entry| !entry.superseded)
-                .map(|entry| &entry.promotion)
-        };
-        self.unstored(engine, cluster).or_else(stored)
+    pub fn last_promotion<'a>(
+        &'a self,
+        engine: &'a Engine,
+        cluster: &str,
+    ) -> Option<&'a Promotion> {
+        if let Some(promotion) = self.unstored_promotion(engine, cluster) {
+            return Some(promotion);
+        }
+
+        let record = self.promotions.get(cluster)?;
+        (!record.superseded).then_some(&record.promotion)
     }
 
     /// The stored promotion of a cluster, even if it is superseded.
-    pub(super) fn stored(&self, cluster: &str) -> Option<&Promotion> {
-        self.0.get(cluster).map(|entry| &entry.promotion)
+    pub fn stored_promotion(&self, cluster: &str) -> Option<&Promotion> {
+        Some(&self.promotions.get(cluster)?.promotion)
     }
 
-    fn unstored<'a>(&self, engine: &'a Engine, cluster: &str) -> Option<&'a Promotion> {
+    fn unstored_promotion<'a>(&self, engine: &'a Engine, cluster: &str) -> Option<&'a Promotion> {
+        let last = engine.last_promotion(cluster)?;
+
         // A later attempt of the same stage may record its promotion again.
-        let is_new = |last: &&Promotion| {
-            self.0
-                .get(cluster)
-                .map(|entry| &entry.promotion)
-                .is_none_or(|stored| {
-                    last.follows(stored)
-                        || (last.execution == stored.execution && last.token > stored.token)
-                })
-        };
-        engine.last_promotion(cluster).filter(is_new)
+        let is_new = self.stored_promotion(cluster).is_none_or(|stored| {
+            last.follows(stored)
+                || (last.execution == stored.execution && last.token > stored.token)
+        });
+        is_new.then_some(last)
     }
 
     /// Stores the journal's last promotion of a cluster, if it is new.
-    pub(super) fn keep(&mut self, engine: &Engine, cluster: &str) {
-        if let Some(promotion) = self.unstored(engine, cluster).cloned() {
-            self.0.set(
-                cluster,
-                Some(Entry {
-                    promotion,
-                    superseded: false,
-                }),
-            );
+    pub fn keep_promotion(&mut self, engine: &Engine, cluster: &str) {
+        if let Some(promotion) = self.unstored_promotion(engine, cluster).cloned() {
+            let record = PromotionRecord {
+                promotion,
+                superseded: false,
+            };
+            self.promotions.set(cluster, Some(record));
         }
     }
 
     /// Stops using the last promotion of a cluster.
-    pub(super) fn supersede(&mut self, engine: &Engine, cluster: &str) {
-        if let Some(promotion) = self.last(engine, cluster).cloned() {
-            self.0.set(
-                cluster,
-                Some(Entry {
-                    promotion,
-                    superseded: true,
-                }),
-            );
+    pub fn supersede_promotion(&mut self, engine: &Engine, cluster: &str) {
+        if let Some(promotion) = self.last_promotion(engine, cluster).cloned() {
+            let record = PromotionRecord {
+                promotion,
+                superseded: true,
+            };
+            self.promotions.set(cluster, Some(record));
         }
     }
 
     /// Keeps the last promotion of a cluster only if all servers answer and it is the newest record
     /// that they have.
-    pub(super) fn adopt(&mut self, engine: &Engine, cluster: &str, found: &[NodeFenceRecord]) {
-        let own = found.iter().filter(|memory| memory.cluster == cluster);
-        let records: Option<Vec<_>> = own.map(|memory| memory.last_move.as_ref().ok()).collect();
+    pub fn adopt_promotion(&mut self, engine: &Engine, cluster: &str, found: &[NodeFenceRecord]) {
+        let own = found.iter().filter(|node| node.cluster == cluster);
+        let records: Option<Vec<_>> = own.map(|node| node.last_move.as_ref().ok()).collect();
         let newest = records
             .into_iter()
             .flatten()
             .flatten()
             .max_by_key(|record| (record.token, &record.writer));
+
         let agrees = newest
-            .zip(self.last(engine, cluster))
+            .zip(self.last_promotion(engine, cluster))
             .is_some_and(|(record, last)| {
                 last.token == Some(record.token) && record.writer.as_ref() == Some(&last.region)
             });
         if !agrees {
-            self.supersede(engine, cluster);
+            self.supersede_promotion(engine, cluster);
         }
-    }
-
-    pub(super) fn follow(&mut self, key: &str, text: Option<&str>) {
-        self.0.follow(key, text);
-    }
-
-    pub(super) fn take_changes(&mut self) -> Vec<StateChange> {
-        self.0.take_changes()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use pointsman_base::{Timestamp, Token};
+    use pointsman_store_protocol::PROMOTIONS;
     use pointsman_workflow::Fence;
     use serde_json::json;
 
@@ -152,16 +133,16 @@ mod tests {
             });
             let engine = Engine::new(1);
             let mut state = BTreeMap::from([(format!("{PROMOTIONS}db"), stored.clone())]);
-            let mut history = History::read(&state);
-            history.adopt(&engine, "db", &found);
-            state.extend(
-                history
-                    .take_changes()
-                    .into_iter()
-                    .map(|(key, value)| (key, value.unwrap())),
-            );
+            let mut databases = Databases::default();
+            databases.reread(&state);
+            databases.adopt_promotion(&engine, "db", &found);
+            for (key, value) in databases.take_shared_changes() {
+                state.insert(key, value.unwrap());
+            }
+
+            databases.reread(&state);
             assert_eq!(
-                History::read(&state).last(&engine, "db").is_some(),
+                databases.last_promotion(&engine, "db").is_some(),
                 kept,
                 "{found:?}"
             );

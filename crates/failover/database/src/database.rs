@@ -1,0 +1,196 @@
+//! One database: what its servers have last reported, and what is remembered of earlier rounds.
+
+use std::sync::Arc;
+
+use pointsman_base::{Mono, Timestamp};
+use pointsman_cluster::{
+    Branches, Durability, NodeView, Rewinds, Round, SemiSync, WriterClues, WriterLog,
+};
+use pointsman_workflow::{DatabaseOp, Departures, NodeRole, SeenDatabase};
+
+use crate::followers::Followers;
+use crate::log::{Log, LogRecord};
+use crate::regions::Regions;
+use crate::topology::Topology;
+use crate::writer::WriterLocation;
+
+/// What is known about one database. Servers are identified by their position in the configuration.
+#[derive(Debug, Default)]
+pub struct Database {
+    /// The servers and how to log in; `None` if the configuration no longer has the database. Its
+    /// role and region have no meaning.
+    pub(crate) op: Option<Arc<DatabaseOp>>,
+    /// A workflow changes its roles.
+    pub(crate) is_moved: bool,
+    /// What the servers have answered in the newest trusted round; empty before the first one.
+    pub(crate) views: Arc<[NodeView]>,
+    /// When an agent's call to this database last ended. Earlier rounds may not show its effect.
+    pub(crate) last_call: Option<Mono>,
+    pub(crate) regions: Option<Regions>,
+    pub(crate) writer: WriterLocation,
+    pub(crate) log: Log,
+    pub(crate) followers: Option<Followers>,
+}
+
+/// The state of the site that has probed a database.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Observer {
+    /// The site suspects its own network, so it would wrongly record all servers as unreachable.
+    pub is_blind: bool,
+    /// The site writes the shared state.
+    pub is_leader: bool,
+    /// The last conclusive heartbeat of the writer has failed.
+    pub has_stuck_writer: bool,
+}
+
+/// What a round has shown.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ModelEvent {
+    /// The round is trusted, and [`Database::topology`] shows it now. This event comes first.
+    Probed,
+    /// A role has changed, or replication has started or stopped.
+    RolesChanged,
+    /// This server answers again, or has begun to accept writes.
+    Returned(usize),
+}
+
+impl Database {
+    /// A database of which only the history of the writer's log is known.
+    pub fn with_log(log: WriterLog) -> Self {
+        let mut database = Self::default();
+        database.log.record = Some(LogRecord {
+            log,
+            rewinds: Rewinds::default(),
+            durability: Durability::default(),
+        });
+        database
+    }
+
+    /// The newest trusted round; `None` if the configuration no longer has the database.
+    pub fn topology(&self) -> Option<Topology<'_>> {
+        Some(Topology::new(self.op.as_ref()?, &self.views))
+    }
+
+    /// The answers of that round, for a caller that keeps them.
+    pub fn views(&self) -> Arc<[NodeView]> {
+        Arc::clone(&self.views)
+    }
+
+    /// The role of each region; `None` if no process has probed the database.
+    pub fn regions(&self) -> Option<&SeenDatabase> {
+        self.regions.as_ref().map(Regions::seen)
+    }
+
+    /// Like [`Self::regions`], but `None` until this process has probed every region.
+    pub fn probed_regions(&self) -> Option<&SeenDatabase> {
+        let regions = self.regions.as_ref()?;
+        regions.are_probed().then(|| regions.seen())
+    }
+
+    /// The region in which the writer was last seen.
+    pub fn writer_region(&self) -> Option<&str> {
+        Some(&self.writer.record()?.region)
+    }
+
+    /// When the writer has come to its region; `None` if it was never seen elsewhere.
+    pub fn writer_moved(&self) -> Option<Timestamp> {
+        self.writer.record()?.moved
+    }
+
+    /// The regions that the writer has left.
+    pub fn departures(&self) -> Option<&Departures> {
+        Some(&self.writer.record()?.left)
+    }
+
+    /// Whether a stage has promoted a server, and no round has begun since.
+    pub fn was_just_promoted(&self) -> bool {
+        self.writer.awaits_probes()
+    }
+
+    /// The history of the writer's log position.
+    pub fn writer_log(&self) -> Option<&WriterLog> {
+        Some(&self.log.record.as_ref()?.log)
+    }
+
+    /// The branches into which rewinds have split the servers; `None` if all their logs can be
+    /// compared.
+    pub fn branches(&self) -> Option<&Branches> {
+        let branches = self.log.record.as_ref()?.rewinds.branches();
+        (!branches.is_empty()).then_some(branches)
+    }
+
+    /// Whether a rewind separates the server with this address from the last writer.
+    pub fn has_diverged(&self, server: &str) -> bool {
+        let writer = self
+            .writer_log()
+            .and_then(WriterLog::address)
+            .unwrap_or_default();
+        self.branches()
+            .is_some_and(|branches| branches.differ(server, writer))
+    }
+
+    /// The semi-synchronous replication that the writer is meant to have.
+    pub fn semi_sync(&self) -> Option<&SemiSync> {
+        self.log.record.as_ref()?.durability.wanted()
+    }
+
+    /// Whether an earlier process has stored that the writer does not commit. This holds only until
+    /// the first round.
+    pub fn was_stuck(&self) -> bool {
+        self.regions.as_ref().is_some_and(Regions::was_stuck)
+    }
+
+    /// The last writer and its streaming standbys, by which the writer's silence is judged. They
+    /// are empty for a database that no workflow moves. `addresses_have_worked`: the configured
+    /// addresses are known to be right.
+    pub fn writer_clues(&self, addresses_have_worked: bool) -> WriterClues {
+        match self.topology() {
+            Some(topology) if self.is_moved => {
+                Followers::clues(self.followers.as_ref(), topology, addresses_have_worked)
+            }
+            _ => WriterClues::default(),
+        }
+    }
+
+    /// Makes a round the trusted one. Returns no event and ignores the round if it began before the
+    /// last call ended, or has another number of servers than the configuration.
+    pub(crate) fn trust_round(&mut self, round: &Round, began: Mono) -> Vec<ModelEvent> {
+        let Some(op) = &self.op else {
+            return Vec::new();
+        };
+        if self.last_call.is_some_and(|call| began < call) || round.views.len() != op.nodes.len() {
+            return Vec::new();
+        }
+
+        let events = compare_rounds(
+            Topology::new(op, &self.views),
+            Topology::new(op, &round.views),
+        );
+        self.views = round.views.as_slice().into();
+        events
+    }
+}
+
+fn compare_rounds(old: Topology<'_>, new: Topology<'_>) -> Vec<ModelEvent> {
+    let mut events = vec![ModelEvent::Probed];
+
+    let has_changed = |server| {
+        old.role(server) != new.role(server) || old.is_streaming(server) != new.is_streaming(server)
+    };
+    if old.servers().any(has_changed) {
+        events.push(ModelEvent::RolesChanged);
+    }
+
+    for server in new.servers() {
+        let old_role = old.views.get(server).map_or(NodeRole::Silent, crate::role);
+        let new_role = new.role(server);
+
+        let answers_again = new_role.answers() && !old_role.answers();
+        let became_writer = new_role == NodeRole::Writer && old_role != NodeRole::Writer;
+        if answers_again || became_writer {
+            events.push(ModelEvent::Returned(server));
+        }
+    }
+
+    events
+}

@@ -1,0 +1,413 @@
+//! All databases of a site: takes observations, and queues what must be stored.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use pointsman_base::{ClusterId, Now, ServiceId, Timestamp};
+use pointsman_cluster::{RewindRecord, Round};
+use pointsman_config::Config;
+use pointsman_store_protocol::{PROMOTIONS, REWINDS, StateChange, StateKey, Stored};
+use pointsman_workflow::{DatabaseOp, Departures, Engine, Workflow};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::database::{Database, ModelEvent, Observer};
+use crate::followers::{self, Followers};
+use crate::log::{self, Log, database_servers, spans_regions};
+use crate::missed::{self, MissedPromotions};
+use crate::promotions::PromotionRecord;
+use crate::regions::{self, Regions};
+use crate::role::region_roles;
+use crate::writer::{Explanation, Sighting, WriterLocation};
+
+/// What a site knows about all databases that span regions, by the names of their clusters.
+#[derive(Debug)]
+pub struct Databases {
+    pub(crate) by_name: BTreeMap<String, Database>,
+    /// See [`Self::moved_with`].
+    by_service: BTreeMap<ServiceId, BTreeSet<ClusterId>>,
+
+    // The leader site writes these to the shared state.
+    pub(crate) promotions: Stored<PromotionRecord>,
+    pub(crate) rewinds: Stored<RewindRecord>,
+    missed: MissedPromotions,
+
+    /// Promotions since the last conclusion: the cluster, and the region of its new writer.
+    promoted: Vec<(String, String)>,
+    /// Clusters to which a call has ended since the last conclusion.
+    with_ended_call: BTreeSet<String>,
+    /// Clusters whose writer has changed its region since the last conclusion.
+    relocated: Vec<String>,
+    /// Clusters whose writer has moved, while the promotion that says why is not known here yet.
+    unexplained: BTreeSet<String>,
+
+    /// See [`Self::role_changes`].
+    pub(crate) role_changes: u64,
+    /// Changes of this site's own state that the store has not been given yet.
+    local_changes: Vec<StateChange>,
+}
+
+impl Default for Databases {
+    fn default() -> Self {
+        Self {
+            by_name: BTreeMap::new(),
+            by_service: BTreeMap::new(),
+            promotions: Stored::read(PROMOTIONS, &BTreeMap::new()),
+            rewinds: Stored::read(REWINDS, &BTreeMap::new()),
+            missed: MissedPromotions::default(),
+            promoted: Vec::new(),
+            with_ended_call: BTreeSet::new(),
+            relocated: Vec::new(),
+            unexplained: BTreeSet::new(),
+            role_changes: 0,
+            local_changes: Vec::new(),
+        }
+    }
+}
+
+impl Databases {
+    /// Starts from this site's stored state. `former_servers` are the addresses in the
+    /// configuration that the previous process has served, which may have been edited since.
+    ///
+    /// Call [`Self::reread`] and [`Self::configure`] next.
+    pub fn restored(
+        config: &Config,
+        former_servers: &BTreeMap<String, Vec<String>>,
+        state: &BTreeMap<String, Value>,
+    ) -> Self {
+        let current_servers = database_servers(config);
+        let mut by_name = BTreeMap::<String, Database>::new();
+        let mut unexplained = BTreeSet::new();
+
+        // A value that cannot be read counts as missing.
+        for (key, value) in state {
+            if let StateKey::Writer(cluster) = StateKey::parse(key)
+                && let Ok(record) = Deserialize::deserialize(value)
+            {
+                entry(&mut by_name, cluster).writer = WriterLocation::restored(record);
+                unexplained.insert(cluster.to_owned());
+            } else if let Some((cluster, seen)) = read(regions::KEY, key, value) {
+                entry(&mut by_name, cluster).regions = Some(Regions::restored(seen));
+            } else if let Some((cluster, followers)) = read(followers::KEY, key, value) {
+                entry(&mut by_name, cluster).followers = Some(followers);
+            } else if let Some((cluster, record)) = read(log::KEY, key, value) {
+                let kind = config.clusters.get(cluster).map(|cluster| &cluster.kind);
+                let servers = former_servers.get(cluster).or(current_servers.get(cluster));
+                entry(&mut by_name, cluster).log = Log::restored(record, kind, servers);
+            }
+        }
+
+        Self {
+            by_name,
+            missed: MissedPromotions::restored(state),
+            unexplained,
+            ..Self::default()
+        }
+    }
+
+    /// Applies a configuration. A database whose servers are unchanged keeps its newest round.
+    pub fn configure(&mut self, config: &Config, workflows: &[Workflow]) {
+        self.by_service.clear();
+        for workflow in workflows {
+            for service in workflow.services() {
+                let clusters = self.by_service.entry(service).or_default();
+                clusters.extend(workflow.clusters());
+            }
+        }
+
+        let moved: BTreeSet<ClusterId> = workflows.iter().flat_map(Workflow::clusters).collect();
+        let mut configured = BTreeMap::new();
+        for cluster in config.clusters.ids() {
+            if let Some(op) = DatabaseOp::for_inspection(config, cluster) {
+                entry(&mut self.by_name, &op.cluster);
+                configured.insert(op.cluster.clone(), (op, moved.contains(&cluster)));
+            }
+        }
+
+        for (name, database) in &mut self.by_name {
+            let (op, is_moved) = configured.remove(name).unzip();
+            if database.op.as_ref().map(|op| &op.nodes) != op.as_ref().map(|op| &op.nodes) {
+                database.views = Arc::default();
+                database.last_call = None;
+            }
+            database.op = op.map(Arc::new);
+            database.is_moved = is_moved.unwrap_or_default();
+
+            if !database.is_moved && database.followers.take().is_some() {
+                let key = format!("{}{name}", followers::KEY);
+                self.local_changes.push((key, None));
+            }
+        }
+    }
+
+    /// Reads the shared state again, as when this site begins to lead.
+    pub fn reread(&mut self, state: &BTreeMap<String, Value>) {
+        self.promotions = Stored::read(PROMOTIONS, state);
+        self.rewinds = Stored::read(REWINDS, state);
+    }
+
+    /// Applies a change of the shared state that the leader site has written.
+    pub fn follow(&mut self, key: &str, text: Option<&str>) {
+        self.promotions.follow(key, text);
+        self.rewinds.follow(key, text);
+    }
+
+    /// Records a round of probes, if its group is a database that spans regions.
+    pub fn observe(
+        &mut self,
+        config: &Config,
+        round: &Round,
+        observer: Observer,
+        now: Now,
+    ) -> Vec<ModelEvent> {
+        let group = &config.groups[round.group];
+        if !spans_regions(config, group) {
+            return Vec::new();
+        }
+        let cluster: &str = config.clusters.name(group.cluster);
+
+        // The first call takes the shared record of rewinds. The second adds what this round has
+        // shown.
+        self.share_rewinds(cluster, observer.is_leader);
+        let database = entry(&mut self.by_name, cluster);
+        database.log.record_round(config, round, now);
+        self.share_rewinds(cluster, observer.is_leader);
+
+        self.locate_writer(config, round, now);
+        if observer.is_blind {
+            return Vec::new();
+        }
+        self.record_regions(config, round, observer, now);
+
+        // A round that arrives just after an agent's call may not show the effect of that call.
+        if self.with_ended_call.contains(cluster) {
+            return Vec::new();
+        }
+        let events = entry(&mut self.by_name, cluster).trust_round(round, now.mono - round.took);
+        if !events.is_empty() {
+            self.record_followers(cluster);
+        }
+        if events.contains(&ModelEvent::RolesChanged) && self.is_moved(cluster) {
+            self.role_changes += 1;
+        }
+
+        events
+    }
+
+    fn is_moved(&self, cluster: &str) -> bool {
+        self.get(cluster).is_some_and(|database| database.is_moved)
+    }
+
+    fn locate_writer(&mut self, config: &Config, round: &Round, now: Now) {
+        let group = &config.groups[round.group];
+        let cluster: &str = config.clusters.name(group.cluster);
+        let open_regions: Vec<&str> = region_roles(group, &round.views)
+            .into_iter()
+            .filter(|(_, role)| role.admits_applications())
+            .map(|(region, _)| &**config.regions.name(region))
+            .collect();
+
+        let writer = &mut entry(&mut self.by_name, cluster).writer;
+        let sighting = writer.record_round(&open_regions, now.mono - round.took, now);
+        self.note_sighting(cluster, sighting);
+    }
+
+    fn note_sighting(&mut self, cluster: &str, sighting: Sighting) {
+        if sighting == Sighting::Moved {
+            self.relocated.push(cluster.to_owned());
+            self.unexplained.insert(cluster.to_owned());
+        }
+        if sighting != Sighting::Unchanged {
+            let writer = &entry(&mut self.by_name, cluster).writer;
+            self.local_changes.extend(stored_writer(cluster, writer));
+        }
+    }
+
+    fn record_regions(&mut self, config: &Config, round: &Round, observer: Observer, now: Now) {
+        let id = config.groups[round.group].cluster;
+        let cluster: &str = config.clusters.name(id);
+        let database = entry(&mut self.by_name, cluster);
+
+        let needs_heartbeat = config.clusters[id].kind.heartbeat().is_some()
+            && (database.was_stuck() || observer.has_stuck_writer);
+        let regions = database.regions.get_or_insert_default();
+        if regions.record_round(config, round, needs_heartbeat, now) {
+            self.local_changes
+                .push(change(regions::KEY, cluster, regions.seen()));
+        }
+    }
+
+    fn record_followers(&mut self, cluster: &str) {
+        let database = entry(&mut self.by_name, cluster);
+        if database.is_moved
+            && let Some(topology) = database.topology()
+            && let Some(followers) = Followers::after_round(database.followers.as_ref(), topology)
+            && database.followers.as_ref() != Some(&followers)
+        {
+            self.local_changes
+                .push(change(followers::KEY, cluster, &followers));
+            database.followers = Some(followers);
+        }
+    }
+
+    /// Records that a stage has made a region the writer. It takes effect in [`Self::conclude`].
+    pub fn note_promotion(&mut self, cluster: &str, region: &str) {
+        self.promoted.push((cluster.to_owned(), region.to_owned()));
+    }
+
+    /// Records that a call which may have changed roles has ended. No round is trusted until
+    /// [`Self::take_ended_calls`].
+    pub fn note_ended_call(&mut self, cluster: &str) {
+        self.with_ended_call.insert(cluster.to_owned());
+    }
+
+    /// The clusters to which a call has ended since the last conclusion. Only rounds that begin
+    /// from now on show their roles.
+    pub fn take_ended_calls(&mut self, now: Now) -> BTreeSet<String> {
+        for cluster in &self.with_ended_call {
+            if let Some(database) = self.by_name.get_mut(cluster) {
+                database.last_call = Some(now.mono);
+            }
+        }
+
+        std::mem::take(&mut self.with_ended_call)
+    }
+
+    /// Applies the promotions since the last conclusion, and marks the moves that were routine.
+    pub fn conclude(&mut self, engine: &Engine, now: Now) {
+        for (cluster, region) in std::mem::take(&mut self.promoted) {
+            let writer = &mut entry(&mut self.by_name, &cluster).writer;
+            let sighting = writer.note_promotion(&region, now);
+            self.note_sighting(&cluster, sighting);
+        }
+
+        for cluster in std::mem::take(&mut self.unexplained) {
+            self.explain_move(engine, cluster, now.wall);
+        }
+    }
+
+    fn explain_move(&mut self, engine: &Engine, cluster: String, now: Timestamp) {
+        let promotion = self.last_promotion(engine, &cluster).cloned();
+        let writer = &mut entry(&mut self.by_name, &cluster).writer;
+
+        match writer.explain_move(promotion.as_ref(), now) {
+            Explanation::Awaited => {
+                self.unexplained.insert(cluster);
+            }
+            Explanation::MarkedRoutine => {
+                self.local_changes.extend(stored_writer(&cluster, writer));
+            }
+            Explanation::Settled => {}
+        }
+    }
+
+    /// The clusters whose writer has changed its region since the last call.
+    pub fn take_relocated(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.relocated)
+    }
+
+    /// Forgets that writers have left a region.
+    pub fn end_cooldown(&mut self, region: &str) {
+        for (cluster, database) in &mut self.by_name {
+            if database.writer.end_cooldown(region) {
+                self.local_changes
+                    .extend(stored_writer(cluster, &database.writer));
+            }
+        }
+    }
+
+    /// The promotions that this site's copy of the shared state lacks.
+    pub fn missed_promotions(&self) -> &MissedPromotions {
+        &self.missed
+    }
+
+    /// Replaces [`Self::missed_promotions`].
+    pub fn set_missed_promotions(&mut self, missed: MissedPromotions) {
+        if self.missed != missed {
+            let value = (!missed.is_empty()).then(|| json!(missed));
+            self.local_changes.push((missed::KEY.to_owned(), value));
+            self.missed = missed;
+        }
+    }
+
+    /// One database; `None` if it is neither configured nor remembered.
+    pub fn get(&self, cluster: &str) -> Option<&Database> {
+        self.by_name.get(cluster)
+    }
+
+    /// All databases, by name.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &Database)> {
+        self.by_name
+            .iter()
+            .map(|(name, database)| (name.as_str(), database))
+    }
+
+    /// The departures of all writers.
+    pub fn departures(&self) -> impl Iterator<Item = &Departures> {
+        self.by_name.values().filter_map(Database::departures)
+    }
+
+    /// The clusters whose writer moves along with a service: those that are changed by a workflow
+    /// which dials it.
+    pub fn moved_with(&self, service: ServiceId) -> BTreeSet<ClusterId> {
+        self.by_service.get(&service).cloned().unwrap_or_default()
+    }
+
+    /// A number that changes whenever a server's role or replication does, in a database that a
+    /// workflow moves.
+    pub fn role_changes(&self) -> u64 {
+        self.role_changes
+    }
+
+    /// The state keys and values from which [`Self::restored`] learns where the writers are.
+    pub fn writer_state(&self) -> impl Iterator<Item = (String, Value)> {
+        self.by_name.iter().filter_map(|(cluster, database)| {
+            let (key, value) = stored_writer(cluster, &database.writer)?;
+            Some((key, value?))
+        })
+    }
+
+    /// Queues the log positions that are due to be stored. With `flush`, it queues all that have
+    /// changed.
+    pub fn queue_positions(&mut self, flush: bool, now: Now) {
+        for (cluster, database) in &mut self.by_name {
+            if let Some(record) = database.log.take_due(flush, now.mono) {
+                self.local_changes.push(change(log::KEY, cluster, record));
+            }
+        }
+    }
+
+    /// The changes of this site's own state that the store has not been given yet, oldest first.
+    pub fn take_local_changes(&mut self) -> Vec<StateChange> {
+        std::mem::take(&mut self.local_changes)
+    }
+
+    /// The changes of the shared state that the store has not been given yet.
+    pub fn take_shared_changes(&mut self) -> Vec<StateChange> {
+        let mut changes = self.promotions.take_changes();
+        changes.extend(self.rewinds.take_changes());
+        changes
+    }
+}
+
+fn entry<'a>(by_name: &'a mut BTreeMap<String, Database>, cluster: &str) -> &'a mut Database {
+    by_name.entry(cluster.to_owned()).or_default()
+}
+
+/// The cluster and the value of a stored entry, if its key has this prefix.
+fn read<'a, T: Deserialize<'a>>(
+    prefix: &str,
+    key: &'a str,
+    value: &'a Value,
+) -> Option<(&'a str, T)> {
+    Some((key.strip_prefix(prefix)?, T::deserialize(value).ok()?))
+}
+
+fn change(prefix: &str, cluster: &str, value: &impl Serialize) -> StateChange {
+    (format!("{prefix}{cluster}"), Some(json!(value)))
+}
+
+fn stored_writer(cluster: &str, writer: &WriterLocation) -> Option<StateChange> {
+    let key = StateKey::Writer(cluster).to_string();
+    Some((key, Some(json!(writer.record()?))))
+}

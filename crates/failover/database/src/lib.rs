@@ -1,0 +1,36 @@
+//! What a site knows about its databases with one writer: their servers, the role, position and
+//! upstream of each server, who the writer is and was, and which promotion has made it.
+//!
+//! ```text
+//!  rounds of probes ──► Databases::observe ──► events
+//!  outcomes of calls ─► Databases::note_…          │
+//!  the shared store ──► Databases::follow          ▼
+//!                                       health, triggers, promotions, alerts and reports
+//! ```
+//!
+//! Invariants:
+//!
+//! - [`role`] alone classifies the answer of a server.
+//! - Stored values name servers by their configured addresses, because a reload can change their
+//!   positions. Their keys and formats are released (`tests/released`).
+//! - Nothing here decides to change a server.
+
+mod calls;
+mod database;
+mod databases;
+mod followers;
+mod log;
+mod missed;
+mod promotions;
+mod regions;
+mod rewinds;
+mod role;
+mod topology;
+mod writer;
+
+pub use database::{Database, ModelEvent, Observer};
+pub use databases::Databases;
+pub use log::database_servers;
+pub use missed::{MissedPromotion, MissedPromotions};
+pub use role::{facts, region_roles, role};
+pub use topology::Topology;
