@@ -11,6 +11,7 @@ mod check;
 mod check_sites;
 mod client;
 mod convert;
+mod database;
 mod diff;
 mod doctor;
 mod drain_wait;
@@ -155,6 +156,9 @@ pub fn run() -> ExitCode {
         Command::Api(command) => api::run(&common, command),
         Command::Keys(command) => keys::run(&common, command),
         Command::Zone(command) => zone::run(&common, command),
+        Command::Database(args::DatabaseCommand::Status { cluster }) => {
+            database::status(&common, cluster.as_deref())
+        }
         Command::Database(args::DatabaseCommand::Confirm {
             cluster,
             standby,

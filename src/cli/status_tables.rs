@@ -40,7 +40,8 @@ pub(super) fn titled(status: &Status, in_full: bool) -> Vec<(&'static str, Table
             .map(|_| ("Checks", checks(status, in_full))),
         super::status_pools::pools(status, in_full).map(|table| ("Pools", table)),
         super::status_pools::drains(status).map(|table| ("Drains", table)),
-        (!status.groups.is_empty()).then(|| ("Clusters", groups(status, in_full))),
+        groups(status, in_full).map(|table| ("Clusters", table)),
+        replication(status, in_full).map(|table| ("Replication", table)),
         (!status.protection.is_empty()).then(|| ("Databases", protection(status, in_full))),
         kept_copies(status).map(|table| ("Kept copies", table)),
         (!status.services.is_empty()).then(|| ("Services", services(status, in_full))),
@@ -326,8 +327,12 @@ fn checks(status: &Status, in_full: bool) -> Table {
     Table::new(&["CHECK", "VERDICT", "WHY"], rows).with_notes(left_out)
 }
 
-fn groups(status: &Status, in_full: bool) -> Table {
-    let (groups, left_out) = shortened(&status.groups, "clusters", in_full);
+/// The clusters whose members vote; `None` if there are none.
+fn groups(status: &Status, in_full: bool) -> Option<Table> {
+    let voting = status.groups.iter().filter(|group| !group.has_one_writer);
+    voting.clone().next()?;
+
+    let (groups, left_out) = shortened(voting, "clusters", in_full);
     let mut rows = Vec::new();
     for group in groups {
         let standing = match group.standing {
@@ -398,7 +403,7 @@ fn groups(status: &Status, in_full: bool) -> Table {
         }
     }
 
-    Table::new(
+    let table = Table::new(
         &[
             "CLUSTER",
             "KIND",
@@ -410,8 +415,79 @@ fn groups(status: &Status, in_full: bool) -> Table {
             "WHY",
         ],
         rows,
-    )
-    .with_notes(left_out)
+    );
+    Some(table.with_notes(left_out))
+}
+
+/// The databases with one writer; `None` if there are none.
+fn replication(status: &Status, in_full: bool) -> Option<Table> {
+    let replicated = status.groups.iter().filter(|group| group.has_one_writer);
+    replicated.clone().next()?;
+
+    let (groups, left_out) = shortened(replicated, "databases", in_full);
+    let mut rows = Vec::new();
+    for group in groups {
+        let answering = match &group.evidence {
+            Some(evidence) => format!("{}/{}", evidence.reached, evidence.voters),
+            None => "-".to_owned(),
+        };
+        rows.push(vec![
+            group.name.as_str().into(),
+            group.kind.as_str().into(),
+            group
+                .standing
+                .map_or(painted("-", Paint::Dim), database_state),
+            answering.into(),
+            group.reason.as_str().into(),
+        ]);
+
+        let mut add_detail = |name: &str, state: Cell, description: String| {
+            rows.push(vec![
+                format!("  {name}").into(),
+                "".into(),
+                state,
+                "".into(),
+                description.into(),
+            ]);
+        };
+        if group.standing != Some(Standing::Quorum) {
+            for report in group
+                .evidence
+                .iter()
+                .flat_map(|evidence| &evidence.member_reports)
+            {
+                add_detail(
+                    &report.voter,
+                    report.says.as_str().into(),
+                    describe_report(report),
+                );
+            }
+        }
+        if let Some(proof) = &group.proof
+            && !proof.reason.is_empty()
+        {
+            add_detail("", "".into(), format!("proof: {}", proof.reason));
+        }
+        if in_full || status.groups.len() <= 2 || group.has_problem() {
+            for (region, standing, reason) in &group.regions {
+                add_detail(region, database_state(*standing), reason.clone());
+            }
+        }
+    }
+
+    let headings = &["DATABASE", "KIND", "STATE", "SERVERS", "WHY"];
+    Some(Table::new(headings, rows).with_notes(left_out))
+}
+
+/// A standing in the terms of a database, which has a writer instead of a quorum.
+fn database_state(standing: Standing) -> Cell {
+    let state = match standing {
+        Standing::Quorum => "replicating",
+        Standing::Electing | Standing::NoQuorum => "no_writer",
+        Standing::SplitBrain => "several_writers",
+        other => other.as_str(),
+    };
+    painted(state, standing_paint(standing))
 }
 
 /// Whether each database could survive the loss of its writer's region.

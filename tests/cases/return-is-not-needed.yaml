@@ -25,7 +25,7 @@ expect: |
   26s10ms    outcome  promote: applied, done
   26s20ms    answers  table 2: shop = ams for 5s (dialled by move-8-xth3/dial: a workflow's stage)
   26s30ms    over     move succeeded
-  32s        tell     on-call: Writes to `db` can be lost: it has more than one writer, in ams and lon. To keep only ams as the writer:
+  32s        tell     on-call: Writes to `db` can be lost: it has more than one writer, in ams and lon. ams was promoted last. To keep only ams as the writer:
   45s        world    db is sws
   50s        tell     on-call: The alert several_writers for `db` is resolved: fra is a standby, ams accepts writes, lon is a standby.
   1m         world    db is tws

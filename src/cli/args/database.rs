@@ -7,6 +7,11 @@ use super::{DryRun, Why};
 
 #[derive(Subcommand, Debug)]
 pub enum DatabaseCommand {
+    /// Shows a row for each server: its role, state, upstream, lag and guard.
+    Status {
+        /// Shows only the database with this cluster name.
+        cluster: Option<String>,
+    },
     /// Moves a database and all its services out of a region, with one promotion. If the writer has
     /// left already, the remaining services follow it.
     Move {

@@ -96,6 +96,7 @@ const EXAMPLES: &[&str] = &[
     "pointsman evacuation pause eu-west --reason \"errors are rising\"",
     "pointsman evacuation resume eu-west --reason \"false alarm\"",
     "pointsman evacuation cancel eu-west --reason \"work postponed\"",
+    "pointsman database status petstore-db",
     "pointsman database move petstore-db --from eu-west --reason \"disk replacement\"",
     "pointsman workflow list --team payments --state blocked",
     "pointsman database confirm petstore-db db2.example.com:5432 --reason \"rebuilt with \

@@ -42,7 +42,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("workflow", "Starts, approves, shows and steers workflows"),
             (
                 "database",
-                "Moves a database with all its services, or confirms a standby",
+                "Shows a database's servers, moves it, or confirms a standby",
             ),
             ("evacuation", "Shows, pauses and cancels an evacuation"),
             ("automation", "Switches all workflows off and on"),

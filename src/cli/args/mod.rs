@@ -310,7 +310,7 @@ pub enum Command {
     /// Shows the records of a zone as they are served, and undoes dynamic updates.
     #[command(subcommand)]
     Zone(ZoneCommand),
-    /// Corrects what the daemon has recorded about a database.
+    /// Shows the servers of a database, moves it, or confirms a standby.
     #[command(subcommand)]
     Database(DatabaseCommand),
     /// Repairs the daemon's stored state.

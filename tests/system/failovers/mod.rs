@@ -21,6 +21,7 @@ mod needless;
 mod notes;
 mod operators;
 mod ordinary;
+mod outside_moves;
 mod refusals;
 mod rehearsed;
 mod rejoin;

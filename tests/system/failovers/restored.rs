@@ -164,3 +164,39 @@ fn ordinary_crashes_and_restarts_of_the_writer_are_no_rewinds() {
 
     world.move_to_ams();
 }
+
+#[test]
+fn a_failover_is_unattended_again_after_a_restore_to_a_point_before_the_last_move() {
+    let mut servers = postgres::<2>(&["autovacuum = off"]);
+    let world = unattended(&servers);
+    let [fra, ams] = &mut servers;
+    let backup = ams.directory().join("backup");
+    ams.shut_down();
+    copy_directory(ams.data(), &backup);
+    ams.start();
+    let moved = world.move_to_ams();
+    world.until_seen_as_writer(ams);
+
+    // An archive would supply the history file, so that the restored server begins timeline 3.
+    fra.kill();
+    ams.kill();
+    let history = "pg_wal/00000002.history";
+    std::fs::rename(ams.data().join(history), backup.join(history)).unwrap();
+    std::fs::remove_dir_all(ams.data()).unwrap();
+    std::fs::rename(backup, ams.data()).unwrap();
+    ams.add_settings(&["recovery_target_timeline = current"]);
+    ams.start();
+    ams.sql("SELECT pg_promote()");
+    fra.copy_from(ams);
+    fra.start();
+    until("the daemon to notice the restore", PATIENCE * 3, || {
+        world.daemon.log().contains("before its last promotion")
+    });
+
+    ams.kill();
+    world.order(&[
+        "workflow", "run", "failover", "--from", "ams", "--to", "fra",
+    ]);
+    world.settled_after(&moved);
+    world.succeeds("fra");
+}

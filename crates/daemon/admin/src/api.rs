@@ -36,6 +36,7 @@ const INDEX: &str = "pointsman\n\
      /v1/executions            running and finished executions\n\
      /v1/executions/ID         one execution\n\
      /v1/executions/ID/report  its incident report\n\
+     /v1/databases             the servers of each database, with their roles and lag\n\
      /v1/obligations           open obligations, such as an old writer to fence\n\
      /v1/evacuations           the last evacuation of each region\n\
      /v1/leave/REGION          what stays in a region when it is drained, and the orders that move \
@@ -225,6 +226,13 @@ pub(super) async fn evacuations(
     )
     .await
     .map(Json)
+}
+
+pub(super) async fn databases(State(shared): State<Shared>) -> Result<impl IntoResponse, Problem> {
+    let statuses = shared
+        .handle
+        .query(|daemon, _| daemon.situation().database_statuses());
+    Ok(Json(within(statuses).await?))
 }
 
 pub(super) async fn obligations(

@@ -51,6 +51,7 @@ fn table() -> Vec<Route> {
         get("/v1/executions", READ, api::executions, "Open and recently finished executions").query::<api::Selection>(),
         get("/v1/executions/{id}", READ, api::execution, "One execution"),
         get("/v1/executions/{id}/report", READ, api::report, "The report on an execution"),
+        get("/v1/databases", READ, api::databases, "The servers of each database, with their roles and lag"),
         get("/v1/obligations", READ, api::obligations, "Open obligations"),
         get("/v1/evacuations", READ, api::evacuations, "The last evacuation of each region"),
         get("/v1/leave/{region}", READ, api::leave, "What a drain leaves in a region"),

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{Generation, Timestamp};
 use pointsman_config::Mode;
+pub use pointsman_database::{DatabaseStatus, GuardState, ServerRole, ServerState, ServerStatus};
 use pointsman_geo::Database;
 use pointsman_sign::ZoneKeysView;
 pub use pointsman_sites::SiteView;

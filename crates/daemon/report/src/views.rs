@@ -158,6 +158,7 @@ pub(crate) fn groups(config: &Config, health_tracker: &HealthTracker, now: Now) 
         GroupView {
             name: config.groups.name(id).to_string(),
             kind: config.clusters[group.cluster].kind.as_str().to_owned(),
+            has_one_writer: config.clusters[group.cluster].kind.failover().is_some(),
             standing: judgement.map(|judgement| judgement.verdict),
             reason: judgement.map_or("not asked yet".to_owned(), |judgement| {
                 judgement.reason.clone()

@@ -32,15 +32,34 @@ impl GuardKeys {
     }
 }
 
+/// What the shared store has about the guards of a database in one region.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct GuardCounts {
+    /// The number of guards that have registered.
+    pub registered: usize,
+    /// The number of guards whose lease has not expired.
+    pub with_lease: usize,
+    /// The region must not run the writer.
+    pub is_barred: bool,
+}
+
 impl Sites {
+    /// The guards of a database in a region, as of this site's copy of the shared state.
+    pub fn guards_in(&self, cluster: &str, region: &str) -> GuardCounts {
+        GuardCounts {
+            registered: self.guards.count(cluster, region, guards::RECORDS),
+            with_lease: self.guards.count(cluster, region, guards::LEASES),
+            is_barred: self.guards.count(cluster, region, guards::BARRED) > 0,
+        }
+    }
+
     /// Whether each of a region's `servers` has a guard, and all their leases have expired.
     ///
     /// The result is used only to start a failover. The promotion checks the leases again, after it
     /// has barred the region from running the writer.
     pub fn guards_have_stopped(&self, cluster: &str, region: &str, servers: usize) -> bool {
-        self.cut_off().is_none()
-            && self.guards.count(cluster, region, guards::RECORDS) >= servers
-            && self.guards.count(cluster, region, guards::LEASES) == 0
+        let guards = self.guards_in(cluster, region);
+        self.cut_off().is_none() && guards.registered >= servers && guards.with_lease == 0
     }
 
     /// The other sites that see a database in a region in a role that `is_match` accepts.

@@ -123,6 +123,7 @@ pub use self::report::{LISTED_MAX, LocalFacts};
 pub use self::site_report::{DatabaseRoles, RegionRoles, ScopeSightings, Sighting, SiteReport};
 pub use self::spill::{PeerPools, PoolReport};
 pub use self::view::SiteView;
+pub use databases::GuardCounts;
 
 /// Checks that this release can read a value of the shared state. The caller supplies the check,
 /// because it defines the types of many values.

@@ -8,6 +8,8 @@ pub const DEFAULT_LEASE: Duration = Duration::from_secs(20);
 pub const RECORDS: &str = "guard/";
 /// Follows a region's prefix in the key that ends with a guard's lease; the guard's name follows.
 pub const LEASES: &str = "lease/";
+/// Follows a region's prefix in the key that forbids the region to run the writer.
+pub const BARRED: &str = "barred";
 
 /// A guard's clock may run slower than etcd's clock by at most 1/`CLOCK_RATE`.
 const CLOCK_RATE: u32 = 10;

@@ -1,35 +1,42 @@
 //! All databases of a site: takes observations, and queues what must be stored.
 
+mod calls;
+mod promotions;
+mod restores;
+mod rewinds;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pointsman_base::{ClusterId, Now, ServiceId, Timestamp};
-use pointsman_cluster::{RewindRecord, Round};
+use pointsman_cluster::{RewindRecord, Round, WriterLog};
 use pointsman_config::Config;
 use pointsman_store_protocol::{PROMOTIONS, REWINDS, StateChange, StateKey, Stored};
 use pointsman_workflow::{DatabaseOp, Departures, Engine, Workflow};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::database::{Database, ModelEvent, Observer};
+use self::promotions::PromotionRecord;
 use crate::followers::{self, Followers};
 use crate::log::{self, Log, database_servers, spans_regions};
 use crate::missed::{self, MissedPromotions};
-use crate::promotions::PromotionRecord;
+use crate::model::{DatabaseModel, ModelEvent, Observer};
 use crate::regions::{self, Regions};
 use crate::role::region_roles;
+use crate::succession::{self, Succession};
+use crate::topology::Topology;
 use crate::writer::{Explanation, Sighting, WriterLocation};
 
 /// What a site knows about all databases that span regions, by the names of their clusters.
 #[derive(Debug)]
 pub struct Databases {
-    pub(crate) by_name: BTreeMap<String, Database>,
+    by_name: BTreeMap<String, DatabaseModel>,
     /// See [`Self::moved_with`].
     by_service: BTreeMap<ServiceId, BTreeSet<ClusterId>>,
 
     // The leader site writes these to the shared state.
-    pub(crate) promotions: Stored<PromotionRecord>,
-    pub(crate) rewinds: Stored<RewindRecord>,
+    promotions: Stored<PromotionRecord>,
+    rewinds: Stored<RewindRecord>,
     missed: MissedPromotions,
 
     /// Promotions since the last conclusion: the cluster, and the region of its new writer.
@@ -42,7 +49,7 @@ pub struct Databases {
     unexplained: BTreeSet<String>,
 
     /// See [`Self::role_changes`].
-    pub(crate) role_changes: u64,
+    role_changes: u64,
     /// Changes of this site's own state that the store has not been given yet.
     local_changes: Vec<StateChange>,
 }
@@ -76,7 +83,7 @@ impl Databases {
         state: &BTreeMap<String, Value>,
     ) -> Self {
         let current_servers = database_servers(config);
-        let mut by_name = BTreeMap::<String, Database>::new();
+        let mut by_name = BTreeMap::<String, DatabaseModel>::new();
         let mut unexplained = BTreeSet::new();
 
         // A value that cannot be read counts as missing.
@@ -90,6 +97,8 @@ impl Databases {
                 entry(&mut by_name, cluster).regions = Some(Regions::restored(seen));
             } else if let Some((cluster, followers)) = read(followers::KEY, key, value) {
                 entry(&mut by_name, cluster).followers = Some(followers);
+            } else if let Some((cluster, succession)) = read(succession::KEY, key, value) {
+                entry(&mut by_name, cluster).succession = succession;
             } else if let Some((cluster, record)) = read(log::KEY, key, value) {
                 let kind = config.clusters.get(cluster).map(|cluster| &cluster.kind);
                 let servers = former_servers.get(cluster).or(current_servers.get(cluster));
@@ -128,6 +137,7 @@ impl Databases {
             let (op, is_moved) = configured.remove(name).unzip();
             if database.op.as_ref().map(|op| &op.nodes) != op.as_ref().map(|op| &op.nodes) {
                 database.views = Arc::default();
+                database.probed_at = None;
                 database.last_call = None;
             }
             database.op = op.map(Arc::new);
@@ -183,9 +193,10 @@ impl Databases {
         if self.with_ended_call.contains(cluster) {
             return Vec::new();
         }
-        let events = entry(&mut self.by_name, cluster).trust_round(round, now.mono - round.took);
+        let events = entry(&mut self.by_name, cluster).trust_round(round, now);
         if !events.is_empty() {
             self.record_followers(cluster);
+            self.record_succession(cluster, observer, now);
         }
         if events.contains(&ModelEvent::RolesChanged) && self.is_moved(cluster) {
             self.role_changes += 1;
@@ -247,6 +258,35 @@ impl Databases {
             self.local_changes
                 .push(change(followers::KEY, cluster, &followers));
             database.followers = Some(followers);
+        }
+    }
+
+    fn record_succession(&mut self, cluster: &str, observer: Observer, now: Now) {
+        let log = self.get(cluster).and_then(DatabaseModel::writer_log);
+        let is_rewound = log.is_some_and(WriterLog::was_rewound);
+
+        self.update_succession(cluster, |succession, topology| {
+            succession.record_round(topology, is_rewound, observer.journal_index, now.wall);
+        });
+    }
+
+    /// Changes the succession of a configured database, and queues it for the store if it differs.
+    fn update_succession(
+        &mut self,
+        cluster: &str,
+        update: impl FnOnce(&mut Succession, Topology<'_>),
+    ) {
+        let database = entry(&mut self.by_name, cluster);
+        let Some(topology) = database.topology() else {
+            return;
+        };
+
+        let mut succession = database.succession.clone();
+        update(&mut succession, topology);
+        if succession != database.succession {
+            self.local_changes
+                .push(change(succession::KEY, cluster, &succession));
+            database.succession = succession;
         }
     }
 
@@ -331,12 +371,12 @@ impl Databases {
     }
 
     /// One database; `None` if it is neither configured nor remembered.
-    pub fn get(&self, cluster: &str) -> Option<&Database> {
+    pub fn get(&self, cluster: &str) -> Option<&DatabaseModel> {
         self.by_name.get(cluster)
     }
 
     /// All databases, by name.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, &Database)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &DatabaseModel)> {
         self.by_name
             .iter()
             .map(|(name, database)| (name.as_str(), database))
@@ -344,7 +384,7 @@ impl Databases {
 
     /// The departures of all writers.
     pub fn departures(&self) -> impl Iterator<Item = &Departures> {
-        self.by_name.values().filter_map(Database::departures)
+        self.by_name.values().filter_map(DatabaseModel::departures)
     }
 
     /// The clusters whose writer moves along with a service: those that are changed by a workflow
@@ -390,7 +430,10 @@ impl Databases {
     }
 }
 
-fn entry<'a>(by_name: &'a mut BTreeMap<String, Database>, cluster: &str) -> &'a mut Database {
+fn entry<'a>(
+    by_name: &'a mut BTreeMap<String, DatabaseModel>,
+    cluster: &str,
+) -> &'a mut DatabaseModel {
     by_name.entry(cluster.to_owned()).or_default()
 }
 

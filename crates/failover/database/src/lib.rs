@@ -15,22 +15,23 @@
 //!   positions. Their keys and formats are released (`tests/released`).
 //! - Nothing here decides to change a server.
 
-mod calls;
-mod database;
 mod databases;
 mod followers;
 mod log;
 mod missed;
-mod promotions;
+mod model;
 mod regions;
-mod rewinds;
 mod role;
+mod status;
+mod succession;
 mod topology;
 mod writer;
 
-pub use database::{Database, ModelEvent, Observer};
 pub use databases::Databases;
 pub use log::database_servers;
 pub use missed::{MissedPromotion, MissedPromotions};
+pub use model::{DatabaseModel, ModelEvent, Observer};
 pub use role::{facts, region_roles, role};
+pub use status::{DatabaseStatus, GuardState, ServerRole, ServerState, ServerStatus};
+pub use succession::{AcknowledgedWrites, WriterMove};
 pub use topology::Topology;

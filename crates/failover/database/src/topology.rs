@@ -101,6 +101,11 @@ impl<'a> Topology<'a> {
         (facts.commits_wait && !facts.read_only).then_some(server)
     }
 
+    /// The configured server that a server reports as its source.
+    pub fn upstream(self, server: usize) -> Option<usize> {
+        self.sender(self.facts(server)?)
+    }
+
     /// Whether a standby is known to stream from another server than the writer.
     pub fn cascades(self, server: usize, writer: usize) -> bool {
         self.facts(server)
@@ -183,6 +188,12 @@ impl<'a> Topology<'a> {
         standby: &DatabaseFacts,
         writer: &DatabaseFacts,
     ) -> bool {
+        // All replicas of a Redis primary report its replication ID, even through other replicas.
+        // One with another ID follows a dead primary, and takes a minute to notice that.
+        if self.op.is_redis() && standby.source.is_some() {
+            return false;
+        }
+
         let is_fenced = |other: usize| self.role(other) == NodeRole::Fenced;
 
         // Patroni begins timelines in a fenced region too, so their numbers prove nothing there.

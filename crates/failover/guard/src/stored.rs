@@ -12,8 +12,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) const UNVERIFIED: &str = "unverified/";
 /// Follows a region's prefix in the key that the guard of a barred server keeps.
 pub(crate) const PRESENT: &str = "present/";
-/// Follows a region's prefix in the key of its [`Bar`].
-pub const BARRED: &str = "barred";
+pub use pointsman_store_protocol::guards::BARRED;
 /// Follows a region's prefix in the key that `pointsman guard --forget` writes.
 pub const ALLOWED: &str = "allowed";
 

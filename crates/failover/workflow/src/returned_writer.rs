@@ -20,8 +20,9 @@ pub struct Return {
     pub cluster: String,
     /// The region that returned.
     pub region: String,
-    /// Number of the execution that made the cluster's last promotion. A workflow starts once for
-    /// each number.
+    /// Number of the execution that made the cluster's last promotion. After a move that no
+    /// execution has made, it is the index of the journal's last record before that move. A workflow
+    /// starts once for each number.
     pub promotion: u64,
 }
 

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use crate::Event;
+use crate::databases::DatabaseEvent;
 use pointsman_base::Now;
 use pointsman_check::{Hint, LoadSample, Sample};
 use pointsman_cluster::{Round, WriterClues};
-use pointsman_database::{Database, ModelEvent, Observer};
+use pointsman_database::{DatabaseModel, ModelEvent, Observer};
 use pointsman_store_protocol::StateKey;
 use pointsman_workflow::{
     Call, DatabaseRole, LateOutcome, NodeFenceRecord, Op, Outcome, OutcomeReceipt,
@@ -48,7 +50,10 @@ impl Daemon {
         }
 
         // Read this before the round is recorded, because it holds only until the first probe.
-        let was_stuck = self.databases.get(name).is_some_and(Database::was_stuck);
+        let was_stuck = self
+            .databases
+            .get(name)
+            .is_some_and(DatabaseModel::was_stuck);
         self.observe_database(name, &round, now);
 
         let has_worked = self.health_tracker.groups[group].has_worked();
@@ -79,6 +84,7 @@ impl Daemon {
             is_blind: self.health_tracker.self_check.blind().is_some(),
             is_leader: self.storage.decides(),
             has_stuck_writer: self.health_tracker.groups[round.group].has_stuck_writer(),
+            journal_index: self.storage.head(),
         };
         let events = self.databases.observe(config, round, observer, now);
         self.store_database_changes();
@@ -156,6 +162,19 @@ impl Daemon {
     pub fn promotions_read(&mut self, found: &[NodeFenceRecord]) {
         let missed = self.situation().missed_promotions_with(found);
         self.databases.set_missed_promotions(missed);
+
+        if self.storage.decides()
+            && let Some(cluster) = self.databases.note_fence_records(&self.engine, found)
+        {
+            self.events.push(Event::Database {
+                cluster: cluster.to_owned(),
+                what: DatabaseEvent::Superseded,
+                description: format!(
+                    "`{cluster}` was restored to a point before its last promotion; that promotion \
+                     is no longer enforced"
+                ),
+            });
+        }
         self.store_database_changes();
     }
 }

@@ -1,7 +1,7 @@
 //! Finds the problems of a database whose writer works: standbys with other data, lowered
 //! durability, and replication slots that a move has left behind.
 
-use pointsman_database::{Database, Topology};
+use pointsman_database::{DatabaseModel, Topology};
 
 use super::Problem;
 
@@ -9,7 +9,7 @@ use super::Problem;
 /// had this problem too.
 pub(super) fn diverged_standbys(
     topology: Topology<'_>,
-    model: &Database,
+    model: &DatabaseModel,
     writer: usize,
     is_reported: bool,
 ) -> Option<Problem> {
@@ -31,7 +31,7 @@ pub(super) fn diverged_standbys(
 /// A MySQL writer that lacks the semi-synchronous replication that it is meant to have.
 pub(super) fn asynchronous_writer(
     topology: Topology<'_>,
-    model: &Database,
+    model: &DatabaseModel,
     writer: usize,
 ) -> Option<Problem> {
     let actual = topology.facts(writer)?.semi_sync.as_ref()?;

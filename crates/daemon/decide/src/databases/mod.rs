@@ -23,6 +23,7 @@ mod protection;
 mod returned;
 mod review;
 mod rewinds;
+mod status;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};

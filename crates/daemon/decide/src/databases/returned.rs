@@ -120,4 +120,69 @@ impl Oversight {
             is_awaited: waiting_writer.is_some(),
         })
     }
+
+    /// The move that has left a region's standbys behind, if Pointsman did not make it and they may
+    /// be pointed at the new writer without an operator. Also returns the new writer's region.
+    ///
+    /// Suppose that Sentinel replaces a dead primary within its region. Nothing tells the replicas
+    /// in the other regions, so they wait for the dead server and protect nothing.
+    pub(crate) fn after_outside_move(
+        &self,
+        situation: Situation<'_>,
+        cluster: &str,
+        region: &str,
+    ) -> Option<(Return, String)> {
+        let database = self.databases.get(cluster)?;
+        let model = situation.databases.get(cluster)?;
+        let topology = database.topology();
+        let op = topology.op;
+
+        let last_move = model.last_move().filter(|last| !last.is_relapse)?;
+        let writer = topology.only_writer()?;
+        let writer_region = topology.region(writer);
+
+        // A manager such as Patroni points its standbys at the new writer itself.
+        if op.is_managed() || writer_region == region || situation.engine.holder(cluster).is_some()
+        {
+            return None;
+        }
+
+        // A promotion that is still enforced has either made this move, or forbids this writer.
+        if let Some(promotion) = situation.last_promotion(cluster)
+            && !(last_move.is_within_region && promotion.region == writer_region)
+        {
+            return None;
+        }
+
+        // The rejoin acts on the whole region, so it must find nothing else to repair there. It
+        // would start a server that an operator has stopped, for example.
+        let mut left_behind = topology
+            .in_region(region)
+            .filter(|&server| !topology.follows(server, writer))
+            .peekable();
+        left_behind.peek()?;
+
+        // The former writer may work for everybody but this site, and the new one may be a standby
+        // that an operator has split off. Sentinels have agreed on the loss. Otherwise the standby
+        // must have lost its connection too.
+        let is_elected = op.sentinels().is_some() && last_move.is_within_region;
+        for server in left_behind {
+            let former = model.former_writer_followed_by(server)?;
+            let may_still_write = !topology.role(former).answers()
+                && (database.writes_for_other_sites()
+                    || (topology.is_streaming(server) && !is_elected));
+            if may_still_write || situation.engine.owes_fence(cluster, &op.nodes[server]) {
+                return None;
+            }
+        }
+
+        // Executions are numbered by their place in the journal. So this number is above that of
+        // every earlier promotion, and below that of every later one.
+        let returned = Return {
+            cluster: cluster.to_owned(),
+            region: region.to_owned(),
+            promotion: last_move.journal_index,
+        };
+        Some((returned, writer_region.to_owned()))
+    }
 }

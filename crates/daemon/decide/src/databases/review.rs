@@ -202,7 +202,7 @@ fn known_roles(
         .collect();
 
     KnownRoles {
-        stranded: stranded_standbys(database, promotion, triggers),
+        stranded: stranded_standbys(situation, database, promotion, triggers),
         commits_alone: server_with_lowered_durability(engine, database),
         servers,
         successor: promotion.map(|promotion| database.successor(promotion)),
@@ -238,6 +238,7 @@ fn is_moving_or_about_to(
 
 /// The standbys that should get the writer's log but do not, and that no trigger will rejoin.
 fn stranded_standbys(
+    situation: Situation<'_>,
     database: &Database,
     last_promotion: Option<&Promotion>,
     triggers: &impl PendingMoves,
@@ -245,18 +246,23 @@ fn stranded_standbys(
     let op = &database.scope.op;
     let topology = database.topology();
 
-    let should_follow_writer = match last_promotion {
-        // No standby should follow a writer that the last promotion has replaced.
-        Some(promotion) => topology.only_writer_region() == Some(&promotion.region),
-        // Before any move, the operator may have set standbys up in ways that the probes cannot
-        // follow.
-        None => op.sentinels().is_some(),
-    };
-    if !should_follow_writer {
+    // No standby should follow a writer that the last promotion has replaced.
+    if last_promotion
+        .is_some_and(|promotion| topology.only_writer_region() != Some(&promotion.region))
+    {
         return Vec::new();
     }
 
+    // Before any promotion, the operator may have set standbys up in ways that the probes cannot
+    // follow. A standby that they have seen to follow a former writer is certainly stranded.
     let mut stranded = topology.stranded();
+    if last_promotion.is_none() && op.sentinels().is_none() {
+        let model = situation.databases.get(&op.cluster);
+        stranded.retain(|&server| {
+            model.is_some_and(|model| model.former_writer_followed_by(server).is_some())
+        });
+    }
+
     stranded.retain(|&server| !triggers.will_rejoin(&op.cluster, database.region_of(server)));
     stranded
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use pointsman_base::Now;
 use pointsman_cluster::WriterClues;
 use pointsman_config::Config;
-use pointsman_database::{Databases, ModelEvent};
+use pointsman_database::{DatabaseModel, Databases, ModelEvent};
 use pointsman_sites::Sites;
 use pointsman_workflow::{Engine, Subject};
 
@@ -32,7 +32,7 @@ impl Oversight {
         config: &Config,
         sites: Option<&Sites>,
         cluster: &str,
-        model: &pointsman_database::Database,
+        model: &DatabaseModel,
         now: Now,
     ) {
         let Some(database) = self.databases.get_mut(cluster) else {

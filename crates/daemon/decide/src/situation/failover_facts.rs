@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use pointsman_base::{ClusterId, Mono, Now, RegionId, ServiceId};
 use pointsman_cluster::DatabaseFacts;
 use pointsman_config::{Layer, LayerChecks, Trigger};
-use pointsman_database::{Database, facts};
+use pointsman_database::{DatabaseModel, facts};
 use pointsman_failover::{
     Case, FailoverProgress, MoveDecision, NeededPromotion, Repair, ServiceHealth, TargetFailure,
     decide,
@@ -267,7 +267,7 @@ impl<'a> Situation<'a> {
 
     fn needed_promotion(&self, cluster: ClusterId) -> NeededPromotion {
         let config = &self.setup.config;
-        let database = self.database(cluster).and_then(Database::regions);
+        let database = self.database(cluster).and_then(DatabaseModel::regions);
         let lost_at = database.and_then(|database| database.nobody_since);
         let is_stuck = database
             .into_iter()

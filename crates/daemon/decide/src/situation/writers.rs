@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{ClusterId, GroupId, RegionId, ServiceId, Timestamp};
 use pointsman_config::Trigger;
-use pointsman_database::{Database, Databases, region_roles};
+use pointsman_database::{DatabaseModel, Databases, region_roles};
 use pointsman_routing::{Setup, Traffic};
 use pointsman_workflow::{Departures, NodeRole, Promotion, Workflow};
 
@@ -51,7 +51,7 @@ pub(crate) fn has_cooldown(
 
 impl<'a> Situation<'a> {
     /// What is known about a database; `None` for any other cluster.
-    pub(crate) fn database(&self, cluster: ClusterId) -> Option<&'a Database> {
+    pub(crate) fn database(&self, cluster: ClusterId) -> Option<&'a DatabaseModel> {
         self.databases.get(self.setup.config.clusters.name(cluster))
     }
 
@@ -202,7 +202,7 @@ impl Situation<'_> {
         if let Some(writer) = self.writer_of(cluster)
             && self
                 .database(cluster)
-                .is_some_and(Database::was_just_promoted)
+                .is_some_and(DatabaseModel::was_just_promoted)
         {
             let there = config.regions.name(writer);
             return (writer != region).then(|| {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{ClusterId, Now, RegionId, ServiceId};
-use pointsman_database::Database;
+use pointsman_database::DatabaseModel;
 use pointsman_policy::Dial;
 use pointsman_routing::Setup;
 use pointsman_workflow::DialOp;
@@ -24,7 +24,7 @@ impl TrafficEditor<'_> {
         let is_probed = |cluster: &str| {
             self.databases
                 .get(cluster)
-                .and_then(Database::probed_regions)
+                .and_then(DatabaseModel::probed_regions)
                 .is_some()
         };
         let are_all_probed = services_with_database(self.setup)

@@ -59,8 +59,15 @@ impl Situation<'_> {
     }
 
     /// The databases whose fence records must be read, because they may contradict this site's
-    /// answers. There are none unless the site answers from an older copy of the shared state.
+    /// answers or its last promotion.
     pub fn doubted_databases(&self) -> Vec<DatabaseOp> {
+        if self.storage.decides() {
+            return self
+                .databases
+                .possibly_restored(self.engine)
+                .cloned()
+                .collect();
+        }
         if !matches!(self.storage.knowledge(), Some(Knowledge::Older(_))) {
             return Vec::new();
         }

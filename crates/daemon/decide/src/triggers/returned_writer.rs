@@ -143,12 +143,17 @@ impl Triggers {
         let key = Key::of(workflow, trigger, &planner.situation.setup.config);
         let seen = &mut self.returns.watches.entry(key.clone()).or_default().seen;
         let before = seen.take();
-        let (returned, writer, unfenced, is_awaited) = match planner.oversight.after_promotion(
-            planner.situation,
-            &key.cluster,
-            &key.region,
-            trigger.even_if_stopped,
-        ) {
+        let outside_move = planner.outside_move_for(workflow, trigger, &key);
+        let is_outside_move = outside_move.is_some();
+        let after_move = outside_move.or_else(|| {
+            planner.oversight.after_promotion(
+                planner.situation,
+                &key.cluster,
+                &key.region,
+                trigger.even_if_stopped,
+            )
+        });
+        let (returned, writer, unfenced, is_awaited) = match after_move {
             None => return ReturnStep::Becomes(ReturnState::Idle),
             Some(AfterPromotion::Follows(returned)) => {
                 return ReturnStep::Skip(returned);
@@ -201,6 +206,10 @@ impl Triggers {
         }
 
         match planner.plan_return(workflow, trigger, &writer) {
+            Ok(plan) if is_outside_move => match plan.asking_before_loss() {
+                Some(plan) => ReturnStep::Start(Box::new(plan), returned),
+                None => ReturnStep::Becomes(ReturnState::Idle),
+            },
             Ok(plan) => ReturnStep::Start(Box::new(plan), returned),
             Err(refusal) => ReturnStep::Becomes(ReturnState::Blocked(refusal.to_string())),
         }
@@ -329,11 +338,33 @@ impl Situation<'_> {
 }
 
 impl Planner<'_> {
+    /// The state of a region after a move that Pointsman did not make; `None` unless this workflow
+    /// can repair it without discarding data unasked.
+    fn outside_move_for(
+        &self,
+        workflow: &Workflow,
+        trigger: &ReturnTrigger,
+        key: &Key,
+    ) -> Option<AfterPromotion> {
+        let (returned, writer) =
+            self.oversight
+                .after_outside_move(self.situation, &key.cluster, &key.region)?;
+        self.plan_return(workflow, trigger, &writer)
+            .ok()?
+            .asking_before_loss()?;
+
+        Some(AfterPromotion::Returned {
+            returned,
+            writer,
+            unfenced: None,
+            is_awaited: false,
+        })
+    }
+
     fn plan_return(
         &self,
         workflow: &Workflow,
         trigger: &ReturnTrigger,
-
         writer: &str,
     ) -> Result<Plan, Refusal> {
         let direction = Direction {

@@ -103,6 +103,9 @@ pub struct GroupView {
     pub name: String,
     /// The system, such as `etcd`.
     pub kind: String,
+    /// The members are a writer and its standbys, which do not vote.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_one_writer: bool,
     /// Its standing; `None` before the first round.
     pub standing: Option<Standing>,
     /// Reason for the standing.

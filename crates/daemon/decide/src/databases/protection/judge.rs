@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pointsman_base::show_span;
 use pointsman_cluster::{DatabaseFacts, NodeView};
-use pointsman_database::{Database, Topology};
+use pointsman_database::{DatabaseModel, Topology};
 use pointsman_workflow::NodeRole;
 use serde::{Deserialize, Serialize};
 
@@ -63,7 +63,7 @@ impl Finding {
 /// standby or another site reaches a writer that does not answer this site.
 pub(super) fn protection(
     topology: Topology<'_>,
-    model: &Database,
+    model: &DatabaseModel,
     has_hidden_writer: bool,
 ) -> Option<Finding> {
     let Some(writer) = topology.only_writer() else {
@@ -137,7 +137,7 @@ fn protection_by(
     topology: Topology<'_>,
     server: usize,
     writer: usize,
-    model: &Database,
+    model: &DatabaseModel,
 ) -> Finding {
     let name = topology.name(server);
     let source = topology.name(writer);
@@ -190,7 +190,7 @@ fn log_problem(
     name: &str,
     standby: &DatabaseFacts,
     writer: &DatabaseFacts,
-    model: &Database,
+    model: &DatabaseModel,
 ) -> Option<Finding> {
     let bounds = topology.op.maximum_lag;
     let lagging = |exceeded: String| {
@@ -340,7 +340,7 @@ mod tests {
         ] {
             let found = protection(
                 Topology::new(&op(regions), &views),
-                &Database::default(),
+                &DatabaseModel::default(),
                 false,
             );
             assert_eq!(found.map(|it| it.reason), expected, "{regions}: {views:#?}");
@@ -349,7 +349,7 @@ mod tests {
         assert_eq!(
             protection(
                 Topology::new(&op("ab"), &[silent(), of(0)]),
-                &Database::default(),
+                &DatabaseModel::default(),
                 true
             ),
             None
@@ -374,7 +374,7 @@ mod tests {
             });
             let found = protection(
                 Topology::new(&op("ab"), &views),
-                &Database::with_log(log),
+                &DatabaseModel::with_log(log),
                 false,
             );
             assert_eq!(found.unwrap().reason, reason);

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use pointsman_base::Now;
+use pointsman_database::AcknowledgedWrites;
 use pointsman_order::{EvenIf, OrderGuard, OrderKind, command};
 use pointsman_routing::return_triggers;
 use pointsman_workflow::{Gate, NodeRole};
@@ -21,6 +22,7 @@ use crate::workflows::planner::{Planner, run_order};
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct WriterRank {
     was_promoted: bool,
+    was_only_writer: bool,
     is_in_last_writer_region: bool,
     position: Reverse<usize>,
 }
@@ -74,9 +76,7 @@ impl Adviser<'_> {
                 "A standby is still connected to the writer, so no failover starts. \
                  Repair the network path, or stop the writer if it hangs.",
             ),
-            Problem::StrandedStandbys(_) => Remedy::advice_only(
-                "Run a `role: standby` stage for each of them, or rebuild them.",
-            ),
+            Problem::StrandedStandbys(servers) => self.rejoin_standby(servers[0]),
             Problem::DivergedStandbys(servers) => self.rebuild_standby(servers[0]),
             Problem::IdleSlots(slots) => self.drop_slots(slots),
             Problem::Asynchronous(server, statements) => self.enable_semi_sync(*server, statements),
@@ -127,33 +127,80 @@ impl Adviser<'_> {
 
     /// The writer that stays: the promoted one, or else the one that was the writer before.
     fn preferred_writer(&self, writers: impl Iterator<Item = usize>) -> usize {
+        let writers: Vec<usize> = writers.collect();
+        let acknowledged = self.acknowledged_writes(&writers);
+
         let rank = |&server: &usize| WriterRank {
             was_promoted: self.promoted.contains(&server),
+            was_only_writer: acknowledged == AcknowledgedWrites::OnServer(server),
             is_in_last_writer_region: Some(self.database.region_of(server))
                 == self.last_writer_region,
             position: Reverse(server),
         };
-        writers.max_by_key(rank).unwrap_or_default()
+        writers.into_iter().max_by_key(rank).unwrap_or_default()
     }
 
     fn keep_one_writer(&self, writers: &[usize]) -> Remedy {
         let database = self.database;
         let preferred = self.preferred_writer(writers.iter().copied());
-        let other = writers.iter().copied().find(|&server| server != preferred);
+        let other = writers
+            .iter()
+            .copied()
+            .find(|&server| server != preferred)
+            .unwrap_or(preferred);
 
-        let advice = match other {
-            Some(other) if self.is_being_fenced(other) => format!(
+        if self.is_being_fenced(other) {
+            let advice = format!(
                 "Pointsman is fencing {}. If that fails:",
                 database.name_of(other)
-            ),
-            _ => format!(
-                "To keep only {} as the writer:",
-                database.name_of(preferred)
-            ),
-        };
+            );
+            return self.advise_move(
+                advice,
+                Some(database.region_of(other)),
+                database.region_of(preferred),
+            );
+        }
 
-        let from = other.map(|server| database.region_of(server));
-        self.advise_move(advice, from, database.region_of(preferred))
+        let evidence = match self.acknowledged_writes(writers) {
+            AcknowledgedWrites::OnServer(server) if server == preferred => format!(
+                "{} was the only writer before, so it has the acknowledged writes.",
+                database.name_of(server)
+            ),
+            AcknowledgedWrites::Unknown if !self.promoted.contains(&preferred) => {
+                "It is unknown which one has the acknowledged writes, so compare their data first.".to_owned()
+            }
+            AcknowledgedWrites::Unknown => format!("{} was promoted last.", database.name_of(preferred)),
+            AcknowledgedWrites::OnServer(_) | AcknowledgedWrites::Split => {
+                "Each may have acknowledged writes that the other lacks, so compare their data first.".to_owned()
+            }
+        };
+        let advice = format!(
+            "{evidence} To keep only {} as the writer",
+            database.name_of(preferred)
+        );
+
+        // A workflow names regions, so it could keep the wrong one of two servers in one region.
+        let region = database.region_of(preferred);
+        let neighbour = writers
+            .iter()
+            .find(|&&server| server != preferred && database.region_of(server) == region);
+        match neighbour {
+            Some(&neighbour) => {
+                Remedy::advice_only(format!("{advice}, stop {}.", database.name_of(neighbour)))
+            }
+            None => self.advise_move(
+                format!("{advice}:"),
+                Some(database.region_of(other)),
+                region,
+            ),
+        }
+    }
+
+    fn acknowledged_writes(&self, writers: &[usize]) -> AcknowledgedWrites {
+        match self.situation.database(self.database.scope.id) {
+            Some(model) => model.acknowledged_writes(writers),
+            None => AcknowledgedWrites::Unknown,
+        }
     }
 
     fn is_being_fenced(&self, server: usize) -> bool {
@@ -261,6 +308,18 @@ impl Adviser<'_> {
         overriding_all(dial, blockers)
             .ok()
             .filter(|dial| !dial.overrides(OrderGuard::Standby))
+    }
+
+    fn rejoin_standby(&self, server: usize) -> Remedy {
+        match self.order_to_rejoin(server) {
+            Some(order) => {
+                let advice = format!("To rejoin {}:", self.database.region_of(server));
+                Remedy::with_order(advice, order)
+            }
+            None => Remedy::advice_only(
+                "Run a `role: standby` stage for each of them, or rebuild them.",
+            ),
+        }
     }
 
     /// How to give a diverged standby the writer's data.

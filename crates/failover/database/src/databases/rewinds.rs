@@ -5,12 +5,12 @@
 
 use pointsman_base::Timestamp;
 
-use crate::Databases;
+use super::Databases;
 
 impl Databases {
     /// Applies the shared record of rewinds. The leader site adds the rewinds that only it has
     /// seen.
-    pub(crate) fn share_rewinds(&mut self, cluster: &str, is_leader: bool) {
+    pub(super) fn share_rewinds(&mut self, cluster: &str, is_leader: bool) {
         let database = self.by_name.get_mut(cluster);
         let Some(own) = database.and_then(|database| database.log.record.as_mut()) else {
             return;

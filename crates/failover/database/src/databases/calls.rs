@@ -3,7 +3,8 @@
 use pointsman_config::Config;
 use pointsman_workflow::{DatabaseOp, DatabaseRole, Engine};
 
-use crate::{Database, Databases};
+use super::Databases;
+use crate::DatabaseModel;
 
 impl Databases {
     /// Adds the writer's newest position to an operation. That position may be far beyond the one
@@ -39,10 +40,10 @@ impl Databases {
     /// call or a readiness test.
     pub fn add_context(&self, config: &Config, op: &mut DatabaseOp) {
         let database = self.get(&op.cluster);
-        let branches = database.and_then(Database::branches);
+        let branches = database.and_then(DatabaseModel::branches);
 
         op.context.branches = branches.cloned().unwrap_or_default();
-        op.context.semi_sync = database.and_then(Database::semi_sync).cloned();
+        op.context.semi_sync = database.and_then(DatabaseModel::semi_sync).cloned();
         op.context.timeout = config
             .clusters
             .get(&op.cluster)

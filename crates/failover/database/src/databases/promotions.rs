@@ -7,10 +7,10 @@
 use pointsman_workflow::{Engine, NodeFenceRecord, Promotion};
 use serde::{Deserialize, Serialize};
 
-use crate::Databases;
+use super::Databases;
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct PromotionRecord {
+pub(super) struct PromotionRecord {
     #[serde(flatten)]
     promotion: Promotion,
     /// The writer has been moved since, without an execution that this state knows.

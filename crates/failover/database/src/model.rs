@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use pointsman_base::{Mono, Timestamp};
+use pointsman_base::{Mono, Now, Timestamp};
 use pointsman_cluster::{
     Branches, Durability, NodeView, Rewinds, Round, SemiSync, WriterClues, WriterLog,
 };
@@ -11,12 +11,13 @@ use pointsman_workflow::{DatabaseOp, Departures, NodeRole, SeenDatabase};
 use crate::followers::Followers;
 use crate::log::{Log, LogRecord};
 use crate::regions::Regions;
+use crate::succession::{AcknowledgedWrites, Succession, WriterMove};
 use crate::topology::Topology;
 use crate::writer::WriterLocation;
 
 /// What is known about one database. Servers are identified by their position in the configuration.
 #[derive(Debug, Default)]
-pub struct Database {
+pub struct DatabaseModel {
     /// The servers and how to log in; `None` if the configuration no longer has the database. Its
     /// role and region have no meaning.
     pub(crate) op: Option<Arc<DatabaseOp>>,
@@ -24,12 +25,18 @@ pub struct Database {
     pub(crate) is_moved: bool,
     /// What the servers have answered in the newest trusted round; empty before the first one.
     pub(crate) views: Arc<[NodeView]>,
+    /// When that round ended.
+    pub(crate) probed_at: Option<Now>,
+    /// When the present quiet period began: no role has changed since, and no server has started or
+    /// stopped replicating.
+    pub(crate) changed_at: Mono,
     /// When an agent's call to this database last ended. Earlier rounds may not show its effect.
     pub(crate) last_call: Option<Mono>,
     pub(crate) regions: Option<Regions>,
     pub(crate) writer: WriterLocation,
     pub(crate) log: Log,
     pub(crate) followers: Option<Followers>,
+    pub(crate) succession: Succession,
 }
 
 /// The state of the site that has probed a database.
@@ -41,12 +48,14 @@ pub struct Observer {
     pub is_leader: bool,
     /// The last conclusive heartbeat of the writer has failed.
     pub has_stuck_writer: bool,
+    /// The index of the journal's last record.
+    pub journal_index: u64,
 }
 
 /// What a round has shown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ModelEvent {
-    /// The round is trusted, and [`Database::topology`] shows it now. This event comes first.
+    /// The round is trusted, and [`DatabaseModel::topology`] shows it now. This event comes first.
     Probed,
     /// A role has changed, or replication has started or stopped.
     RolesChanged,
@@ -54,7 +63,7 @@ pub enum ModelEvent {
     Returned(usize),
 }
 
-impl Database {
+impl DatabaseModel {
     /// A database of which only the history of the writer's log is known.
     pub fn with_log(log: WriterLog) -> Self {
         let mut database = Self::default();
@@ -107,6 +116,25 @@ impl Database {
         self.writer.awaits_probes()
     }
 
+    /// The last change of the writer from one server to another, whoever has made it.
+    pub fn last_move(&self) -> Option<WriterMove> {
+        self.succession.last_move()
+    }
+
+    /// The former writer that a running standby still replicates from, or tries to.
+    pub fn former_writer_followed_by(&self, server: usize) -> Option<usize> {
+        self.succession
+            .former_writer_followed_by(self.topology()?, server)
+    }
+
+    /// Which of these writers has the writes that were acknowledged before they all were writers.
+    pub fn acknowledged_writes(&self, writers: &[usize]) -> AcknowledgedWrites {
+        match self.topology() {
+            Some(topology) => self.succession.acknowledged_writes(topology, writers),
+            None => AcknowledgedWrites::Unknown,
+        }
+    }
+
     /// The history of the writer's log position.
     pub fn writer_log(&self) -> Option<&WriterLog> {
         Some(&self.log.record.as_ref()?.log)
@@ -154,7 +182,8 @@ impl Database {
 
     /// Makes a round the trusted one. Returns no event and ignores the round if it began before the
     /// last call ended, or has another number of servers than the configuration.
-    pub(crate) fn trust_round(&mut self, round: &Round, began: Mono) -> Vec<ModelEvent> {
+    pub(crate) fn trust_round(&mut self, round: &Round, now: Now) -> Vec<ModelEvent> {
+        let began = now.mono - round.took;
         let Some(op) = &self.op else {
             return Vec::new();
         };
@@ -166,7 +195,12 @@ impl Database {
             Topology::new(op, &self.views),
             Topology::new(op, &round.views),
         );
+        if events.len() > 1 {
+            self.changed_at = now.mono;
+        }
+
         self.views = round.views.as_slice().into();
+        self.probed_at = Some(now);
         events
     }
 }

@@ -1,0 +1,39 @@
+//! Shows the servers of every database, with the guards that the shared store knows.
+
+use pointsman_database::{DatabaseStatus, GuardState};
+use pointsman_sites::Sites;
+
+use crate::situation::Situation;
+
+impl Situation<'_> {
+    /// The servers of every database that spans regions.
+    pub fn database_statuses(&self) -> Vec<DatabaseStatus> {
+        let mut statuses = Vec::new();
+        for (cluster, database) in self.databases.iter() {
+            let guards_in =
+                |region: &str, servers| guard_state(self.sites?, cluster, region, servers);
+            statuses.extend(database.status(guards_in));
+        }
+
+        statuses
+    }
+}
+
+fn guard_state(sites: &Sites, cluster: &str, region: &str, servers: usize) -> Option<GuardState> {
+    let guards = sites.guards_in(cluster, region);
+
+    let state = if guards.registered == 0 {
+        return None;
+    } else if sites.cut_off().is_some() {
+        GuardState::Unknown
+    } else if guards.registered < servers {
+        GuardState::Incomplete
+    } else if guards.is_barred {
+        GuardState::Barred
+    } else if guards.with_lease < guards.registered {
+        GuardState::NoLease
+    } else {
+        GuardState::Active
+    };
+    Some(state)
+}

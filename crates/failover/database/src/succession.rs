@@ -1,0 +1,228 @@
+//! Which server is the writer, which servers were the writer before it, and whom each standby
+//! follows. The probes alone show this, so it also covers moves that Pointsman did not make.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use pointsman_base::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::topology::Topology;
+
+/// Prefix of the state keys; the cluster's name follows.
+pub(crate) const KEY: &str = "succession/";
+
+/// The present and the former writers of one database. This is stored.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Succession {
+    /// The last server that was the only one to admit applications.
+    writer: Option<SeenWriter>,
+    last_move: Option<WriterMove>,
+    /// The former writers that have not been seen to follow the present one.
+    replaced: Vec<SeenWriter>,
+    /// The server that each standby was last seen to replicate from. A standby that has lost its
+    /// connection no longer reports that.
+    upstreams: BTreeMap<String, String>,
+    /// The writer's log has begun a timeline or gone backwards, although no other server took over.
+    may_be_restored: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct SeenWriter {
+    address: String,
+    /// The name by which MySQL and Redis replicas refer to it.
+    name: String,
+    timeline: u32,
+}
+
+/// A change of the writer from one server to another.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct WriterMove {
+    /// When this site first saw the new writer alone.
+    pub at: Timestamp,
+    /// The index of the journal's last record at that time.
+    pub journal_index: u64,
+    /// Both servers are in one region. No workflow makes such a move.
+    pub is_within_region: bool,
+    /// The new writer is a former one that has not followed its successor, so it lacks the writes
+    /// that the successor has acknowledged.
+    pub is_relapse: bool,
+}
+
+/// Which of several writers has the writes that were acknowledged before they all admitted
+/// applications.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum AcknowledgedWrites {
+    /// This server was the only writer until then.
+    OnServer(usize),
+    /// The servers have taken turns without following each other.
+    Split,
+    /// This site has seen none of them as the only writer.
+    Unknown,
+}
+
+impl Succession {
+    /// Records a trusted round. `is_rewound`: the writer's log is known to have gone backwards.
+    pub(crate) fn record_round(
+        &mut self,
+        topology: Topology<'_>,
+        is_rewound: bool,
+        journal_index: u64,
+        now: Timestamp,
+    ) {
+        if let [writer] = topology.unfenced_primaries()[..] {
+            self.record_writer(topology, writer, is_rewound, journal_index, now);
+
+            self.replaced.retain(|former| {
+                let server = topology.position(&former.address);
+                server.is_some_and(|server| !topology.follows(server, writer))
+            });
+        }
+
+        for server in topology.servers() {
+            self.record_upstream(topology, server);
+        }
+        self.upstreams
+            .retain(|standby, _| topology.position(standby).is_some());
+    }
+
+    fn record_writer(
+        &mut self,
+        topology: Topology<'_>,
+        writer: usize,
+        is_rewound: bool,
+        journal_index: u64,
+        now: Timestamp,
+    ) {
+        let Some(facts) = topology.facts(writer) else {
+            return;
+        };
+        let address = topology.address(writer);
+        let seen = SeenWriter {
+            address: address.clone(),
+            name: facts.name.clone(),
+            timeline: facts.timeline,
+        };
+        let Some(previous) = self.writer.replace(seen) else {
+            return;
+        };
+
+        if previous.address == address {
+            self.may_be_restored |= previous.timeline != facts.timeline || is_rewound;
+            return;
+        }
+
+        // An address that has left the configuration was probably renamed, which is no move.
+        let Some(previous_server) = topology.position(&previous.address) else {
+            return;
+        };
+        self.last_move = Some(WriterMove {
+            at: now,
+            journal_index,
+            is_within_region: topology.region(previous_server) == topology.region(writer),
+            is_relapse: self.is_replaced(&address),
+        });
+        self.replaced.retain(|former| former.address != address);
+        self.replaced.push(previous);
+    }
+
+    fn record_upstream(&mut self, topology: Topology<'_>, server: usize) {
+        let Some(facts) = topology.facts(server) else {
+            return;
+        };
+
+        // A writer that does not answer is recognised by the name that it had.
+        let mut known_writers = self.replaced.iter().chain(&self.writer);
+        let upstream = match topology.upstream(server) {
+            Some(upstream) => Some(topology.address(upstream)),
+            None => known_writers
+                .find(|writer| facts.source.as_ref() == Some(&writer.name))
+                .map(|writer| writer.address.clone()),
+        };
+
+        let address = topology.address(server);
+        match upstream {
+            Some(upstream) if facts.standby => {
+                self.upstreams.insert(address, upstream);
+            }
+            None if facts.standby && !facts.streaming => {}
+            _ => {
+                self.upstreams.remove(&address);
+            }
+        }
+    }
+
+    fn is_replaced(&self, address: &str) -> bool {
+        self.replaced.iter().any(|former| former.address == address)
+    }
+
+    pub(crate) fn last_move(&self) -> Option<WriterMove> {
+        self.last_move
+    }
+
+    /// The server that a standby was last seen to replicate from.
+    pub(crate) fn last_upstream(&self, topology: Topology<'_>, server: usize) -> Option<usize> {
+        topology.position(self.upstreams.get(&topology.address(server))?)
+    }
+
+    /// The former writer that a running standby still replicates from, or tries to, either directly
+    /// or through other standbys.
+    pub(crate) fn former_writer_followed_by(
+        &self,
+        topology: Topology<'_>,
+        server: usize,
+    ) -> Option<usize> {
+        let writer = topology.only_writer()?;
+        if !topology.facts(server)?.standby || topology.follows(server, writer) {
+            return None;
+        }
+
+        // A chain with more links than servers is a cycle.
+        let mut current = server;
+        for _ in topology.servers() {
+            current = self.last_upstream(topology, current)?;
+            if self.is_replaced(&topology.address(current)) {
+                return Some(current);
+            }
+        }
+
+        None
+    }
+
+    pub(crate) fn acknowledged_writes(
+        &self,
+        topology: Topology<'_>,
+        writers: &[usize],
+    ) -> AcknowledgedWrites {
+        let last_writer = self
+            .writer
+            .as_ref()
+            .and_then(|writer| topology.position(&writer.address))
+            .filter(|server| writers.contains(server));
+        let Some(last_writer) = last_writer else {
+            return AcknowledgedWrites::Unknown;
+        };
+
+        let is_relapse = self.last_move.is_some_and(|last| last.is_relapse);
+        let has_replaced_rival = writers
+            .iter()
+            .any(|&server| self.is_replaced(&topology.address(server)));
+        if is_relapse && has_replaced_rival {
+            AcknowledgedWrites::Split
+        } else {
+            AcknowledgedWrites::OnServer(last_writer)
+        }
+    }
+
+    pub(crate) fn may_be_restored(&self) -> bool {
+        self.may_be_restored
+    }
+
+    /// Records that the fence records of all servers have been read.
+    pub(crate) fn note_history_read(&mut self) {
+        self.may_be_restored = false;
+    }
+}

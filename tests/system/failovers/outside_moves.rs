@@ -1,0 +1,88 @@
+//! An operator promotes a standby by hand after the writer has died, and a third server keeps
+//! waiting for the dead one.
+
+use serde_json::Value;
+
+use super::rejoin::{approve, assert_follows, output, rejoin_stage, start_when};
+use crate::common::postgres::Postgres;
+use crate::common::replicated::{Replicated, disconnect, insert, orders, postgres};
+use crate::common::{PATIENCE, until};
+
+const LON_RETURNS: &str = "when: {region: lon, returns: db, for: 1s}";
+
+/// Waits until `database status` shows these states, and returns its servers.
+#[track_caller]
+fn until_states(world: &Replicated, expected: [&str; 3]) -> Value {
+    let mut servers = Value::Null;
+    until(&format!("the states {expected:?}"), PATIENCE, || {
+        servers = world.daemon.get("/v1/databases")[0]["servers"].clone();
+        (0..3).all(|server| servers[server]["state"] == expected[server])
+    });
+    servers
+}
+
+fn promote_by_hand(fra: &mut Postgres, ams: &Postgres) {
+    fra.kill();
+    ams.sql("SELECT pg_promote()");
+    insert(ams, 1).unwrap();
+}
+
+#[test]
+fn a_standby_of_the_former_writer_is_repointed_and_the_new_writer_is_the_one_to_keep() {
+    let mut servers = postgres::<3>(&["autovacuum = off"]);
+    let (world, _hosts) = start_when(&servers, LON_RETURNS, &rejoin_stage(""));
+    let [fra, ams, lon] = &mut servers;
+    let rows = until_states(&world, ["writing", "streaming", "streaming"]);
+    assert_eq!(rows[2]["upstream"], rows[0]["address"]);
+
+    // A clean shutdown sends the same log to both standbys.
+    fra.shut_down();
+    ams.sql("SELECT pg_promote()");
+    assert_eq!(output(&world.settled(), "method"), "repoint");
+    assert_follows(lon, ams);
+    let rows = until_states(&world, ["down", "writing", "streaming"]);
+    assert_eq!(rows[2]["upstream"], rows[1]["address"]);
+
+    fra.start();
+    let alert = world.until_alert("several_writers");
+    assert!(alert.contains("To keep only ams"), "{alert}");
+    assert_eq!(world.daemon.executions().len(), 1);
+}
+
+#[test]
+fn a_standby_with_commits_of_the_former_writer_asks_even_if_the_stage_would_not() {
+    let mut servers = postgres::<3>(&["autovacuum = off"]);
+    let (world, _hosts) = start_when(&servers, LON_RETURNS, &rejoin_stage("lost_commits: save"));
+    let [fra, ams, lon] = &mut servers;
+    until_states(&world, ["writing", "streaming", "streaming"]);
+
+    disconnect(ams);
+    insert(fra, 10).unwrap();
+    fra.wait_for(lon);
+    promote_by_hand(fra, ams);
+    world.asks();
+    assert_eq!(orders(lon), 10);
+
+    let table = world.cli(&["database", "status", "db"]).out;
+    assert!(table.contains("follows former writer"), "{table}");
+    let mistyped = world.cli(&["database", "status", "bd"]);
+    assert!(!mistyped.succeeded() && mistyped.to_string().contains("db"));
+
+    approve(&world);
+    assert_follows(lon, ams);
+}
+
+#[test]
+fn a_rejoin_by_script_is_left_to_the_operator_whom_an_alert_notifies() {
+    let mut servers = postgres::<3>(&[]);
+    let script = "rebuild: {agent: exec, spec: {command: [/bin/true]}}";
+    let (world, _hosts) = start_when(&servers, LON_RETURNS, script);
+    let [fra, ams, _] = &mut servers;
+    until_states(&world, ["writing", "streaming", "streaming"]);
+
+    promote_by_hand(fra, ams);
+    until("the alert", PATIENCE * 3, || {
+        world.alert("stranded_standbys").is_some()
+    });
+    assert!(world.daemon.executions().is_empty());
+}
