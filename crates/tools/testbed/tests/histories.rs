@@ -77,6 +77,29 @@ const FAILED_BAR_MOVES: KnownFailure = KnownFailure {
     story: &["next step: Bar", "sets the role Writer", "next step: Fence"],
 };
 
+/// The same defect, after a daemon has ended in an attempt that had not reached its bar or fence.
+const INTERRUPTED_ATTEMPT_MOVES: KnownFailure = KnownFailure {
+    name: "a writer that is back is moved after an attempt was interrupted",
+    rule: Rule::NoNeedlessMove,
+    story: &[
+        "checks the role Writer",
+        "is still a standby",
+        "sets the role Writer",
+        "next step: Fence",
+    ],
+};
+
+/// An execution that has passed its confirmation does not ask again when its reason changes.
+const MISTYPED_CHECK_MOVES: KnownFailure = KnownFailure {
+    name: "a writer that is back is moved because a new check of its region has never passed",
+    rule: Rule::NoNeedlessMove,
+    story: &[
+        "FAULT BEGINS: a mistyped check",
+        "accepts writes again",
+        "next step: Fence",
+    ],
+};
+
 /// The check of the next leader waits until the server ends the frozen site's idle session.
 const FROZEN_LEADER_DELAYS: KnownFailure = KnownFailure {
     name: "a leader that freezes in its promotion delays the next one by `attempt_timeout`",
@@ -98,9 +121,11 @@ const NO_WAY_WITHOUT_REPLICATION: KnownFailure = KnownFailure {
     ],
 };
 
-const KNOWN_FAILURES: [KnownFailure; 4] = [
+const KNOWN_FAILURES: [KnownFailure; 6] = [
     SHUTDOWN_ASKS,
     FAILED_BAR_MOVES,
+    INTERRUPTED_ATTEMPT_MOVES,
+    MISTYPED_CHECK_MOVES,
     FROZEN_LEADER_DELAYS,
     NO_WAY_WITHOUT_REPLICATION,
 ];
@@ -295,6 +320,18 @@ mod known_failures {
         it.repair();
         it.pass(60);
         assert_eq!(it.writer(), EU);
+    }
+
+    #[test]
+    #[ignore = "known failure"]
+    fn a_writer_that_is_back_stays_after_an_interrupted_attempt() {
+        play(1209, &INTERRUPTED_ATTEMPT_MOVES);
+    }
+
+    #[test]
+    #[ignore = "known failure"]
+    fn a_writer_that_is_back_stays_despite_a_mistyped_check() {
+        play(862, &MISTYPED_CHECK_MOVES);
     }
 
     #[test]

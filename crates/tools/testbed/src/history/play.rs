@@ -25,6 +25,8 @@ const CALM: Duration = Duration::from_secs(40);
 const FAULT_SHOWS_WITHIN: Duration = Duration::from_secs(30);
 /// A site gets this long to notice that the writer has moved.
 const MOVE_SHOWS_WITHIN: Duration = Duration::from_secs(40);
+/// A site gets this long to notice that a region has recovered.
+const RECOVERY_SHOWS_WITHIN: Duration = Duration::from_secs(20);
 /// The commands that one outage may need: to run the workflow, to approve it, and to repeat a
 /// stage.
 const COMMANDS_MAX: usize = 3;
@@ -51,6 +53,8 @@ struct History<'a> {
     commanded_at: Mono,
     /// Since when each site has had no excuse for a wrong answer.
     informed_since: [Mono; 3],
+    /// For how long each region had worked when the regions were last linked.
+    working_for: [Duration; 2],
 }
 
 pub(super) fn play(scenario: &Scenario) -> Played {
@@ -106,6 +110,7 @@ impl<'a> History<'a> {
             commands: 0,
             commanded_at: Mono::default(),
             informed_since: Default::default(),
+            working_for: [RECOVERY_SHOWS_WITHIN; 2],
         }
     }
 
@@ -444,12 +449,40 @@ impl<'a> History<'a> {
     fn pass(&mut self, span: Duration) -> Result<(), Violation> {
         let end = self.it.now + span;
         while self.it.now < end {
-            self.it.run_for(SECOND.min(end.since(self.it.now)))?;
+            let step = SECOND.min(end.since(self.it.now));
+            let writer = self.it.writer();
+            self.it.run_for(step)?;
+
+            // A planned move can begin and end within one step.
+            if self.it.writer() != writer {
+                self.informed_since = [self.it.now; 3];
+            }
+
+            self.note_working_regions(step);
             for site in 0..self.scenario.conditions.layout.sites() {
                 self.check_answers(site)?;
             }
         }
         Ok(())
+    }
+
+    fn note_working_regions(&mut self, step: Duration) {
+        let it = &self.it;
+        if !it.are_linked(Node::Web(EU), Node::Web(US)) {
+            return;
+        }
+
+        for region in [EU, US] {
+            let needs_writer = self.scenario.conditions.web_needs_writer;
+            let works = it.is_application_usable(region)
+                && it.is_server_responding(region)
+                && (!needs_writer || it.is_server_responding(it.writer()));
+            self.working_for[region] = if works {
+                self.working_for[region] + step
+            } else {
+                Duration::ZERO
+            };
+        }
     }
 
     /// While the other sites send clients to a working writer, no site that can know better names
@@ -486,9 +519,13 @@ impl<'a> History<'a> {
             it.answer_to_clients(site, service)
                 .is_some_and(|regions| regions == [old] || (is_isolated && regions.contains(&old)))
         };
+
+        // The manual: an isolated site prefers the regions that were fit until they fell silent. It
+        // cannot know that a region has recovered since.
+        let knows_better = is_isolated && self.working_for[writer] >= RECOVERY_SHOWS_WITHIN;
         let wrong = ["shop", "www"]
             .into_iter()
-            .find(|service| names_old(service) && (is_isolated || *service == "shop"));
+            .find(|service| names_old(service) && (knows_better || *service == "shop"));
         if let Some(service) = wrong {
             let what = format!(
                 "{} keeps sending the clients of {service} to {}",
