@@ -121,13 +121,36 @@ const NO_WAY_WITHOUT_REPLICATION: KnownFailure = KnownFailure {
     ],
 };
 
-const KNOWN_FAILURES: [KnownFailure; 6] = [
+/// Only a promotion that completes warns of lost commits before the old writer can be read.
+const UNFINISHED_PROMOTION_HIDES_LOSS: KnownFailure = KnownFailure {
+    name: "no page warns of lost commits if a promotion is cancelled after it has taken effect",
+    rule: Rule::ReportedLoss,
+    story: &[
+        "is promoted; the next attempt does what is left",
+        "promote is failed",
+        "OPERATOR runs pointsman workflow cancel",
+    ],
+};
+
+/// Role changes wait for the fencing tokens of a server that is down, and the page has no command.
+const NO_WAY_AFTER_STORE_RESTORE: KnownFailure = KnownFailure {
+    name: "no page says how to fail over while the fencing tokens are read after a lost store",
+    rule: Rule::Recovery,
+    story: &[
+        "OPERATOR runs pointsman store adopt",
+        "the fencing tokens of the databases are being read",
+    ],
+};
+
+const KNOWN_FAILURES: [KnownFailure; 8] = [
     SHUTDOWN_ASKS,
     FAILED_BAR_MOVES,
     INTERRUPTED_ATTEMPT_MOVES,
     MISTYPED_CHECK_MOVES,
     FROZEN_LEADER_DELAYS,
     NO_WAY_WITHOUT_REPLICATION,
+    UNFINISHED_PROMOTION_HIDES_LOSS,
+    NO_WAY_AFTER_STORE_RESTORE,
 ];
 
 impl KnownFailure {
@@ -344,5 +367,17 @@ mod known_failures {
     #[ignore = "known failure"]
     fn a_page_offers_a_way_out_while_replication_is_broken() {
         play(283, &NO_WAY_WITHOUT_REPLICATION);
+    }
+
+    #[test]
+    #[ignore = "known failure"]
+    fn an_unfinished_promotion_warns_of_lost_commits() {
+        play(22504, &UNFINISHED_PROMOTION_HIDES_LOSS);
+    }
+
+    #[test]
+    #[ignore = "known failure"]
+    fn a_page_offers_a_failover_after_a_lost_store() {
+        play(23098, &NO_WAY_AFTER_STORE_RESTORE);
     }
 }
