@@ -13,10 +13,12 @@ pub(crate) mod start;
 pub(crate) mod summary;
 
 use std::collections::BTreeMap;
+use std::mem::Discriminant;
 use std::time::Duration;
 
 use pointsman_base::{Health, Mono, Now, Timestamp};
 use pointsman_config::Trigger;
+use pointsman_order::OrderKind;
 use pointsman_routing::Setup;
 use pointsman_routing::trigger::TriggerState;
 use pointsman_workflow::{Engine, Mark, Receipt, Refusal};
@@ -319,5 +321,15 @@ pub(super) struct Outage {
     pub(super) stalled: Option<Now>,
     /// The epoch of a leader that has been reporting the cause itself ever since the stall began.
     pub(super) reporter: Option<u64>,
-    pub(super) notified: bool,
+    /// What the channels were last advised to do; `None` if they were not notified.
+    pub(super) notified: Option<StallAdvice>,
+}
+
+/// The advice in the last notification about a stalled failover.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct StallAdvice {
+    /// The kind of order that it has recommended.
+    pub(super) order: Discriminant<OrderKind>,
+    /// When that was last compared with the present advice.
+    pub(super) checked: Mono,
 }

@@ -649,6 +649,14 @@ impl<'a> Lineup<'a> {
                 ". {region} is fenced; to let it accept writes again, cancel this execution, and \
                  run the workflow with `--to {region}`"
             );
+        } else if state.role == WriteRole::Writer
+            && case.op().writer_health != Some(WriterHealth::Serves)
+        {
+            why += &format!(
+                ". Repair the replication, or stop the database server in {} and give up the \
+                 commits that only it has",
+                case.name(source)
+            );
         }
 
         Err(AttemptVerdict::Wait {

@@ -21,6 +21,7 @@ pub fn headline(view: &ExecutionView, seen: &Seen) -> String {
     let mut lines = Vec::new();
     for movement in &view.moves {
         if let Moved::Database(name) = &movement.what {
+            lines.extend(uncounted_loss(name, movement));
             lines.push(describe_database(name, movement, seen, view));
         }
     }
@@ -71,6 +72,20 @@ fn continuation_hint(view: &ExecutionView) -> Option<String> {
         ""
     };
     Some(format!("To continue{condition}: {}", decision.commands[0]))
+}
+
+/// A promotion that completes reports its estimated loss in a message of its own. One that has taken
+/// effect and then fails has no estimate, and its operator may be about to overwrite the old writer.
+fn uncounted_loss(name: &str, movement: &Move) -> Option<String> {
+    let old = movement.unfenced.as_ref()?;
+    let is_unfinished = movement.promotion.is_some() && movement.done.is_none();
+
+    is_unfinished.then(|| {
+        format!(
+            "Recent writes to `{name}` may be lost: keep the data in {old} until Pointsman has \
+             reached it and counted them"
+        )
+    })
 }
 
 fn describe_database(name: &str, movement: &Move, seen: &Seen, view: &ExecutionView) -> String {
@@ -213,6 +228,13 @@ fn describe_unobserved_database(
         return format!(
             "{to} was made the writer of `{name}` at {}{old}",
             moment(done)
+        );
+    }
+
+    if let Some(promotion) = &movement.promotion {
+        return format!(
+            "{} was made the writer of `{name}`, but no commit there has been verified",
+            promotion.region
         );
     }
 

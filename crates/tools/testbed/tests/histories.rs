@@ -111,46 +111,12 @@ const FROZEN_LEADER_DELAYS: KnownFailure = KnownFailure {
     ],
 };
 
-/// The promotion rightly refuses while the writer answers, but offers no way to accept the loss.
-const NO_WAY_WITHOUT_REPLICATION: KnownFailure = KnownFailure {
-    name: "no page says how to leave a failed application while replication is broken",
-    rule: Rule::Recovery,
-    story: &[
-        "FAULT BEGINS: errors of the application",
-        "it does not replicate",
-    ],
-};
-
-/// Only a promotion that completes warns of lost commits before the old writer can be read.
-const UNFINISHED_PROMOTION_HIDES_LOSS: KnownFailure = KnownFailure {
-    name: "no page warns of lost commits if a promotion is cancelled after it has taken effect",
-    rule: Rule::ReportedLoss,
-    story: &[
-        "is promoted; the next attempt does what is left",
-        "promote is failed",
-        "OPERATOR runs pointsman workflow cancel",
-    ],
-};
-
-/// Role changes wait for the fencing tokens of a server that is down, and the page has no command.
-const NO_WAY_AFTER_STORE_RESTORE: KnownFailure = KnownFailure {
-    name: "no page says how to fail over while the fencing tokens are read after a lost store",
-    rule: Rule::Recovery,
-    story: &[
-        "OPERATOR runs pointsman store adopt",
-        "the fencing tokens of the databases are being read",
-    ],
-};
-
-const KNOWN_FAILURES: [KnownFailure; 8] = [
+const KNOWN_FAILURES: [KnownFailure; 5] = [
     SHUTDOWN_ASKS,
     FAILED_BAR_MOVES,
     INTERRUPTED_ATTEMPT_MOVES,
     MISTYPED_CHECK_MOVES,
     FROZEN_LEADER_DELAYS,
-    NO_WAY_WITHOUT_REPLICATION,
-    UNFINISHED_PROMOTION_HIDES_LOSS,
-    NO_WAY_AFTER_STORE_RESTORE,
 ];
 
 impl KnownFailure {
@@ -302,6 +268,39 @@ fn a_seed_always_gives_the_same_history_in_which_a_writer_moves() {
     );
 }
 
+/// Plays one seed, whose time line must have these texts. They show that a change of the generator
+/// has not turned it into another history.
+#[track_caller]
+fn assert_passes(seed: u64, texts: &[&str]) {
+    let played = Scenario::new(seed).play();
+    if let Some(violation) = &played.violation {
+        panic!("{}", explain(seed, violation.rule));
+    }
+
+    let story = played.story.join("\n");
+    for text in texts {
+        assert!(story.contains(text), "`{text}` is missing from\n{story}");
+    }
+}
+
+#[test]
+fn a_page_offers_a_way_out_while_replication_is_broken() {
+    assert_passes(283, &["Repair the replication, or stop the database"]);
+}
+
+#[test]
+fn an_unfinished_promotion_warns_of_lost_commits() {
+    assert_passes(
+        22504,
+        &["is promoted; the next attempt", "keep the data in"],
+    );
+}
+
+#[test]
+fn a_page_offers_a_failover_after_a_lost_store() {
+    assert_passes(23098, &["store adopt", "too few sites agree on the loss"]);
+}
+
 /// Each fails until its defect is fixed. Then remove it from [`KNOWN_FAILURES`], and keep the test.
 mod known_failures {
     use pointsman_testbed::installation::{
@@ -361,23 +360,5 @@ mod known_failures {
     #[ignore = "known failure"]
     fn a_frozen_leader_does_not_delay_the_next_one() {
         play(87, &FROZEN_LEADER_DELAYS);
-    }
-
-    #[test]
-    #[ignore = "known failure"]
-    fn a_page_offers_a_way_out_while_replication_is_broken() {
-        play(283, &NO_WAY_WITHOUT_REPLICATION);
-    }
-
-    #[test]
-    #[ignore = "known failure"]
-    fn an_unfinished_promotion_warns_of_lost_commits() {
-        play(22504, &UNFINISHED_PROMOTION_HIDES_LOSS);
-    }
-
-    #[test]
-    #[ignore = "known failure"]
-    fn a_page_offers_a_failover_after_a_lost_store() {
-        play(23098, &NO_WAY_AFTER_STORE_RESTORE);
     }
 }

@@ -300,7 +300,7 @@ impl Situation<'_> {
             });
             all.extend(heartbeats);
             all.extend(
-                self.awaited_promotion()
+                self.awaited_promotion(now)
                     .map(|why| (SiteBlocker::Promotion, why)),
             );
             all.extend(
@@ -316,27 +316,46 @@ impl Situation<'_> {
 
     /// The attempts of a stage may take many minutes, and its failure is reported only after the
     /// last one.
-    fn awaited_promotion(&self) -> Option<String> {
-        let config = &self.setup.config;
-        config.clusters.names().find_map(|cluster| {
-            let id = self
-                .engine
-                .holder(cluster)
-                .filter(|it| it.runs && it.changes_roles)?
-                .id;
-            let plan = self.engine.plan(id).filter(|plan| !plan.only_rejoins())?;
-            self.for_triggers_of(&plan.workflow)
-                .agreed(config.regions.id(&plan.deactivate)?)
-                .last_health()
-                .is_bad()
-                .then(|| {
-                    format!(
-                        "{id} has not promoted `{cluster}` in {} yet. Read that server's log, and \
-                         the output of `pointsman workflow show {id}`.",
-                        plan.activate
-                    )
-                })
-        })
+    fn awaited_promotion(&self, now: Now) -> Option<String> {
+        let mut clusters = self.setup.config.clusters.names();
+        clusters.find_map(|cluster| self.awaited_promotion_of(cluster, now))
+    }
+
+    fn awaited_promotion_of(&self, cluster: &str, now: Now) -> Option<String> {
+        let holder = self.engine.holder(cluster)?;
+        let id = holder.id;
+        let plan = self.engine.plan(id)?;
+        if !holder.runs || !holder.changes_roles || plan.only_rejoins() {
+            return None;
+        }
+
+        let source = self.setup.config.regions.id(&plan.deactivate)?;
+        let health = self
+            .for_triggers_of(&plan.workflow)
+            .agreed(source)
+            .last_health();
+        if !health.is_bad() {
+            return None;
+        }
+
+        let failure = match self.last_failure_of(id, now) {
+            Some(why) => format!("The last attempt reported: {}.", why.trim_end_matches('.')),
+            None => "Read that server's log.".to_owned(),
+        };
+        Some(format!(
+            "{id} has not promoted `{cluster}` in {} yet. {failure} For details, run `pointsman \
+             workflow show {id}`.",
+            plan.activate
+        ))
+    }
+
+    /// What the stage that an execution is retrying has last reported.
+    fn last_failure_of(&self, id: &ExecutionId, now: Now) -> Option<String> {
+        let stages = self.engine.execution(&id.0, now)?.stages;
+        let retried = stages
+            .into_iter()
+            .find(|stage| stage.attempts > 0 && stage.ended.is_none() && !stage.why.is_empty())?;
+        Some(retried.why)
     }
 
     fn failing_rejoin(&self, id: &ExecutionId, now: Now) -> Option<(SiteBlocker, String)> {

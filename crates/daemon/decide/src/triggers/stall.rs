@@ -5,6 +5,7 @@
 //! cause is determined only for the message. A site that most others contradict reports no stall,
 //! because its command would move a writer that works.
 
+use std::mem::discriminant;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, RegionId, Timestamp};
@@ -24,7 +25,7 @@ use crate::safety::workflow_start::Initiator;
 use crate::situation::Situation;
 use crate::triggers::Triggers;
 use crate::triggers::summary::TriggerPhase;
-use crate::triggers::{NOTIFY_BLOCKED_AFTER, Outage, Watch};
+use crate::triggers::{NOTIFY_BLOCKED_AFTER, Outage, StallAdvice, Watch};
 use crate::view::StallView;
 
 /// How long after the hold-down a failover counts as stalled. With [`CHECK_EVERY`] it shows within
@@ -67,7 +68,7 @@ impl Triggers {
                         empty_at,
                         stalled: None,
                         reporter: None,
-                        notified: false,
+                        notified: None,
                     }
                 }
                 Some(outage) if is_lost && now.mono < outage.due => continue,
@@ -115,7 +116,7 @@ impl Triggers {
         let name = trigger_name(workflow, region);
         let incident = format!("{workflow}-stalled-{}", region.replace('-', "_"));
         let Some(since) = outage.stalled else {
-            if std::mem::take(&mut outage.notified) {
+            if outage.notified.take().is_some() {
                 let message = format!("{workflow} is no longer stalled for {region}.");
                 return Some(
                     Notice::new(&incident, "resolved", &message, true)
@@ -141,13 +142,13 @@ impl Triggers {
         // A trigger that ceases to be blocked is about to start.
         let is_starting = age < NOTIFY_BLOCKED_AFTER
             && (watch.starting.is_some() || self.is_held_down_again(situation, &watch, now));
-        let is_due = !outage.notified
-            && age >= NOTIFY_AFTER
+        let may_notify = age >= NOTIFY_AFTER
             && !is_starting
             && outage.reporter.is_none()
             && situation
                 .sites
                 .is_none_or(|sites| sites.is_first_to_report_stall(&name));
+        let is_due = may_notify && situation.renew_advice(&watch, &mut outage.notified, now);
         if was_stalled && !is_due {
             return None;
         }
@@ -164,7 +165,6 @@ impl Triggers {
             "{site} sees {region} lost, and {workflow} has not failed over: {why}. To override:\n\
              {command}"
         );
-        outage.notified |= is_due;
         if !is_due {
             return Some(
                 Event::Sites {
@@ -335,6 +335,30 @@ impl Triggers {
 }
 
 impl Situation<'_> {
+    /// Records the present advice, and returns whether the channels have yet to get it.
+    ///
+    /// Suppose that a lost store and too few voting sites both prevent a failover. The operator
+    /// follows the first notification and restores the store. Without a second one, nothing would
+    /// say that clients are still waiting, or which command helps now.
+    fn renew_advice(&self, watch: &Watch, notified: &mut Option<StallAdvice>, now: Now) -> bool {
+        if notified.is_some_and(|advice| now.mono.since(advice.checked) < NOTIFY_AFTER) {
+            return false;
+        }
+
+        let (order, is_possible) = self.stall_override(watch, now);
+        let order = match *notified {
+            // A command that would be refused is not worth another notification.
+            Some(earlier) if !is_possible || watch.starting.is_some() => earlier.order,
+            _ => discriminant(&order),
+        };
+
+        let earlier = notified.replace(StallAdvice {
+            order,
+            checked: now.mono,
+        });
+        earlier.is_none_or(|earlier| earlier.order != order)
+    }
+
     fn is_stalled(&self, watch: &Watch) -> bool {
         let workflow = &self.setup.workflows[watch.workflow];
         let region = watch.trigger(self.setup).region;

@@ -41,16 +41,23 @@ pub(super) fn follow_pages(it: &mut Installation, first: usize) -> Result<bool, 
         }
     }
 
-    // This advice has no command, because it is followed on the database host.
-    let stop = Fault::ServerStop(it.writer());
-    let is_advised = it.pages[first..]
-        .iter()
-        .any(|page| page.contains("stop the writer if it hangs"));
-    if is_advised && it.has(Fault::DiskHang(it.writer())) && !it.has(stop) {
+    Ok(stop_writer_if_advised(it, first))
+}
+
+/// This advice has no command, because it is followed on the database host.
+fn stop_writer_if_advised(it: &mut Installation, first: usize) -> bool {
+    let writer = it.writer();
+    let is_advised = |advice: &str| it.pages[first..].iter().any(|page| page.contains(advice));
+
+    let hangs = is_advised("stop the writer if it hangs") && it.has(Fault::DiskHang(writer));
+    let is_cut_off = is_advised(&format!("stop the database server in {}", REGIONS[writer]));
+
+    let stop = Fault::ServerStop(writer);
+    let must_stop = (hangs || is_cut_off) && !it.has(stop);
+    if must_stop {
         it.begin(stop);
-        return Ok(true);
     }
-    Ok(false)
+    must_stop
 }
 
 /// A refusal may end with the command that overrides it.
