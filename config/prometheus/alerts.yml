@@ -44,8 +44,8 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.group }} has no spare voter (margin {{ $value }})"
-          description: "At 0, the next failure stops writes. Below 0, writes have stopped."
+          summary: "{{ $labels.group }} has no server to spare"
+          description: "The next failure of a server stops writes, if they have not stopped already. Run `pointsman status`."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanquorummargingone"
       - alert: PointsmanPartsLost
         expr: max by (group) (pointsman_cluster_parts{state="lost"}) > 0

@@ -67,8 +67,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, group: sessions/eu-west}
             exp_annotations:
-              summary: "sessions/eu-west has no spare voter (margin 0)"
-              description: "At 0, the next failure stops writes. Below 0, writes have stopped."
+              summary: "sessions/eu-west has no server to spare"
+              description: "The next failure of a server stops writes, if they have not stopped already. Run `pointsman status`."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanquorummargingone"
 
   - name: split brain pages

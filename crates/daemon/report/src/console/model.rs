@@ -183,6 +183,7 @@ fn cluster(
             Some(problem) if problem.kind != ProblemKind::Cluster => problem.summary.clone(),
             _ => worst.reason.clone(),
         },
+        has_one_writer: worst.has_one_writer,
         voters: evidence().map(|evidence| evidence.voters).sum(),
         reached: evidence().map(|evidence| evidence.reached).sum(),
         writer: writers

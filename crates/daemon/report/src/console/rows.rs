@@ -91,6 +91,8 @@ pub struct ClusterRow {
     pub(super) standing: Option<Standing>,
     /// Its most serious problem, or else the reason for its standing.
     pub(super) why: String,
+    /// Its members are a writer and its standbys, which do not vote.
+    pub(super) has_one_writer: bool,
     pub(super) voters: usize,
     pub(super) reached: usize,
     /// The region of its writer, if workflows move it.

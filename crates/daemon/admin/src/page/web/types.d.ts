@@ -92,6 +92,7 @@ type ClusterRow = {
   severity: Severity | null;
   standing: string | null;
   why: string;
+  has_one_writer: boolean;
   voters: number;
   reached: number;
   writer: string | null;
@@ -219,6 +220,7 @@ type ServiceItem = {
 type Voter = { voter: string; says: string; words: string; answered_ago: number | null };
 type Group = {
   name: string;
+  has_one_writer?: boolean;
   standing: string | null;
   reason: string;
   evidence: { voters: number; reached: number; margin: number; leader: string | null; told?: Voter[] } | null;

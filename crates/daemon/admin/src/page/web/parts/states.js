@@ -27,15 +27,30 @@ export function ofRegion({ severity, health, duty }) {
   return { tone: severity ?? "good", caption: caption.filter(Boolean).join(", ") };
 }
 
-/** @param {Severity | null} severity @param {string | null} standing @returns {State} */
-export const ofGroup = (severity, standing) => ({ tone: severity ?? "good", caption: plain(standing ?? "not probed") });
+/** The standings of a database with one writer, which has no quorum. @type {Record<string, string>} */
+const DATABASE_STANDINGS = {
+  quorum: "replicating",
+  electing: "no writer",
+  no_quorum: "no writer",
+  split_brain: "several writers",
+};
+
+/** @param {string | null} standing @param {boolean} hasOneWriter */
+export const describeStanding = (standing, hasOneWriter) =>
+  (hasOneWriter && standing && DATABASE_STANDINGS[standing]) || plain(standing ?? "not probed");
+
+/** @param {Severity | null} severity @param {string | null} standing @param {boolean} hasOneWriter @returns {State} */
+export const ofGroup = (severity, standing, hasOneWriter) => ({
+  tone: severity ?? "good",
+  caption: describeStanding(standing, hasOneWriter),
+});
 
 /** @param {ClusterRow} cluster @returns {State} */
-export function ofCluster({ severity, standing }) {
-  // A database with all its voters can still have an alert, or be unprotected.
+export function ofCluster({ severity, standing, has_one_writer }) {
+  // A database whose servers all answer can still have an alert, or be unprotected.
   if (severity && standing === "quorum")
     return { tone: severity, caption: severity === "critical" ? "alert" : "at risk" };
-  return ofGroup(severity, standing);
+  return ofGroup(severity, standing, has_one_writer);
 }
 
 /** @param {boolean | null} isProtected @returns {State} */

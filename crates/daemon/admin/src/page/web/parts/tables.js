@@ -64,7 +64,7 @@ export const clusterTable = (clusters) =>
     ["Cluster", (row) => link("clusters", row.name), "name"],
     ["State", (row) => state(ofCluster(row)), "short"],
     ["System", (row) => row.kind, "short quiet"],
-    ["Voters", (row) => `${row.reached} of ${row.voters} answer`, "short"],
+    ["Servers", (row) => `${row.reached} of ${row.voters} answer`, "short"],
     ["Last writer", (row) => row.writer && link("regions", row.writer), "short minor"],
     ["Reason", (row) => prose(row.why), "long quiet"],
   ]);

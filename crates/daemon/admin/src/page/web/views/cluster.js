@@ -1,8 +1,8 @@
-// One cluster: its writer, its groups of voters, and what each voter reports.
+// One cluster: its writer, its groups of servers, and what each server reports.
 
 import { facts, heading, link, panel, quiet, table } from "../parts/layout.js";
 import { problemPanel } from "../parts/problems.js";
-import { ofCluster, ofGroup, ofProtection, state } from "../parts/states.js";
+import { describeStanding, ofCluster, ofGroup, ofProtection, state } from "../parts/states.js";
 import { plain, prose, span } from "../parts/text.js";
 
 /** @param {ClusterItem} item */
@@ -16,7 +16,7 @@ export function cluster({ cluster, protection, problems, groups }) {
       "Clusters",
       cluster.name,
       ofCluster(cluster),
-      `${cluster.kind}; ${cluster.reached} of ${cluster.voters} voters answer.`,
+      `${cluster.kind}; ${cluster.reached} of ${cluster.voters} ${cluster.has_one_writer ? "servers" : "voters"} answer.`,
     ),
     problemPanel(problems),
     (protection || cluster.writer) && panel("Database", null, details),
@@ -27,24 +27,28 @@ export function cluster({ cluster, protection, problems, groups }) {
 /** @param {ClusterItem["groups"][number]} item */
 function groupPanel({ severity, group }) {
   const { evidence, proof } = group;
+  const hasOneWriter = group.has_one_writer ?? false;
   const isMeasured = evidence && group.standing !== "unknown" && group.standing !== "unreachable";
   /** @type {[string, Child][]} */
-  const regions = group.regions.map(([region, standing, why]) => [region, [`${plain(standing)}: `, prose(why)]]);
+  const regions = group.regions.map(([region, standing, why]) => [
+    region,
+    [`${describeStanding(standing, hasOneWriter)}: `, prose(why)],
+  ]);
   const details = facts([
     ["Reason", prose(group.reason)],
-    ["Leader", evidence?.leader],
-    ["Voters to spare", isMeasured && `${Math.max(0, evidence.margin)}`],
-    ["Quorum probe", proof && [plain(proof.result), proof.reason && `: ${proof.reason}`]],
+    [hasOneWriter ? "Writer" : "Leader", evidence?.leader],
+    ["Voters to spare", !hasOneWriter && isMeasured && `${Math.max(0, evidence.margin)}`],
+    [hasOneWriter ? "Heartbeat" : "Quorum probe", proof && [plain(proof.result), proof.reason && `: ${proof.reason}`]],
     ...regions,
   ]);
-  const title = state(ofGroup(severity, group.standing));
-  return panel(group.name, title, details, evidence?.told && voterTable(evidence.told));
+  const title = state(ofGroup(severity, group.standing, hasOneWriter));
+  return panel(group.name, title, details, evidence?.told && serverTable(evidence.told));
 }
 
 /** @param {Voter[]} voters */
-const voterTable = (voters) =>
+const serverTable = (voters) =>
   table(voters, [
-    ["Voter", (voter) => voter.voter, "name"],
+    ["Server", (voter) => voter.voter, "name"],
     ["Reports", (voter) => plain(voter.says), "short"],
     [
       "Last answer",
