@@ -30,7 +30,7 @@ pub fn runtime() -> &'static Runtime {
 }
 
 /// The address that `shop` has in the region with this index.
-fn shop_address(index: usize) -> String {
+pub fn shop_address(index: usize) -> String {
     format!("192.0.2.{}", index + 1)
 }
 

@@ -160,14 +160,18 @@ impl Replicated {
             .iter()
             .map(|server| server.address().to_string())
             .collect();
-        let logins = format!(
+        Self::with_members("mysql", &members, &Self::mariadb_logins(servers[0]), setup)
+    }
+
+    /// The options of the cluster with which Pointsman and the replicas log in.
+    pub fn mariadb_logins(server: &Server) -> String {
+        format!(
             "user: pointsman, tls: {{ca: {:?}}}, proof: {{user: shop, password: {{file: {:?}}}}}, \
              replication: {{user: replica, password: {{file: {:?}}}}}, ",
-            servers[0].ca(),
-            servers[0].password_file("apples"),
-            servers[0].password_file("copy"),
-        );
-        Self::with_members("mysql", &members, &logins, setup)
+            server.ca(),
+            server.password_file("apples"),
+            server.password_file("copy"),
+        )
     }
 
     /// Each of `members` lists the servers of one region, separated by semicolons.

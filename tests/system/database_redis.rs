@@ -781,3 +781,23 @@ async fn valkey_is_moved_like_redis() {
     a_dead_primary_is_replaced_and_saved(&program).await;
     the_daemon_fails_over(&program).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn applications_are_disconnected_from_a_replica_and_never_from_the_primary() {
+    let servers: [Server; 2] = Server::cluster(&redis(), "");
+    let op = writer(&servers, "east");
+    let agents = Agents::new(Net::new());
+
+    for (position, ended) in [(0, 0), (1, 1)] {
+        let port = servers[position].port;
+        let mut pool = Client::open(port).unwrap();
+        let mut monitor = Client::open(port).unwrap();
+        pool.ask("SCARD orders").unwrap();
+        monitor.ask("INFO server").unwrap();
+
+        let count = agents.end_application_sessions(&op, position).await;
+        assert_eq!(count, Ok(ended));
+        assert_eq!(pool.ask("SCARD orders").is_err(), ended == 1);
+        monitor.ask("INFO server").unwrap();
+    }
+}

@@ -9,6 +9,7 @@
 mod administrator;
 mod afterwards;
 mod blockers;
+mod cascades;
 mod cloud;
 mod cloud_programs;
 mod cloudnative_pg;
@@ -28,6 +29,7 @@ mod rejoin;
 mod rejoin_mysql;
 mod rejoin_patroni;
 mod restored;
+mod returned_sessions;
 pub mod returns;
 mod role;
 mod stuck;

@@ -48,6 +48,7 @@ use super::fences::Fences;
 use super::handle::{ControlMessage, Handle, MESSAGES_MAX, ReplySender, TraceEvent};
 use super::notices::Notices;
 use super::promotions::Promotions;
+use super::returned_sessions::ReturnedSessions;
 use super::signatures::Signatures;
 use super::stale_load::StaleLoad;
 use super::telemetry::Durations;
@@ -222,6 +223,7 @@ struct Control {
     notices: Notices,
     fences: Fences,
     promotions: Promotions,
+    returned_sessions: ReturnedSessions,
     signatures: Signatures,
     unmeasured: Unmeasured,
     stale_load: StaleLoad,

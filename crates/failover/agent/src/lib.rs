@@ -168,6 +168,16 @@ impl Agents {
         Box::pin(database::remembered(self, op, patience))
     }
 
+    /// Ends the sessions of applications at the server with this position, unless it accepts writes.
+    /// Returns their number, or why they could not be ended.
+    pub fn end_application_sessions<'a>(
+        &'a self,
+        op: &'a DatabaseOp,
+        server: usize,
+    ) -> BoxFuture<'a, Result<usize, String>> {
+        Box::pin(database::end_application_sessions(self, op, server))
+    }
+
     /// See [`pointsman_attempt::read_fences`].
     pub fn read_fences<'a>(
         &'a self,

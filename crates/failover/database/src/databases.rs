@@ -267,6 +267,11 @@ impl Databases {
 
         self.update_succession(cluster, |succession, topology| {
             succession.record_round(topology, is_rewound, observer.journal_index, now.wall);
+
+            // Another site may not have read the whole journal yet.
+            if observer.is_leader {
+                succession.limit_journal_index(observer.journal_index);
+            }
         });
     }
 

@@ -121,6 +121,33 @@ impl DatabaseModel {
         self.succession.last_move()
     }
 
+    /// The server that was the writer before that change.
+    pub fn last_replaced_writer(&self) -> Option<usize> {
+        self.topology()?.position(self.succession.last_replaced()?)
+    }
+
+    /// Whether a standby in this region follows the writer directly, although it has followed
+    /// another server of its region before, which now follows the writer too.
+    pub fn has_broken_cascade(&self, region: &str) -> bool {
+        let Some(topology) = self.topology() else {
+            return false;
+        };
+        let Some(writer) = topology.only_writer() else {
+            return false;
+        };
+
+        topology.in_region(region).any(|server| {
+            let local_upstream = self
+                .succession
+                .local_upstreams()
+                .get(&topology.address(server))
+                .and_then(|address| topology.position(address));
+
+            topology.upstream(server) == Some(writer)
+                && local_upstream.is_some_and(|upstream| topology.follows(upstream, writer))
+        })
+    }
+
     /// The former writer that a running standby still replicates from, or tries to.
     pub fn former_writer_followed_by(&self, server: usize) -> Option<usize> {
         self.succession

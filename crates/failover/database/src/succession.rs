@@ -21,12 +21,17 @@ pub(crate) struct Succession {
     /// The last server that was the only one to admit applications.
     writer: Option<SeenWriter>,
     last_move: Option<WriterMove>,
+    /// The address of the writer that this move has replaced.
+    last_replaced: Option<String>,
     /// The former writers that have not been seen to follow the present one.
     replaced: Vec<SeenWriter>,
     /// The server that each standby was last seen to replicate from. A standby that has lost its
     /// connection no longer reports that.
     upstreams: BTreeMap<String, String>,
-    /// The writer's log has begun a timeline or gone backwards, although no other server took over.
+    /// For each standby, the server of its own region that it follows, or did follow until a move
+    /// broke up that region. A rejoin restores this.
+    local_upstreams: BTreeMap<String, String>,
+    /// The writer has changed, begun a timeline or gone backwards since the fence records were read.
     may_be_restored: bool,
 }
 
@@ -87,6 +92,9 @@ impl Succession {
         }
         self.upstreams
             .retain(|standby, _| topology.position(standby).is_some());
+        self.local_upstreams.retain(|standby, upstream| {
+            topology.position(standby).is_some() && topology.position(upstream).is_some()
+        });
     }
 
     fn record_writer(
@@ -115,6 +123,9 @@ impl Succession {
             return;
         }
 
+        // The new writer may have been restored before this site first saw it.
+        self.may_be_restored = true;
+
         // An address that has left the configuration was probably renamed, which is no move.
         let Some(previous_server) = topology.position(&previous.address) else {
             return;
@@ -126,7 +137,21 @@ impl Succession {
             is_relapse: self.is_replaced(&address),
         });
         self.replaced.retain(|former| former.address != address);
+        self.last_replaced = Some(previous.address.clone());
         self.replaced.push(previous);
+
+        self.local_upstreams.remove(&address);
+        self.forget_dissolved_cascades();
+    }
+
+    /// A standby that follows another server, although its local upstream has been available since
+    /// the last move, was pointed there on purpose.
+    fn forget_dissolved_cascades(&mut self) {
+        let mut local_upstreams = std::mem::take(&mut self.local_upstreams);
+        local_upstreams.retain(|standby, upstream| {
+            self.is_replaced(upstream) || self.upstreams.get(standby) == Some(upstream)
+        });
+        self.local_upstreams = local_upstreams;
     }
 
     fn record_upstream(&mut self, topology: Topology<'_>, server: usize) {
@@ -144,6 +169,14 @@ impl Succession {
         };
 
         let address = topology.address(server);
+        if let Some(source) = topology.upstream(server)
+            && facts.standby
+            && topology.region(source) == topology.region(server)
+        {
+            self.local_upstreams
+                .insert(address.clone(), topology.address(source));
+        }
+
         match upstream {
             Some(upstream) if facts.standby => {
                 self.upstreams.insert(address, upstream);
@@ -159,8 +192,25 @@ impl Succession {
         self.replaced.iter().any(|former| former.address == address)
     }
 
+    /// Lowers the index of the last move to that of a journal which was restored or wiped since. A
+    /// rejoin for that move would otherwise count as later than the journal's next promotions.
+    pub(crate) fn limit_journal_index(&mut self, journal_index: u64) {
+        if let Some(last_move) = &mut self.last_move {
+            last_move.journal_index = last_move.journal_index.min(journal_index);
+        }
+    }
+
     pub(crate) fn last_move(&self) -> Option<WriterMove> {
         self.last_move
+    }
+
+    /// The address of the server that was the writer before the last move.
+    pub(crate) fn last_replaced(&self) -> Option<&str> {
+        self.last_replaced.as_deref()
+    }
+
+    pub(crate) fn local_upstreams(&self) -> &BTreeMap<String, String> {
+        &self.local_upstreams
     }
 
     /// The server that a standby was last seen to replicate from.

@@ -4,10 +4,12 @@
 //! data will be replaced is first *detached*: restarted as a standby of no server. Its commits
 //! cannot change after that, so the count that decides on approval and saving is final.
 
+mod cascade;
 mod course;
 pub mod gtids;
 pub mod wal;
 
+pub use cascade::{Cascade, CascadeResult};
 pub use course::{Action, Course, STALLED_AFTER, STARTED_WITHIN, Turn};
 
 use pointsman_workflow::{Hazard, LostCommits, RetryAdvice, TookOver};

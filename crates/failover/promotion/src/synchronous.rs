@@ -51,6 +51,16 @@ impl Synchronous {
         standbys.filter(|standby| self.counts(standby)).count() >= self.demand().0
     }
 
+    /// Whether commits would wait if one standby with this name were not connected.
+    pub fn depends_on(&self, standby: &str) -> bool {
+        let mut rest = self.clone();
+        if let Some(position) = rest.connected.iter().position(|name| name == standby) {
+            rest.connected.remove(position);
+        }
+
+        self.counts(standby) && !rest.is_met()
+    }
+
     /// The setting as an SQL literal.
     pub fn literal(&self) -> String {
         format!("'{}'", self.setting.replace('\'', "''"))

@@ -1,5 +1,6 @@
 //! One case for each rule. `testbed::database` combines them at random.
 
+mod cascade;
 mod fitness;
 mod provider;
 mod redis;

@@ -142,7 +142,7 @@ impl Plan {
     /// This plan for a rejoin, changed so that it asks before it discards data. Returns `None` if
     /// it has a stage whose effect Pointsman cannot know, such as a script that rebuilds a server.
     pub fn asking_before_loss(mut self) -> Option<Self> {
-        for stage in &mut self.stages {
+        for stage in self.all_stages_mut() {
             if let Op::Rejoin(rejoin) = stage.op.inner_mut() {
                 rejoin.lost_commits = crate::LostCommits::Ask;
             } else if stage.op.database().is_none() && !stage.op.operation().is_harmless() {

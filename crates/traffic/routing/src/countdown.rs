@@ -10,8 +10,9 @@ use std::time::Duration;
 use pointsman_base::{Health, Mono, ServiceId};
 use pointsman_cluster::{Facts, NodeView, Round, Standing};
 use pointsman_config::Config;
+use pointsman_database::role;
 use pointsman_health_tracker::{GroupState, HealthTracker};
-use pointsman_workflow::{Approach, Plan};
+use pointsman_workflow::{Approach, NodeRole, Plan};
 
 use crate::Traffic;
 
@@ -190,9 +191,7 @@ fn may_be_restarting(database: &GroupState) -> bool {
 
 fn may_accept_writes(server: &NodeView) -> bool {
     match server {
-        NodeView::Answered(Facts::Database(facts)) => {
-            !facts.standby && !facts.read_only && !facts.fenced
-        }
+        NodeView::Answered(Facts::Database(_)) => role(server) == NodeRole::Writer,
         NodeView::Answered(_) => true,
         _ => false,
     }

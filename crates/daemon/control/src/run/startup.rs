@@ -24,6 +24,7 @@ use crate::fences::Fences;
 use crate::notices::Notices;
 use crate::promotions::Promotions;
 use crate::restore::{self, INSTANCE, Opened};
+use crate::returned_sessions::ReturnedSessions;
 use crate::signatures::Signatures;
 use crate::stale_load::StaleLoad;
 use crate::telemetry::Durations;
@@ -141,6 +142,7 @@ impl Control {
             durations,
             notices: Notices::new(Agents::new(net.clone())),
             promotions: Promotions::new(Agents::new(net.clone())),
+            returned_sessions: ReturnedSessions::new(Agents::new(net.clone())),
             fences: Fences::new(Agents::new(net.clone()).guarded(guards.clone())),
             calls: Calls::new(Agents::new(net).guarded(guards)),
             signatures,

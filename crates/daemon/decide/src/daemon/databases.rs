@@ -4,9 +4,15 @@ use pointsman_base::Now;
 use pointsman_config::Mode;
 
 use crate::daemon::Daemon;
-use crate::databases::{AlertKind, Enforcement};
+use crate::databases::{AlertKind, Enforcement, FormerWriter};
 
 impl Daemon {
+    /// The old writers at which the caller must end the applications' sessions now. Call this about
+    /// once a second.
+    pub fn take_former_writers(&mut self, now: Now) -> Vec<FormerWriter> {
+        self.oversight.take_former_writers(situation!(self), now)
+    }
+
     /// Acts on the probes of databases, and on the outcomes of calls, since the last conclusion.
     pub(super) fn oversee_databases(&mut self, now: Now) {
         self.oversight

@@ -6,19 +6,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pointsman_base::{ClusterId, Mono, ServiceId};
-use pointsman_cluster::{DatabaseFacts, NodeView};
+use pointsman_cluster::NodeView;
 use pointsman_database::{Topology, facts, role};
 use pointsman_routing::Setup;
 use pointsman_workflow::{DatabaseOp, NodeRole, Promotion, databases};
 
 use super::Successor;
 use super::alerts::Alerts;
+use super::session_schedule::SessionSchedule;
 
 /// The state of one database. Servers are identified by their position in the configuration.
 #[derive(Debug)]
 pub(crate) struct Database {
     pub scope: DatabaseConfig,
     pub alerts: Alerts,
+    pub(super) returned_sessions: SessionSchedule,
     /// The state of each server in the newest round; empty before the first round.
     probed: Vec<ProbedServer>,
     /// What the servers have answered in that round.
@@ -119,6 +121,7 @@ impl Database {
         Self {
             scope,
             alerts: Alerts::default(),
+            returned_sessions: SessionSchedule::default(),
             probed: Vec::new(),
             views: Arc::default(),
             hidden: BTreeMap::new(),
@@ -210,13 +213,16 @@ impl Database {
     }
 
     fn probed_servers(&self) -> Vec<ProbedServer> {
+        let topology = self.topology();
         let is_any_silent = self.views.iter().any(|view| role(view) == NodeRole::Silent);
 
         let mut servers = Vec::with_capacity(self.views.len());
-        for view in self.views.iter() {
-            let streaming_standby = facts(view).filter(|facts| facts.standby && facts.streaming);
-            let has_silent_sender = is_any_silent
-                && streaming_standby.is_some_and(|standby| !self.sender_answers(standby));
+        for (server, view) in self.views.iter().enumerate() {
+            let sender_answers = topology
+                .upstream(server)
+                .is_some_and(|sender| topology.role(sender).answers());
+            let has_silent_sender =
+                is_any_silent && topology.is_streaming(server) && !sender_answers;
             let progress = facts(view).map(|facts| LogProgress {
                 timeline: facts.timeline,
                 received: facts.received,
@@ -230,21 +236,6 @@ impl Database {
         }
 
         servers
-    }
-
-    /// Whether the server that a standby streams from has answered in this round.
-    fn sender_answers(&self, standby: &DatabaseFacts) -> bool {
-        let mut servers = self.scope.op.nodes.iter().zip(self.views.iter());
-        servers.any(|(node, view)| {
-            let Some(facts) = facts(view) else {
-                return false;
-            };
-            let address = &node.target.address;
-            match &standby.sender {
-                Some((host, port)) => address.host == *host && address.port == *port,
-                None => standby.source.as_ref() == Some(&facts.name),
-            }
-        })
     }
 
     /// The servers that count as the writer after a promotion.

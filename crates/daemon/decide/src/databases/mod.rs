@@ -21,8 +21,10 @@ mod losses;
 mod notify;
 mod protection;
 mod returned;
+mod returned_sessions;
 mod review;
 mod rewinds;
+mod session_schedule;
 mod status;
 mod watch;
 
@@ -44,6 +46,7 @@ pub use pointsman_promotion::oversight::{
 };
 pub use protection::{ProtectionView, Unprotected};
 pub(super) use returned::AfterPromotion;
+pub use returned_sessions::FormerWriter;
 
 use self::database::Database;
 use self::losses::Losses;

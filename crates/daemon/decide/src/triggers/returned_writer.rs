@@ -143,16 +143,8 @@ impl Triggers {
         let key = Key::of(workflow, trigger, &planner.situation.setup.config);
         let seen = &mut self.returns.watches.entry(key.clone()).or_default().seen;
         let before = seen.take();
-        let outside_move = planner.outside_move_for(workflow, trigger, &key);
-        let is_outside_move = outside_move.is_some();
-        let after_move = outside_move.or_else(|| {
-            planner.oversight.after_promotion(
-                planner.situation,
-                &key.cluster,
-                &key.region,
-                trigger.even_if_stopped,
-            )
-        });
+        let (repair, careful_plan) = planner.careful_repair(workflow, trigger, &key).unzip();
+        let after_move = repair.or_else(|| planner.after_promotion(trigger, &key));
         let (returned, writer, unfenced, is_awaited) = match after_move {
             None => return ReturnStep::Becomes(ReturnState::Idle),
             Some(AfterPromotion::Follows(returned)) => {
@@ -205,11 +197,10 @@ impl Triggers {
             )));
         }
 
+        if let Some(plan) = careful_plan {
+            return ReturnStep::Start(Box::new(plan), returned);
+        }
         match planner.plan_return(workflow, trigger, &writer) {
-            Ok(plan) if is_outside_move => match plan.asking_before_loss() {
-                Some(plan) => ReturnStep::Start(Box::new(plan), returned),
-                None => ReturnStep::Becomes(ReturnState::Idle),
-            },
             Ok(plan) => ReturnStep::Start(Box::new(plan), returned),
             Err(refusal) => ReturnStep::Becomes(ReturnState::Blocked(refusal.to_string())),
         }
@@ -338,27 +329,62 @@ impl Situation<'_> {
 }
 
 impl Planner<'_> {
-    /// The state of a region after a move that Pointsman did not make; `None` unless this workflow
-    /// can repair it without discarding data unasked.
-    fn outside_move_for(
+    fn after_promotion(&self, trigger: &ReturnTrigger, key: &Key) -> Option<AfterPromotion> {
+        self.oversight.after_promotion(
+            self.situation,
+            &key.cluster,
+            &key.region,
+            trigger.even_if_stopped,
+        )
+    }
+
+    /// A reason to run the workflow that is no return, and the plan for it: a move that Pointsman
+    /// did not make, or a broken cascade. The workflow may not have been written for these, so the
+    /// result is `None` unless it can repair them without discarding data unasked.
+    fn careful_repair(
         &self,
         workflow: &Workflow,
         trigger: &ReturnTrigger,
         key: &Key,
-    ) -> Option<AfterPromotion> {
-        let (returned, writer) =
-            self.oversight
-                .after_outside_move(self.situation, &key.cluster, &key.region)?;
-        self.plan_return(workflow, trigger, &writer)
+    ) -> Option<(AfterPromotion, Plan)> {
+        let (returned, writer) = self
+            .oversight
+            .after_outside_move(self.situation, &key.cluster, &key.region)
+            .or_else(|| self.broken_cascade(trigger, key))?;
+        let plan = self
+            .plan_return(workflow, trigger, &writer)
             .ok()?
             .asking_before_loss()?;
 
-        Some(AfterPromotion::Returned {
+        let repair = AfterPromotion::Returned {
             returned,
             writer,
             unfenced: None,
             is_awaited: false,
-        })
+        };
+        Some((repair, plan))
+    }
+
+    /// A promotion points all MySQL servers that it reaches at the new writer, so no server of the
+    /// old region returns later. Also gives the writer's region.
+    fn broken_cascade(&self, trigger: &ReturnTrigger, key: &Key) -> Option<(Return, String)> {
+        let Situation {
+            databases, engine, ..
+        } = self.situation;
+        let model = databases.get(&key.cluster)?;
+        let topology = model.topology()?;
+        if topology.op.mysql().is_none() || !model.has_broken_cascade(&key.region) {
+            return None;
+        }
+
+        let AfterPromotion::Follows(returned) = self.after_promotion(trigger, key)? else {
+            return None;
+        };
+        if engine.has_handled(&key.workflow, &returned) {
+            return None;
+        }
+
+        Some((returned, topology.only_writer_region()?.to_owned()))
     }
 
     fn plan_return(

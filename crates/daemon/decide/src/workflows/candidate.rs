@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::Now;
 use pointsman_cluster::{DatabaseFacts, NodeView, Round};
-use pointsman_database::facts;
+use pointsman_database::{Topology, facts};
 use pointsman_workflow::{DatabaseOp, DatabaseRole, ExecutionId, Plan};
 
 use crate::safety::harmful_orders::PlanProgress;
@@ -37,8 +37,17 @@ impl Situation<'_> {
         });
 
         // An operation promotes the first server of its region.
-        let best = best_server(&round.views, &not_diverged)
-            .or_else(|| best_server(&round.views, &in_region));
+        let views = round.views.get(..op.nodes.len()).unwrap_or_default();
+        let topology = Topology::new(op, views);
+        let cascading: Vec<usize> = topology
+            .in_region(&op.region)
+            .filter(|&server| {
+                let upstream = topology.upstream(server);
+                upstream.is_some_and(|upstream| topology.region(upstream) == op.region)
+            })
+            .collect();
+        let best = best_server(&round.views, &not_diverged, &cascading)
+            .or_else(|| best_server(&round.views, &in_region, &cascading));
         if let Some(best) = best {
             op.nodes.swap(in_region[0], best);
         }
@@ -101,11 +110,14 @@ struct CandidateRank {
     replays_at_once: bool,
     /// How much of the log it has. While a writer responds: 1 if it streams, and otherwise 0.
     progress: u64,
+    /// It follows no other server of its region. The servers that follow it keep their source.
+    is_head: bool,
     position: Reverse<usize>,
 }
 
-/// The best of the servers at these positions; `None` if none of them responds.
-fn best_server(views: &[NodeView], candidates: &[usize]) -> Option<usize> {
+/// The best of the servers at these positions; `None` if none of them responds. `cascading`: the
+/// servers that follow another server of their region.
+fn best_server(views: &[NodeView], candidates: &[usize], cascading: &[usize]) -> Option<usize> {
     let newest_timeline = views
         .iter()
         .filter_map(facts)
@@ -132,6 +144,7 @@ fn best_server(views: &[NodeView], candidates: &[usize]) -> Option<usize> {
             allows_failover: !facts.no_failover,
             replays_at_once: !facts.replays_late,
             progress,
+            is_head: !cascading.contains(&server),
             position: Reverse(server),
         })
     };
@@ -202,7 +215,11 @@ mod tests {
             ([primary(2), gone(), gone()], None),
         ];
         for (views, promoted) in table {
-            assert_eq!(best_server(&views, &[1, 2]), promoted, "{views:?}");
+            assert_eq!(best_server(&views, &[1, 2], &[]), promoted, "{views:?}");
         }
+
+        // The first one follows the second.
+        let views = [primary(2), standby(5, true), standby(5, true)];
+        assert_eq!(best_server(&views, &[1, 2], &[1]), Some(2));
     }
 }

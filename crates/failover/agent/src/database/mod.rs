@@ -21,7 +21,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use pointsman_attempt as attempt;
+use pointsman_attempt::{self as attempt, Platform as _};
 use pointsman_config::{DatabaseHost, HostProduct};
 use pointsman_io::Deadline;
 use pointsman_promotion::WriterHistory;
@@ -32,12 +32,15 @@ use pointsman_workflow::{
 use self::host::directory::{Directory, Layout};
 use self::mysql::rejoin::installation::Mysql;
 use self::postgres::rejoin::directory::Postgres;
-use self::task::Task;
+use self::task::{Task, inspection};
 use super::Agents;
 
 pub(super) use bootstrap::{perform as bootstrap, ready as bootstrap_ready};
 pub(super) use postgres::rejoin::retire::{serve as serve_host, tend as tend_retired};
 pub(super) use redis::rejoin::{perform as rejoin_redis, ready as rejoin_redis_ready};
+
+/// Time limit for ending the sessions at one server.
+const END_SESSIONS_TIME_MAX: Duration = Duration::from_secs(30);
 
 pub(super) async fn perform(
     agents: &Agents,
@@ -159,6 +162,38 @@ pub(super) async fn remembered(
             Box::pin(attempt::remembered::<redis::Node>(agents, op, patience)).await
         }
         _ => Box::pin(attempt::remembered::<postgres::Node>(agents, op, patience)).await,
+    }
+}
+
+/// Ends the sessions of applications at a server that accepts no writes, and returns their number.
+pub(super) async fn end_application_sessions(
+    agents: &Agents,
+    op: &DatabaseOp,
+    server: usize,
+) -> Result<usize, String> {
+    let deadline = Deadline::after(
+        agents.timer(),
+        END_SESSIONS_TIME_MAX.max(op.context.timeout * 7),
+    );
+    let call = inspection("sessions", op, deadline);
+    let task = Task {
+        agents,
+        call: &call,
+        op,
+        deadline,
+    };
+
+    let node = &op.nodes[server];
+    match op.product {
+        DatabaseProduct::Mysql(_) => Box::pin(mysql::returned_sessions::end(task, node))
+            .await
+            .map_err(|error| error.to_string()),
+        DatabaseProduct::Redis(_) => Box::pin(redis::returned_sessions::end(task, node))
+            .await
+            .map_err(|error| error.to_string()),
+        _ => Box::pin(postgres::returned_sessions::end(task, node))
+            .await
+            .map_err(|error| error.to_string()),
     }
 }
 

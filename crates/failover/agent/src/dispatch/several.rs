@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use pointsman_io::Deadline;
-use pointsman_workflow::{Call, Outcome, RemoteOp, RetryAdvice};
+use pointsman_workflow::{AWAITED_UPSTREAM, Act, Call, Outcome, RemoteOp, RetryAdvice};
 use tokio::sync::watch;
 
 use crate::{Agents, not_applied, unknown};
@@ -45,7 +45,54 @@ impl Agents {
             first_ended.send_replace(true);
             outcome
         });
-        combined(join_all(each).await)
+        let mut outcomes = join_all(each).await;
+
+        let is_applied = |outcome: &Outcome| matches!(outcome, Outcome::Applied { .. });
+        if call.act == Act::Apply && outcomes.iter().all(is_applied) {
+            self.restore_cascades(call, &ops, &mut outcomes, deadline)
+                .await;
+        }
+
+        combined(outcomes)
+    }
+
+    /// Calls the agents again whose standby has rejoined before the server that it is to follow.
+    async fn restore_cascades(
+        &self,
+        call: &Call,
+        ops: &[RemoteOp],
+        outcomes: &mut [Outcome],
+        deadline: Deadline,
+    ) {
+        for (op, outcome) in ops.iter().zip(outcomes) {
+            let Outcome::Applied {
+                detail, outputs, ..
+            } = outcome
+            else {
+                continue;
+            };
+            if outputs.remove(AWAITED_UPSTREAM).is_none() {
+                continue;
+            }
+
+            // An agent never repeats a stage that it has applied, so this call has its own name.
+            let again = Call {
+                stage: format!("{}.upstream", call.stage),
+                timeout: deadline.left(),
+                ..call.clone()
+            };
+            match self.dispatch_to_one(&again, op, deadline).await {
+                Outcome::Applied {
+                    detail: later_detail,
+                    outputs: mut later_outputs,
+                    ..
+                } => {
+                    *detail = format!("{detail}. Afterwards, {later_detail}");
+                    outputs.extend(later_outputs.remove_entry(AWAITED_UPSTREAM));
+                }
+                failure => *outcome = failure,
+            }
+        }
     }
 }
 

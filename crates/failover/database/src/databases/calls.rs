@@ -36,13 +36,16 @@ impl Databases {
         op.writer_log = Some(Box::new(log));
     }
 
-    /// Adds the database's branches, semi-synchronous settings and timeout to the operation of a
-    /// call or a readiness test.
+    /// Adds the database's branches, cascades, semi-synchronous settings and timeout to the
+    /// operation of a call or a readiness test.
     pub fn add_context(&self, config: &Config, op: &mut DatabaseOp) {
         let database = self.get(&op.cluster);
         let branches = database.and_then(DatabaseModel::branches);
 
         op.context.branches = branches.cloned().unwrap_or_default();
+        op.context.local_upstreams = database
+            .map(|database| database.succession.local_upstreams().clone())
+            .unwrap_or_default();
         op.context.semi_sync = database.and_then(DatabaseModel::semi_sync).cloned();
         op.context.timeout = config
             .clusters

@@ -2,7 +2,8 @@
 //!
 //! The daemon tells each agent the token of the last promotion, and a server without that promotion
 //! in its history counts as outdated. After such a restore no server has it, so every failover
-//! would ask. The probes only show that the writer's log has changed; the fence records say how.
+//! would ask. The probes only show that the writer or its log has changed;
+//! the fence records say how.
 
 use std::time::Duration;
 

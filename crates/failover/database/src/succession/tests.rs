@@ -106,3 +106,51 @@ fn of_two_writers_the_one_that_was_alone_last_has_the_acknowledged_writes() {
         assert_eq!(found, expected, "{rounds:?}");
     }
 }
+
+#[test]
+fn a_local_upstream_is_remembered_until_it_is_given_up_on_purpose() {
+    // The rounds, and whether server 1 is to follow server 0 afterwards.
+    for (rounds, is_remembered) in [
+        (&["w000", "--w2"][..], true),
+        (&["w000", "-2w2"], true),
+        (&["w000", "22w2"], true),
+        // The writer moves on before server 0 has returned.
+        (&["w000", "-2w2", "-33w"], true),
+        // Server 0 was back, and server 1 was left as it is.
+        (&["w000", "22w2", "333w"], false),
+        (&["w000", "-w11"], false),
+        (&["22w2"], false),
+    ] {
+        let redis = Redis::after(rounds);
+        let upstream = redis.succession.local_upstreams().get("db:1");
+        assert_eq!(
+            upstream.map(String::as_str),
+            is_remembered.then_some("db:0"),
+            "{rounds:?}"
+        );
+    }
+}
+
+#[test]
+fn a_writer_that_is_seen_for_the_first_time_may_have_been_restored() {
+    assert!(!Redis::after(&["w000", "w000"]).succession.may_be_restored());
+    assert!(Redis::after(&["w000", "22w2"]).succession.may_be_restored());
+}
+
+#[test]
+fn a_move_is_never_later_than_the_end_of_the_journal() {
+    let mut redis = Redis::after(&["w000"]);
+    let moved: Vec<NodeView> = "-w00".char_indices().map(view).collect();
+    let succession = &mut redis.succession;
+    succession.record_round(
+        Topology::new(&redis.op, &moved),
+        false,
+        90,
+        Timestamp::UNIX_EPOCH,
+    );
+
+    for (journal_index, expected) in [(95, 90), (7, 7), (12, 7)] {
+        succession.limit_journal_index(journal_index);
+        assert_eq!(succession.last_move().unwrap().journal_index, expected);
+    }
+}

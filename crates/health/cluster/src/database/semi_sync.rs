@@ -79,6 +79,18 @@ impl SemiSync {
             .is_some_and(|connected| connected >= needed)
     }
 
+    /// Whether more replicas are connected than the commits of `writer` wait for.
+    pub fn has_spare_replica_for(&self, writer: &Self) -> bool {
+        let needed = writer.number("source_wait_for_replica_count").unwrap_or(1);
+        self.number("source_clients")
+            .is_some_and(|connected| connected > needed)
+    }
+
+    /// Whether the server confirms the commits of its source.
+    pub fn confirms_commits(&self) -> bool {
+        self.is_on("replica_enabled")
+    }
+
     /// Whether the server's commits are on a replica when they are acknowledged.
     pub fn is_active(&self) -> bool {
         self.is_enabled() && self.is_on("source_status")

@@ -16,10 +16,12 @@ use std::time::Duration;
 
 use pointsman_config::{DatabaseHost, HostProduct};
 use pointsman_io::Deadline;
+use pointsman_promotion::rejoin::CascadeResult;
 use pointsman_promotion::rejoin::STALLED_AFTER;
 use pointsman_promotion::{ReportedState, ServerId, Unique};
 use pointsman_workflow::{
-    ARCHIVE_GAP, Act, Call, DatabaseOp, ONLY_THERE, Outcome, REBUILT, ReadinessFinding, RetryAdvice,
+    ARCHIVE_GAP, AWAITED_UPSTREAM, Act, Call, DatabaseOp, ONLY_THERE, Outcome, REBUILT,
+    ReadinessFinding, RetryAdvice,
 };
 
 use self::directory::{Directory, Layout};
@@ -199,6 +201,29 @@ impl Summary {
 
     pub fn say(&mut self, sentence: String) {
         self.sentences.push(sentence);
+    }
+
+    /// Adds whether the server follows its local upstream again.
+    pub fn cascade(&mut self, op: &DatabaseOp, result: Option<CascadeResult>) {
+        let name = |id: ServerId| op.name_of(&op.nodes[id]);
+
+        match result {
+            None => {}
+            Some(CascadeResult::Restored(upstream)) => {
+                self.say(format!("it replicates through {}", name(upstream)));
+            }
+            Some(CascadeResult::Refused(upstream, why)) => self.say(format!(
+                "it does not replicate through {} as before, because {why}",
+                name(upstream)
+            )),
+            Some(CascadeResult::Awaited(upstream)) => {
+                let upstream = name(upstream);
+                self.say(format!(
+                    "it cannot replicate through {upstream} until that server has rejoined"
+                ));
+                self.outputs.insert(AWAITED_UPSTREAM.to_owned(), upstream);
+            }
+        }
     }
 
     /// Adds the copies of this rejoin, also those of earlier attempts, and records that the server

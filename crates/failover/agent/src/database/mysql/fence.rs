@@ -302,7 +302,7 @@ async fn end_sessions(node: &mut Node, task: Task<'_>) -> Result<(), MysqlFailur
     }
 }
 
-async fn kill(node: &mut Node, task: Task<'_>, id: &str) -> Result<(), MysqlFailure> {
+pub(super) async fn kill(node: &mut Node, task: Task<'_>, id: &str) -> Result<(), MysqlFailure> {
     match node.sql(task, &format!("KILL {id}")).await {
         Err(MysqlFailure {
             code: Some(code), ..

@@ -26,6 +26,7 @@ mod privileges;
 mod proof;
 mod record;
 pub(super) mod rejoin;
+pub(super) mod returned_sessions;
 mod role;
 mod settings;
 mod writers;

@@ -16,6 +16,7 @@ mod proof;
 mod publications;
 mod record;
 pub(super) mod rejoin;
+pub(super) mod returned_sessions;
 mod sessions;
 mod takeover;
 mod trial;

@@ -101,7 +101,9 @@ async fn writing(
         if !client.privileged && !examined.contains_key(&pair) && examined.len() < EXAMINED_MAX {
             examined.insert(
                 pair.clone(),
-                may_write(node, task, &client).await.unwrap_or(true),
+                may_write(node, task, &client.role, &client.database)
+                    .await
+                    .unwrap_or(true),
             );
         }
 
@@ -161,17 +163,22 @@ async fn clients(
     Ok(rows.iter().map(client).collect())
 }
 
-/// Whether a session's role may change any table of its database.
-async fn may_write(node: &Node, task: Task<'_>, client: &Client) -> Result<bool, SqlFailure> {
+/// Whether a role may change any table of a database.
+pub(super) async fn may_write(
+    node: &Node,
+    task: Task<'_>,
+    role: &str,
+    database: &str,
+) -> Result<bool, SqlFailure> {
     const MAY_WRITE: &str = "
         SELECT EXISTS (SELECT FROM pg_catalog.pg_class AS class JOIN pg_catalog.pg_namespace AS schema ON schema.oid = relnamespace
                         WHERE relkind IN ('r', 'p', 'v') AND relpersistence = 'p'
                           AND nspname NOT IN ('pg_catalog', 'information_schema', 'pointsman')
                           AND (pg_catalog.has_table_privilege($1::name, class.oid, 'DELETE, TRUNCATE')
                                OR pg_catalog.has_any_column_privilege($1::name, class.oid, 'INSERT, UPDATE')))";
-    let session = node.another_session(task, &client.database).await?;
+    let session = node.another_session(task, database).await?;
     Ok(session
-        .row(MAY_WRITE, &[&client.role], task.statement())
+        .row(MAY_WRITE, &[&role], task.statement())
         .await?
         .get(0))
 }

@@ -27,6 +27,7 @@ mod lock;
 mod node;
 mod record;
 pub(super) mod rejoin;
+pub(super) mod returned_sessions;
 mod save;
 mod sentinels;
 

@@ -1,5 +1,6 @@
 //! The operation that gives the writer role to a region, or takes it away.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -95,6 +96,9 @@ pub struct DatabaseOp {
 pub struct DatabaseContext {
     /// The servers whose logs cannot be compared, because one of them went backwards.
     pub branches: Branches,
+    /// By address, the server of its own region that a standby has followed before the last move.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub local_upstreams: BTreeMap<String, String>,
     /// MySQL: the semi-synchronous replication that the writer is meant to have.
     pub semi_sync: Option<SemiSync>,
     /// The `timeout` of the cluster's checks, which suffices for a login at its most distant
@@ -210,6 +214,14 @@ impl DatabaseOp {
             .iter()
             .map(|node| node.target.address.to_string())
             .collect()
+    }
+
+    /// The position of the server that the one at this position is meant to follow within its
+    /// region; see [`DatabaseContext::local_upstreams`].
+    pub fn local_upstream(&self, server: usize) -> Option<usize> {
+        let addresses = self.addresses();
+        let upstream = self.context.local_upstreams.get(&addresses[server])?;
+        addresses.iter().position(|address| address == upstream)
     }
 
     /// Whether a recorded rewind separates the servers at these positions.

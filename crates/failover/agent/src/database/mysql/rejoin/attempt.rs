@@ -1,5 +1,7 @@
 //! Asks [`gtids`] for the next step, and performs it on the server of this host.
 
+mod cascade;
+
 use std::path::Path;
 
 use pointsman_base::Mono;
@@ -7,7 +9,9 @@ use pointsman_cluster::GtidSet;
 use pointsman_io::mysql::Product;
 use pointsman_promotion::ServerId;
 use pointsman_promotion::rejoin::gtids::{self, Replication, Trial};
-use pointsman_promotion::rejoin::{Course, Next, Replacement, STALLED_AFTER, STARTED_WITHIN, Turn};
+use pointsman_promotion::rejoin::{
+    Cascade, Course, Next, Replacement, STALLED_AFTER, STARTED_WITHIN, Turn,
+};
 use pointsman_workflow::{Outcome, RetryAdvice};
 
 use super::super::node::Node;
@@ -29,6 +33,8 @@ pub(super) enum Step {
     Repoint,
     Detach,
     Replace(Replacement),
+    /// Point the server at this local upstream.
+    Cascade(ServerId),
 }
 
 pub(super) struct Attempt<'a> {
@@ -44,6 +50,7 @@ pub(super) struct Attempt<'a> {
     goal: Option<GtidSet>,
     /// This attempt has stopped a replication that worked.
     has_interrupted: bool,
+    cascade: Cascade,
 }
 
 /// Whether a server neither receives nor applies transactions.
@@ -66,6 +73,7 @@ impl<'a> Attempt<'a> {
             trial: None,
             goal: None,
             has_interrupted: false,
+            cascade: Cascade::default(),
         }
     }
 
@@ -263,7 +271,7 @@ impl Procedure for Attempt<'_> {
         self.survey.retry(Depth::State).await;
     }
 
-    async fn decide(&mut self, course: &Course<Step>, _: Mono) -> CallResult<Turn<Step>> {
+    async fn decide(&mut self, course: &Course<Step>, now: Mono) -> CallResult<Turn<Step>> {
         let id = self.id;
         let writer = self.writer()?;
         let name = self.name(self.id);
@@ -272,6 +280,10 @@ impl Procedure for Attempt<'_> {
         }
 
         self.check_server().await?;
+        if let Some(turn) = self.watch_cascade(writer, now) {
+            return Ok(turn);
+        }
+
         let replication = self.replication(writer).await?;
         let snapshot = self.survey.snapshot();
         let request = self.terms.request();
@@ -287,7 +299,10 @@ impl Procedure for Attempt<'_> {
             .iter()
             .any(|step| matches!(step, Step::Replace(_)));
         Ok(match next.map_err(ended_by)? {
-            Next::CatchUp => self.catch_up(writer).await?,
+            Next::CatchUp => match self.catch_up(writer).await? {
+                Turn::Done => self.begin_cascade(writer).await?,
+                turn => turn,
+            },
             Next::Detach(_) | Next::Replace(_) if is_replaced => {
                 let why = format!(
                     "{name} has a new copy, but cannot follow {}",
@@ -336,6 +351,7 @@ impl Procedure for Attempt<'_> {
                 ))));
             }
             Step::Replace(plan) => Box::pin(self.replace(writer, plan)).await?,
+            Step::Cascade(upstream) => Box::pin(self.follow_upstream(upstream, writer)).await?,
         }
 
         Ok(None)
@@ -367,7 +383,7 @@ impl Procedure for Attempt<'_> {
             _ if !self.directory().kept_for(execution).is_empty() => {
                 ("copy", "has a new copy of the data, and follows")
             }
-            Some(Step::Repoint) => ("repoint", "was repointed, and follows"),
+            Some(Step::Repoint | Step::Cascade(_)) => ("repoint", "was repointed, and follows"),
             _ => (self.terms.unchanged(), "follows"),
         };
 
@@ -378,6 +394,9 @@ impl Procedure for Attempt<'_> {
             execution,
             self.survey.snapshot().state(writer),
         )?;
+        let op = self.task.op;
+        let servers = (self.id, writer);
+        summary.cascade(op, self.cascade.result(self.survey.snapshot(), op, servers));
         if let Some(remark) = role::assume(self.survey.session(writer)?, self.task, true).await {
             summary.say(remark);
         }

@@ -40,12 +40,14 @@ const FORMAT: [&str; 3] = [
 /// The settings that name a file which the server creates at its start.
 const CREATED: [&str; 3] = ["log_error", "pid_file", "socket"];
 /// The other settings that a rejoin reads.
-const OTHERS: [&str; 6] = [
+const OTHERS: [&str; 8] = [
     "datadir",
     "gtid_strict_mode",
     "innodb_log_file_size",
     "innodb_redo_log_capacity",
     "innodb_undo_tablespaces",
+    "log_replica_updates",
+    "log_slave_updates",
     "server_id",
 ];
 /// Where a binary log has the `server_id` of the server that created it: in the header of its first

@@ -1,11 +1,13 @@
 //! Performs the steps of [`pointsman_promotion::rejoin::wal`] on the server of this host.
 
+mod cascade;
+
 use std::path::PathBuf;
 
 use pointsman_base::Mono;
 use pointsman_promotion::rejoin::wal::{self, Facts, Step};
 use pointsman_promotion::rejoin::{
-    self, Comparison, Course, Installation, Method, Replacement, Turn,
+    self, Cascade, Comparison, Course, Installation, Method, Replacement, Turn,
 };
 use pointsman_promotion::{
     CopyNote, ServerId, Timelines, Unique, cannot_follow, log_is_intact, superseded_slots,
@@ -47,6 +49,7 @@ pub(super) struct Attempt<'a> {
     fetched: Option<(PathBuf, Method, Vec<u8>)>,
     /// The attempt has stopped the server, and has not tried to start it since.
     has_stopped: bool,
+    cascade: Cascade,
 }
 
 impl<'a> Attempt<'a> {
@@ -64,6 +67,7 @@ impl<'a> Attempt<'a> {
             connection: None,
             fetched: None,
             has_stopped: false,
+            cascade: Cascade::default(),
         }
     }
 
@@ -75,8 +79,13 @@ impl<'a> Attempt<'a> {
         self.terms.name(self.id)
     }
 
+    /// The writer, as the source of data and of the log.
     fn source(&self) -> Source<'a> {
-        let address = &self.task.op.nodes[self.writer].target.address;
+        self.server(self.writer)
+    }
+
+    fn server(&self, id: ServerId) -> Source<'a> {
+        let address = &self.task.op.nodes[id].target.address;
         Source {
             host: self.host,
             address,
@@ -362,10 +371,7 @@ impl<'a> Attempt<'a> {
     async fn drop_superseded_slots(&mut self, summary: &mut host::Summary) {
         self.survey.read_profiles().await;
         for (id, slot) in superseded_slots(self.survey.snapshot(), self.writer) {
-            let server = Source {
-                address: &self.task.op.nodes[id].target.address,
-                ..self.source()
-            };
+            let server = self.server(id);
             let name = self.terms.name(id);
             summary.say(match server.drop_slot(slot).await {
                 Ok(()) => {
@@ -408,7 +414,7 @@ impl Procedure for Attempt<'_> {
         self.survey.retry(Depth::State).await;
     }
 
-    async fn decide(&mut self, course: &Course<Step>, _: Mono) -> CallResult<Turn<Step>> {
+    async fn decide(&mut self, course: &Course<Step>, now: Mono) -> CallResult<Turn<Step>> {
         self.writer = self.terms.writer(self.survey.snapshot(), &[self.id])?;
         let installation = self.directory().installation();
         let mut facts = Facts {
@@ -426,13 +432,14 @@ impl Procedure for Attempt<'_> {
 
         let snapshot = self.survey.snapshot();
         let request = self.terms.request();
-        Ok(wal::assess(
+        let turn = wal::assess(
             snapshot,
             &request,
             (self.id, self.writer),
             facts,
             (course.done(), &mut self.goal),
-        ))
+        );
+        Box::pin(self.with_cascade(turn, facts, now)).await
     }
 
     async fn perform(&mut self, step: Step, done: &[Step]) -> CallResult<Option<Turn<Step>>> {
@@ -478,6 +485,7 @@ impl Procedure for Attempt<'_> {
             self.survey.snapshot().state(self.writer),
         )?;
         self.drop_superseded_slots(&mut summary).await;
+        self.finish_cascade(&mut summary).await;
         if let Ok(node) = self.survey.session(self.id) {
             if facts::settings(node, self.task)
                 .await

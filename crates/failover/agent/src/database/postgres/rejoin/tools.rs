@@ -152,6 +152,12 @@ impl Source<'_> {
         self.ask(&sql).await.map(drop)
     }
 
+    /// Drops a slot on a server of any role, unless it is in use.
+    pub async fn drop_unused_slot(self, slot: &str) -> io::Result<()> {
+        let sql = format!("SELECT pg_drop_replication_slot({})", literal(slot));
+        self.ask(&sql).await.map(drop)
+    }
+
     /// Tests whether a standby could replicate with this login.
     pub async fn try_replication(self, login: &Conninfo) -> io::Result<()> {
         // libpq takes the password of a key only as an argument.
