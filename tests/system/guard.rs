@@ -132,6 +132,15 @@ fn mysql_cluster(eu: &Server, us: &Server) -> String {
     )
 }
 
+#[track_caller]
+fn until_guard_is_shown_as(daemon: &Daemon, state: &str) {
+    until(&format!("the guard in eu to be {state}"), PATIENCE, || {
+        let table = daemon.cli(&["database", "status"]).out;
+        let mut rows = table.lines();
+        rows.any(|row| row.contains(" eu ") && row.trim_end().ends_with(state))
+    });
+}
+
 #[test]
 fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     let _alone = Systemd::turn();
@@ -238,6 +247,8 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
         "a restart has started the failover"
     );
 
+    until_guard_is_shown_as(&daemon, "active");
+
     // The region is cut off, with an application that keeps writing there.
     let notes = Scratch::new("guard-notes");
     let [old, new] = ["eu", "us"].map(|region| notes.path().join(region));
@@ -254,6 +265,7 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
             .iter()
             .any(|view| view.state == State::Succeeded)
     });
+    until_guard_is_shown_as(&daemon, "barred");
     let view = daemon.executions().remove(0);
     assert_eq!(
         view.stages[0]

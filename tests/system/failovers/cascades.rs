@@ -168,3 +168,14 @@ fn a_mariadb_replica_follows_its_neighbour_again_after_a_move() {
     fail_back(&world);
     assert!(servers[0].notes().contains("moved"));
 }
+
+#[test]
+fn of_two_writers_in_one_region_the_new_one_is_to_be_stopped() {
+    let ([head, follower, _remote], _hosts, world) = postgres();
+    set(&head, "synchronous_standby_names", "");
+    follower.sql("SELECT pg_promote()");
+
+    let alert = world.until_alert("several_writers");
+    let advice = format!("stop fra ({})", follower.target().address);
+    assert!(alert.contains(&advice), "{alert}");
+}

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::rejoin::{approve, assert_follows, output, rejoin_stage, start_when};
 use crate::common::postgres::Postgres;
-use crate::common::replicated::{Replicated, disconnect, insert, orders, postgres};
+use crate::common::replicated::{Replicated, Setup, disconnect, insert, orders, postgres};
 use crate::common::{PATIENCE, until};
 
 const LON_RETURNS: &str = "when: {region: lon, returns: db, for: 1s}";
@@ -85,4 +85,42 @@ fn a_rejoin_by_script_is_left_to_the_operator_whom_an_alert_notifies() {
         world.alert("stranded_standbys").is_some()
     });
     assert!(world.daemon.executions().is_empty());
+}
+
+#[test]
+fn a_script_in_finally_also_leaves_the_rejoin_to_the_command_in_the_alert() {
+    let mut servers = postgres::<3>(&["autovacuum = off"]);
+    let stages =
+        rejoin_stage("") + "\nfinally:\n  tidy: {agent: exec, spec: {command: [/bin/true]}}";
+    let (world, _hosts) = start_when(&servers, LON_RETURNS, &stages);
+    let [fra, ams, lon] = &mut servers;
+    until_states(&world, ["writing", "streaming", "streaming"]);
+
+    fra.shut_down();
+    ams.sql("SELECT pg_promote()");
+    until("the alert", PATIENCE * 3, || {
+        world.alert("stranded_standbys").is_some()
+    });
+    assert!(world.daemon.executions().is_empty());
+
+    world.follow_advice(&world.until_alert("stranded_standbys"), "workflow run");
+    assert_eq!(output(&world.settled(), "method"), "repoint");
+    assert_follows(lon, ams);
+}
+
+#[test]
+fn the_lag_of_a_standby_is_shown_in_bytes_and_seconds() {
+    let servers = postgres::<3>(&["autovacuum = off"]);
+    let world = Replicated::postgres(&servers.each_ref(), Setup::default());
+    let [fra, ams, _] = &servers;
+
+    disconnect(ams);
+    fra.sql("SELECT pg_logical_emit_message(true, 'filler', repeat('x', 200000))");
+    until("only the disconnected standby to lag", PATIENCE, || {
+        let rows = &world.daemon.get("/v1/databases")[0]["servers"];
+        let bytes = rows[1]["lag_bytes"].as_u64().unwrap_or_default();
+        (200_000..300_000).contains(&bytes)
+            && rows[1]["lag_seconds"].as_f64() >= Some(2.0)
+            && rows[2]["lag_bytes"] == 0
+    });
 }
