@@ -322,6 +322,9 @@ impl<'a> History<'a> {
         let has_command = on_call::follow_pages(&mut self.it, self.first_page)?;
         self.commands += 1;
         self.commanded_at = self.it.now;
+
+        // A fault may have begun while the operator was waiting for a reply.
+        let must_end = must_end && self.can_survive();
         if has_command {
             self.it.reach("an operator follows a page");
         } else if must_end && !self.it.serves() {
