@@ -33,6 +33,6 @@ expect: |
   1m10s      world    the process is killed and started again
   1m10s      answers  table 1001: shop = fra for 5s (dialled by alice: scenario)
   1m21s      world    db is wws
-  1m28s      database Writes to `db` can be lost: it has more than one writer, in fra and ams (192.0.2.2:5432). fra was the only writer before, so it has the acknowledged writes. To keep only fra as the writer:
+  1m28s      database Writes to `db` can be lost: it has more than one writer, in fra and ams (192.0.2.2:5432). fra was the only writer before, so it has the writes that were acknowledged until then. Save what the other has accepted since. To keep only fra as the writer:
                       pointsman workflow run move --from ams --to fra --reason several_writers
-  1m28s      tell     on-call: Writes to `db` can be lost: it has more than one writer, in fra and ams (192.0.2.2:5432). fra was the only writer before, so it has the acknowledged writes. To keep only fra as the writer:
+  1m28s      tell     on-call: Writes to `db` can be lost: it has more than one writer, in fra and ams (192.0.2.2:5432). fra was the only writer before, so it has the writes that were acknowledged until then. Save what the other has accepted since. To keep only fra as the writer:

@@ -4,8 +4,11 @@
 use serde_json::Value;
 
 use super::rejoin::{approve, assert_follows, output, rejoin_stage, start_when};
+use crate::common::database_host::{DatabaseHost, GRANTS};
 use crate::common::postgres::Postgres;
-use crate::common::replicated::{Replicated, Setup, disconnect, insert, orders, postgres};
+use crate::common::replicated::{
+    Replicated, Setup, disconnect, has_succeeded, insert, orders, postgres,
+};
 use crate::common::{PATIENCE, until};
 
 const LON_RETURNS: &str = "when: {region: lon, returns: db, for: 1s}";
@@ -123,4 +126,53 @@ fn the_lag_of_a_standby_is_shown_in_bytes_and_seconds() {
             && rows[1]["lag_seconds"].as_f64() >= Some(2.0)
             && rows[2]["lag_bytes"] == 0
     });
+}
+
+#[test]
+fn a_region_with_a_cascade_follows_a_writer_that_was_promoted_by_hand() {
+    let mut servers = postgres::<3>(&["autovacuum = off"]);
+    servers[0].sql(GRANTS);
+    let cascading = servers[2].standby("cascading");
+    let hosts = [&servers[2], &cascading].map(DatabaseHost::start);
+
+    let login = |server: &Postgres| format!("{} user=pointsman", server.place());
+    let mut members = servers.each_ref().map(login);
+    members[2] += &format!(";{}", login(&cascading));
+    let stage = rejoin_stage("").replace("${activate}", "${activate}_*");
+    let setup = Setup {
+        more: &format!(
+            "agents: {{db-lon_1: {}, db-lon_2: {}}}\n",
+            hosts[0].entry(),
+            hosts[1].entry()
+        ),
+        other_workflow: Some(("rejoin", LON_RETURNS, &stage)),
+        ..Setup::default()
+    };
+    let world = Replicated::with_members("postgres", &members, "", setup);
+    until_states(&world, ["writing", "streaming", "streaming"]);
+
+    let [fra, ams, _] = &mut servers;
+    fra.shut_down();
+    ams.sql("SELECT pg_promote()");
+    let execution = world.settled();
+    assert!(has_succeeded(&execution), "{execution:#}");
+    assert_follows(&cascading, ams);
+}
+
+#[test]
+fn a_site_that_has_missed_the_move_does_not_vouch_for_the_old_writer() {
+    let mut servers = postgres::<3>(&["autovacuum = off"]);
+    let mut world = Replicated::postgres(&servers.each_ref(), Setup::default());
+    let [fra, ams, _] = &mut servers;
+
+    world.daemon.kill();
+    promote_by_hand(fra, ams);
+    fra.start();
+    world.daemon.start();
+
+    let alert = world.until_alert("several_writers");
+    assert!(
+        alert.contains("compare their data") && alert.contains("To keep only ams"),
+        "{alert}"
+    );
 }

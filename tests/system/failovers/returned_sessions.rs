@@ -55,11 +55,15 @@ fn mariadb_ends_the_pool_and_spares_monitoring_and_a_dump() {
 
     let old = &servers[0];
     let dump = "START TRANSACTION WITH CONSISTENT SNAPSHOT; SELECT * FROM shop.orders";
-    let _others = [
-        mariadb_client(old, "exporter", "SELECT 1"),
-        mariadb_client(old, "reports", dump),
-    ];
-    until("the other sessions", PATIENCE, || {
+    let _monitor = mariadb_client(old, "exporter", "SELECT 1");
+
+    // A dump that has only just begun looks like a pool between two statements.
+    let mut dumps = Vec::new();
+    until("a dump to have lasted", PATIENCE, || {
+        if !old.sql(MARIADB_USERS).contains("reports") {
+            dumps.push(mariadb_client(old, "reports", dump));
+        }
+        std::thread::sleep(Duration::from_secs(5));
         old.sql(MARIADB_USERS) == "exporter,reports"
     });
 

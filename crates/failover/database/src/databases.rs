@@ -7,6 +7,7 @@ mod rewinds;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use pointsman_base::{ClusterId, Now, ServiceId, Timestamp};
 use pointsman_cluster::{RewindRecord, Round, WriterLog};
@@ -26,6 +27,9 @@ use crate::role::region_roles;
 use crate::succession::{self, Succession};
 use crate::topology::Topology;
 use crate::writer::{Explanation, Sighting, WriterLocation};
+
+/// If a round is this much overdue, a whole failover by hand may have gone unobserved.
+const GAP_MAX: Duration = Duration::from_secs(10);
 
 /// What a site knows about all databases that span regions, by the names of their clusters.
 #[derive(Debug)]
@@ -193,10 +197,16 @@ impl Databases {
         if self.with_ended_call.contains(cluster) {
             return Vec::new();
         }
-        let events = entry(&mut self.by_name, cluster).trust_round(round, now);
+        let database = entry(&mut self.by_name, cluster);
+        let interval = config.clusters[group.cluster].schedule.interval;
+        let follows_gap = database
+            .probed_at
+            .is_none_or(|last| now.mono.since(last.mono) > interval + round.took + GAP_MAX);
+
+        let events = database.trust_round(round, now);
         if !events.is_empty() {
             self.record_followers(cluster);
-            self.record_succession(cluster, observer, now);
+            self.record_succession(cluster, observer, follows_gap, now);
         }
         if events.contains(&ModelEvent::RolesChanged) && self.is_moved(cluster) {
             self.role_changes += 1;
@@ -261,11 +271,20 @@ impl Databases {
         }
     }
 
-    fn record_succession(&mut self, cluster: &str, observer: Observer, now: Now) {
+    fn record_succession(
+        &mut self,
+        cluster: &str,
+        observer: Observer,
+        follows_gap: bool,
+        now: Now,
+    ) {
         let log = self.get(cluster).and_then(DatabaseModel::writer_log);
         let is_rewound = log.is_some_and(WriterLog::was_rewound);
 
         self.update_succession(cluster, |succession, topology| {
+            if follows_gap {
+                succession.note_gap();
+            }
             succession.record_round(topology, is_rewound, observer.journal_index, now.wall);
 
             // Another site may not have read the whole journal yet.

@@ -20,6 +20,8 @@ pub(crate) const KEY: &str = "succession/";
 pub(crate) struct Succession {
     /// The last server that was the only one to admit applications.
     writer: Option<SeenWriter>,
+    /// That server has been out of sight since, so another one may have taken its clients.
+    was_out_of_sight: bool,
     last_move: Option<WriterMove>,
     /// The address of the writer that this move has replaced.
     last_replaced: Option<String>,
@@ -65,7 +67,7 @@ pub enum AcknowledgedWrites {
     OnServer(usize),
     /// The servers have taken turns without following each other.
     Split,
-    /// This site has seen none of them as the only writer.
+    /// This site has seen none of them as the only writer, or has not watched that one throughout.
     Unknown,
 }
 
@@ -78,7 +80,15 @@ impl Succession {
         journal_index: u64,
         now: Timestamp,
     ) {
-        if let [writer] = topology.unfenced_primaries()[..] {
+        let primaries = topology.unfenced_primaries();
+        let is_last_writer = |server: &usize| {
+            let last_writer = self.writer.as_ref();
+            last_writer.is_some_and(|writer| writer.address == topology.address(*server))
+        };
+        self.was_out_of_sight |= !primaries.iter().any(is_last_writer);
+
+        if let [writer] = primaries[..] {
+            self.was_out_of_sight = false;
             self.record_writer(topology, writer, is_rewound, journal_index, now);
 
             self.replaced.retain(|former| {
@@ -95,6 +105,11 @@ impl Succession {
         self.local_upstreams.retain(|standby, upstream| {
             topology.position(standby).is_some() && topology.position(upstream).is_some()
         });
+    }
+
+    /// Records that this site has not watched the database for a while.
+    pub(crate) fn note_gap(&mut self) {
+        self.was_out_of_sight = true;
     }
 
     fn record_writer(
@@ -251,7 +266,7 @@ impl Succession {
             .writer
             .as_ref()
             .and_then(|writer| topology.position(&writer.address))
-            .filter(|server| writers.contains(server));
+            .filter(|server| writers.contains(server) && !self.was_out_of_sight);
         let Some(last_writer) = last_writer else {
             return AcknowledgedWrites::Unknown;
         };

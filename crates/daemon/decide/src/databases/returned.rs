@@ -168,9 +168,9 @@ impl Oversight {
         let is_elected = op.sentinels().is_some() && last_move.is_within_region;
         for server in left_behind {
             let former = model.former_writer_followed_by(server)?;
+            let is_connected = topology.is_streaming(server) && !topology.cascades(server, former);
             let may_still_write = !topology.role(former).answers()
-                && (database.writes_for_other_sites()
-                    || (topology.is_streaming(server) && !is_elected));
+                && (database.writes_for_other_sites() || (is_connected && !is_elected));
             if may_still_write || situation.engine.owes_fence(cluster, &op.nodes[server]) {
                 return None;
             }

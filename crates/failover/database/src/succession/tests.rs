@@ -4,6 +4,9 @@ use serde_json::json;
 
 use super::*;
 
+/// In place of a round: the site is down for a while.
+const GAP: &str = "gap";
+
 /// Redis with the servers 0 and 1 in one region, and 2 and 3 in another.
 struct Redis {
     op: DatabaseOp,
@@ -29,6 +32,11 @@ impl Redis {
         let mut views = Vec::new();
         let mut succession = Succession::default();
         for round in rounds {
+            if *round == GAP {
+                succession.note_gap();
+                continue;
+            }
+
             views = round.char_indices().map(view).collect();
             succession.record_round(Topology::new(&op, &views), false, 0, Timestamp::UNIX_EPOCH);
 
@@ -97,6 +105,10 @@ fn of_two_writers_the_one_that_was_alone_last_has_the_acknowledged_writes() {
         (&["w000", "-w00", "1w11", "w000", "ww00"], OnServer(0)),
         (&["w000", "-w00", "w-00", "ww00"], Split),
         (&["ww00"], Unknown),
+        // Server 1 may have been promoted, and have had the clients, between two rounds.
+        (&["w000", "-000", "ww00"], Unknown),
+        (&["w000", GAP, "ww00"], Unknown),
+        (&["w000", GAP, "w000", "ww00"], OnServer(0)),
         (&["22w2", "ww-2"], Unknown),
     ] {
         let redis = Redis::after(rounds);

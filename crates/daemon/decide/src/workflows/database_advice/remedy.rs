@@ -23,6 +23,8 @@ use crate::workflows::planner::{Planner, run_order};
 struct WriterRank {
     was_promoted: bool,
     was_only_writer: bool,
+    /// A later timeline means a later promotion, also one by hand.
+    timeline: u32,
     is_in_last_writer_region: bool,
     position: Reverse<usize>,
 }
@@ -133,6 +135,7 @@ impl Adviser<'_> {
         let rank = |&server: &usize| WriterRank {
             was_promoted: self.promoted.contains(&server),
             was_only_writer: acknowledged == AcknowledgedWrites::OnServer(server),
+            timeline: self.database.probed()[server].progress.timeline,
             is_in_last_writer_region: Some(self.database.region_of(server))
                 == self.last_writer_region,
             position: Reverse(server),
@@ -161,9 +164,22 @@ impl Adviser<'_> {
             );
         }
 
+        // During `SENTINEL FAILOVER`, the old primary stays one for about ten seconds. Its clients
+        // have moved already, so stopping the new one would cause an outage.
+        let is_one_region = writers
+            .iter()
+            .all(|&server| database.region_of(server) == database.region_of(preferred));
+        if is_one_region && database.scope.op.sentinels().is_some() {
+            return Remedy::advice_only(
+                "Sentinel normally makes one of them a replica within seconds. If it does not, keep \
+                 the one that `SENTINEL GET-MASTER-ADDR-BY-NAME` names, and stop the other.",
+            );
+        }
+
         let evidence = match self.acknowledged_writes(writers) {
             AcknowledgedWrites::OnServer(server) if server == preferred => format!(
-                "{} was the only writer before, so it has the acknowledged writes.",
+                "{} was the only writer before, so it has the writes that were acknowledged until \
+                 then. Save what the other has accepted since.",
                 database.name_of(server)
             ),
             AcknowledgedWrites::Unknown if !self.promoted.contains(&preferred) => {

@@ -10,22 +10,31 @@ use super::fence::kill;
 use super::node::Node;
 use crate::database::task::Task;
 
-/// The idle sessions over TCP. A physical backup uses the Unix socket, whose host has no port, and a
-/// dump runs a statement or holds a transaction open.
+/// The idle sessions over TCP. A physical backup uses the Unix socket, whose host has no port. A dump
+/// runs a statement or keeps one transaction open, while a pool without autocommit keeps beginning
+/// new ones.
 const IDLE: &str = "SELECT id, user FROM information_schema.processlist WHERE command = 'Sleep' \
      AND host LIKE '%:%' AND user <> SUBSTRING_INDEX(USER(), '@', 1) AND id NOT IN (SELECT \
-     trx_mysql_thread_id FROM information_schema.innodb_trx)";
+     trx_mysql_thread_id FROM information_schema.innodb_trx WHERE trx_started < NOW() - INTERVAL 3 \
+     SECOND)";
 
-/// A user whose name contains one of these is no application.
-const OTHER_USERS: [&str; 9] = [
+/// A user is no application if its name has one of these words, as `mysqld_exporter` does.
+const OTHER_USERS: [&str; 16] = [
     "backup",
     "datadog",
     "dump",
     "exporter",
+    "mariabackup",
     "monitor",
+    "monitoring",
+    "mysqldump",
     "orchestrator",
     "pmm",
     "pointsman",
+    "reader",
+    "readonly",
+    "root",
+    "xtrabackup",
     "zabbix",
 ];
 
@@ -59,8 +68,26 @@ fn is_application(task: Task<'_>, user: &str) -> bool {
     }
 
     let replication = task.op.mysql().and_then(|it| it.replication.as_ref());
+    replication.is_none_or(|(replicator, _)| replicator != user) && !names_another_purpose(user)
+}
+
+fn names_another_purpose(user: &str) -> bool {
     let name = user.to_lowercase();
-    user != "root"
-        && replication.is_none_or(|(replicator, _)| replicator != user)
-        && !OTHER_USERS.iter().any(|other| name.contains(other))
+    let mut words = name.split(|letter: char| !letter.is_alphabetic());
+    words.any(|word| OTHER_USERS.contains(&word))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_whole_word_names_another_purpose() {
+        for user in ["mysqld_exporter", "Backup2", "shop-readonly", "root"] {
+            assert!(names_another_purpose(user), "{user}");
+        }
+        for user in ["shop", "dumpling_shop", "beetroot"] {
+            assert!(!names_another_purpose(user), "{user}");
+        }
+    }
 }

@@ -486,6 +486,10 @@ impl Procedure for Attempt<'_> {
         )?;
         self.drop_superseded_slots(&mut summary).await;
         self.finish_cascade(&mut summary).await;
+
+        // A standby that is about to follow this server again will use its slot.
+        let op = self.task.op;
+        let is_upstream = (0..op.nodes.len()).any(|id| op.local_upstream(id) == Some(self.id));
         if let Ok(node) = self.survey.session(self.id) {
             if facts::settings(node, self.task)
                 .await
@@ -496,7 +500,7 @@ impl Procedure for Attempt<'_> {
                         .to_owned(),
                 );
             }
-            if let Ok(Some(slots)) = facts::unused_slots(node, self.task).await {
+            if !is_upstream && let Ok(Some(slots)) = facts::unused_slots(node, self.task).await {
                 summary.say(format!(
                     "its unused replication slots keep log files until you drop them: {slots}"
                 ));
