@@ -89,13 +89,13 @@ fleet:
 	    $(or $(BINARY),$(TARGET_DIR)/release/pointsman) $(or $(ARGS),outages)'
 
 # Plays outages against the package, on hosts with a running systemd. Needs root, and installs its tools. It takes
-# BINARY, SEED, ONLY, LAYOUT, PARALLEL and PEER; see docs/development/outages.md.
+# BINARY, SEED, ONLY, SYSTEM, LAYOUT, PARALLEL and PEER; see docs/development/outages.md.
 outages:
 	$(if $(BINARY),,cargo build --locked --bin pointsman)
 	root=$$(tests/outages/make-root.sh) && exec /usr/bin/python3 -B tests/outages/run.py --root "$$root" \
 	    --binary $(or $(BINARY),$(TARGET_DIR)/debug/pointsman) --logs $(TARGET_DIR)/outages --seed $(SEED) \
 	    --only '$(ONLY)' $(addprefix --layout=,$(LAYOUT)) $(addprefix --parallel=,$(PARALLEL)) \
-	    $(addprefix --peer=,$(PEER))
+	    $(addprefix --system=,$(SYSTEM)) $(addprefix --peer=,$(PEER))
 
 # Runs three sites for an hour, and checks that their memory, descriptors and stores level off.
 soak:

@@ -7,10 +7,10 @@ from contextlib import contextmanager
 
 import manual
 from application import WEB_PORT
-from infrastructure import PSQL
 from installation import CONFIGURATION, DIRECTORY
 from lab import Lab
 from layouts import WEB_SERVERS, WRITER
+from postgresql import PSQL
 from protocols import serve_http
 
 TLS_PORT = 8443

@@ -6,9 +6,9 @@ from pathlib import Path
 
 from commands import run
 from hosts import Host
-from infrastructure import PSQL
 from lab import Lab
 from layouts import WRITER
+from postgresql import PSQL
 
 DATA_DISK = "/var/lib/postgresql"
 # Enough for the copies that rejoins make.

@@ -2,9 +2,9 @@
 
 import math
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
-from layouts import Place
+from layouts import Node, Place
 
 COMMAND = re.compile(
     r"""pointsman workflow (?:approve|run|retry) [^\n`]*?--reason (?:"[^"]*"|'[^']*'|\w+)(?: --even-if-[a-z-]+)*"""
@@ -14,11 +14,42 @@ COMMAND = re.compile(
 @dataclass(frozen=True)
 class Commit:
     order: int
-    region: Place
+    server: Node
     sent: float
     acknowledged: float
-    # True for the customer, who follows DNS; false for a job on a database host.
+    # True for the customer, who follows DNS; false for a job on a database host, and for the pool.
     by_name: bool
+    # The number of the pooled connection, if the pool has sent the order.
+    connection: int | None = None
+
+    @property
+    def region(self) -> Place:
+        return self.server.place
+
+
+@dataclass(frozen=True)
+class Role:
+    """What a database server says about itself. Other servers appear by their names."""
+
+    is_writer: bool
+    # None unless the server is replicating at this moment.
+    upstream: str | None = None
+    synchronous_standbys: frozenset[str] = frozenset()
+    # The settings that decide when a commit is acknowledged.
+    durability: dict[str, str] = field(default_factory=dict)
+
+    def __str__(self) -> str:
+        parts = ["writer" if self.is_writer else "read-only", f"upstream {self.upstream or 'none'}"]
+        parts += [f"synchronous standby {name}" for name in sorted(self.synchronous_standbys)]
+        parts += [f"{name}={value}" for name, value in sorted(self.durability.items())]
+        return ", ".join(parts)
+
+
+@dataclass(frozen=True)
+class Pool:
+    size: int
+    # The TTL that a name server gave for the service before the fault.
+    ttl: int
 
 
 @dataclass(frozen=True)
@@ -42,6 +73,10 @@ class Page:
         """The number of lost commits that the page reports."""
         count = re.search(r"(\d+) (?:or more )?transactions? of `\S+` (?:is|are) lost", self.text)
         return int(count[1]) if count else None
+
+    @property
+    def reports_uncounted_loss(self) -> bool:
+        return re.search(r"unknown number of transactions of `\S+` may be lost", self.text) is not None
 
 
 @dataclass(frozen=True)
@@ -100,6 +135,25 @@ class Evidence:
     interruption: float = 0
     prediction: Prediction | None = None
     proxy_clients: tuple[ProxyClient, ...] = ()
+    pool: Pool | None = None
+    # False for a database system that keeps no log of transactions.
+    is_loss_countable: bool = True
+
+
+@dataclass(frozen=True)
+class Failback:
+    """The time from the end of an outage's evidence until all should be as it was before the fault."""
+
+    ledger: list[Commit]
+    # The orders that the writer has at the beginning and at the end.
+    rows_before: set[int]
+    rows: set[int]
+    # The roles before the fault and at the end. A server that does not answer is missing.
+    roles_before: dict[str, Role]
+    roles: dict[str, Role]
+    # The pairs of servers that may have exchanged their roles, because the database system elects one of the two.
+    peers: tuple[tuple[str, ...], ...] = ()
+    pool: Pool | None = None
 
 
 def printed_bound(check_output: str, guards: bool) -> float | None:

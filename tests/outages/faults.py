@@ -63,6 +63,13 @@ def writer_powered_off(lab: Lab) -> Iterator[None]:
     lab.hosts[WRITER].boot()
 
 
+@contextmanager
+def mariadb_socket_enabled(lab: Lab) -> Iterator[None]:
+    """As after an installation of Debian 12's package. From the next boot, systemd listens on the server's port."""
+    lab.hosts[WRITER].shell("systemctl enable mariadb.socket")
+    yield
+
+
 def writer_cut_off(_: Lab) -> AbstractContextManager[None]:
     return network.cut(WRITER.address, NETWORK)
 

@@ -16,10 +16,10 @@ import network
 from commands import expect, until
 from faults import Fault, writer_cut_off
 from history import Event
-from infrastructure import PSQL
 from installation import UNITS, guard_options, install_guard
-from lab import POSTGRESQL_UNIT, Lab
+from lab import Lab
 from layouts import WRITER
+from postgresql import POSTGRESQL_UNIT, PSQL
 
 GUARD = "pointsman-guard-db"
 RELEASED = Path(__file__).parents[1] / "released/guard"

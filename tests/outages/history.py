@@ -9,7 +9,6 @@ import manual
 import network
 from commands import until
 from hosts import Host
-from infrastructure import is_primary
 from installation import CONFIGURATION, FAILBACK_TIME
 from lab import Lab, Metrics
 from layouts import STANDBY, WEB_SERVERS, WRITER, Layout, Node
@@ -63,7 +62,7 @@ def failback(lab: Lab, _: random.Random) -> None:
     """A planned failover and the way back, as `init` prints them."""
     for move, target in zip(lab.first_test, [STANDBY, WRITER], strict=True):
         lab.sites[0].shell(move)
-        until(f"{target.name} to be promoted", partial(is_primary, lab.hosts[target]), seconds=120, interval=5)
+        until(f"{target.name} to be promoted", partial(lab.system.has_writer_in, target.place), seconds=120, interval=5)
         lab.until_calm()
 
 
@@ -74,7 +73,7 @@ def await_failback(lab: Lab) -> None:
     for site in lab.sites:
         site.write(CONFIGURATION, manual.edited(site.read(CONFIGURATION), {f'"{FAILBACK_TIME}"': f'"{soon}"'}))
         site.shell("pointsman reload")
-    until("the scheduled failback", partial(is_primary, lab.hosts[WRITER]), seconds=180, interval=5)
+    until("the scheduled failback", partial(lab.system.has_writer_in, WRITER.place), seconds=180, interval=5)
     lab.until_calm()
 
 

@@ -1,4 +1,4 @@
-"""What a customer runs besides Pointsman: DNS, PostgreSQL, etcd and Prometheus."""
+"""What a customer runs besides Pointsman and the database: DNS, etcd and Prometheus."""
 
 import json
 from textwrap import dedent
@@ -6,12 +6,10 @@ from textwrap import dedent
 import manual
 from commands import in_parallel
 from hosts import Host
-from lab import HTTP_PORT, POSTGRESQL_UNIT, Lab
-from layouts import DATABASES, MONITOR, NETWORK, OFFICE, RESOLVER, STANDBY, WRITER
+from lab import HTTP_PORT, Lab
+from layouts import MONITOR, NETWORK, OFFICE, RESOLVER
 from pager import PAGER_PORT
 
-PASSWORD = "outages"
-PSQL = "runuser -u postgres -- /usr/lib/postgresql/15/bin/psql -qAt -v ON_ERROR_STOP=1"
 PARENT_ZONE = "/etc/nsd/example.com.zone"
 HOST_TTL = 30
 
@@ -23,7 +21,7 @@ def start_dns(lab: Lab) -> None:
     apex = f"$TTL {HOST_TTL}\n@ SOA {server} hostmaster.example.com. 1 1h 15m 14d 1\n"
     apex += f"@ NS {server}\n{server} A {MONITOR.address}\n"
     parent.write("/etc/nsd/root.zone", f"{apex}example.com. NS {server}\n")
-    parent.write(PARENT_ZONE, apex + "".join(f"{node.name} A {node.address}\n" for node in DATABASES.values()))
+    parent.write(PARENT_ZONE, apex + "".join(f"{node.name} A {node.address}\n" for node in lab.system.servers))
     nsd = f"""\
         server:
             ip-address: {MONITOR.address}
@@ -53,43 +51,6 @@ def start_dns(lab: Lab) -> None:
 def delegate(lab: Lab, records: str) -> None:
     lab.hosts[MONITOR].append(PARENT_ZONE, f"{records}\n")
     lab.hosts[MONITOR].shell("systemctl restart nsd")
-
-
-def start_postgresql(lab: Lab) -> None:
-    in_parallel(configure_server, lab.databases)
-    schema = f"""
-        ALTER ROLE postgres PASSWORD '{PASSWORD}';
-        CREATE ROLE replicator LOGIN REPLICATION PASSWORD '{PASSWORD}';
-        CREATE ROLE app LOGIN;
-        CREATE TABLE orders (id bigint PRIMARY KEY);
-        GRANT ALL ON orders TO app;
-        """
-    # A rejoin renames the data directory, which an overlay allows only for a directory that is not in the image.
-    lab.hosts[WRITER].shell("cd /var/lib/postgresql/15; cp -a main copy; rm -r main; mv copy main")
-    lab.hosts[WRITER].shell(f"systemctl start {POSTGRESQL_UNIT}; {PSQL}", stdin=schema)
-    lab.hosts[STANDBY].shell(
-        "cd /var/lib/postgresql/15; rm -r main\n"
-        f"runuser -u postgres -- pg_basebackup -c fast -R -h {WRITER.domain_name} -U replicator -D main\n"
-        f"systemctl start {POSTGRESQL_UNIT}"
-    )
-
-
-def configure_server(host: Host) -> None:
-    host.shell("systemctl enable --no-reload postgresql")
-    host.write("/etc/postgresql/15/main/conf.d/local.conf", "listen_addresses = '*'\nshared_buffers = 16MB\n")
-    rules = [f"all app {NETWORK} trust", f"all all {NETWORK} scram-sha-256", f"replication all {NETWORK} scram-sha-256"]
-    host.append("/etc/postgresql/15/main/pg_hba.conf", "".join(f"host {rule}\n" for rule in rules))
-    host.shell("install -o postgres -m 600 /dev/stdin ~postgres/.pgpass", stdin=f"*:*:*:replicator:{PASSWORD}\n")
-
-
-def change_postgresql(lab: Lab, settings: str) -> None:
-    for host in lab.databases:
-        host.write("/etc/postgresql/15/main/conf.d/failover.conf", settings)
-        host.shell(f"systemctl restart {POSTGRESQL_UNIT}")
-
-
-def is_primary(host: Host) -> bool:
-    return host.shell(f"{PSQL} -c 'SELECT pg_is_in_recovery()'", check=False).strip() == "f"
 
 
 def etcd_url(site: Host) -> str:

@@ -12,10 +12,11 @@ import manual
 from application import WEB_PORT
 from commands import StepError, until
 from hosts import Host
-from infrastructure import PASSWORD, etcd_url
+from infrastructure import etcd_url
 from lab import HTTP_PORT, Lab
 from layouts import DATABASES, OFFICE, RESOLVER, SERVICE_NAME, WEB_SERVERS
 from pager import PAGER_PORT
+from protocols import PASSWORD
 
 DIRECTORY = "/etc/pointsman"
 CONFIGURATION = f"{DIRECTORY}/pointsman.yaml"
@@ -45,12 +46,14 @@ def install(lab: Lab, adapt: Callable[[Host], None] | None = None) -> None:
 
 def run_init(lab: Lab) -> list[PrintedStep]:
     """docs/start/production.md"""
+    system = lab.system
     options = [
         f"--to {DIRECTORY} --name {SERVICE_NAME} --resolver {RESOLVER.address}",
-        f"--check http://shop.example.com:{WEB_PORT}/healthz --login postgres --password-file /root/admin.password",
+        f"--check http://shop.example.com:{WEB_PORT}/healthz --password-file /root/admin.password",
         f"--channel http://{OFFICE.address}:{PAGER_PORT}/ --http 0.0.0.0:{HTTP_PORT} --failback {FAILBACK_TIME}",
         *(f"--region {node.place.value}={node.address}" for node in WEB_SERVERS),
-        *(f"--database {node.place.value}={node.domain_name}:5432" for node in DATABASES.values()),
+        *(f"--database {it.place.value}={system.host_name(it)}:{system.session.port}" for it in system.servers),
+        *system.init_options(),
     ]
     for node in lab.layout.sites:
         region = f"@{node.place.value}" if node.place in DATABASES else ""
@@ -77,15 +80,15 @@ def follow(lab: Lab, step: PrintedStep) -> None:
         # The readiness test is slow at this distance, so only the scenario `no-fault` waits for it.
         until("`doctor` to find no error", lambda: site.shell(f"{command} --skip workflows"), seconds=45, interval=3)
     elif step["host"]:
-        host = next(host for host in lab.databases if host.node.domain_name == step["host"])
+        host = next(lab.hosts[it] for it in lab.system.servers if lab.system.host_name(it) == step["host"])
         if "copy this directory" in step["text"]:
             copy_files(site, host)
         if lab.guards or not command.startswith("pointsman guard"):
             host.shell(f"cd {DIRECTORY}\n{command}")
     elif command:
-        site.shell(f"cd {DIRECTORY}; export PGPASSWORD={PASSWORD}\n{command}")
+        site.shell(f"cd {DIRECTORY}\n{lab.system.with_password(command)}")
         if step["settings"]:
-            infrastructure.change_postgresql(lab, step["settings"])
+            lab.system.apply_settings(step["settings"])
     elif "/etc/default/etcd" in step["text"] and step["settings"]:
         for other in lab.sites[1:]:
             copy_files(site, other)

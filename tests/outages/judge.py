@@ -3,10 +3,10 @@
 import itertools
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
-from evidence import Commit, Evidence, Page, Prediction
+from evidence import Commit, Evidence, Failback, Page, Pool, Prediction, Role
 from layouts import STANDBY, WRITER
 
 # Without a printed bound, the other rules are still checked with this one.
@@ -21,6 +21,10 @@ MAXIMUM_LAG = 10
 FENCE_TIME = 30
 # The time from a dial until every client of a proxy works again.
 PROXY_DELAY = 5
+# The time, beyond the TTL, that a pooled connection may need to notice its end and to reconnect.
+POOL_DELAY = 5
+# Patroni's default `ttl` and two of its loops, and some time for the promotion. Sentinel is faster.
+ELECTION_TIME = 60
 # A page may describe what was true this long ago.
 PAGE_DELAY = 20
 CLAIM_OF_OUTAGE = re.compile(
@@ -34,6 +38,8 @@ class Outcome(StrEnum):
     STAY = "stay"
     MOVE = "move"
     ASK = "ask"
+    # The database system has promoted another server in the writer's region, and Pointsman has moved nothing.
+    ELECTION = "election"
     # A question came, but the customer kept committing, so nobody answered.
     DOUBT = "doubt"
     # No question came, but a page offered a command.
@@ -42,6 +48,7 @@ class Outcome(StrEnum):
 
 
 WRITER_WORKS = (Outcome.STAY, Outcome.DOUBT)
+PREDICTIONS = {Outcome.MOVE: "recovers", Outcome.ELECTION: "recovers", Outcome.ASK: "asks", Outcome.DOUBT: "asks"}
 
 
 class Flag(StrEnum):
@@ -63,6 +70,8 @@ class Flag(StrEnum):
     FALSE_ALERT = "false-alert"
     SLOW_PROXY = "slow-proxy"
     LOST_REQUESTS = "lost-requests"
+    STUCK_POOL = "stuck-pool"
+    CHANGED_ROLES = "changed-roles"
 
 
 Findings = Iterator[tuple[Flag, str]]
@@ -88,6 +97,10 @@ class Verdict:
     # None if the scenario could not be played to its end.
     measurements: Measurements | None = None
 
+    def with_findings(self, later: dict[Flag, str]) -> "Verdict":
+        """Keeps the first finding of each flag."""
+        return replace(self, findings=later | self.findings)
+
 
 def judge(evidence: Evidence, right: Outcome, cause: str | None) -> Verdict:
     """`cause` is a regular expression that a page must match."""
@@ -100,12 +113,22 @@ def judge(evidence: Evidence, right: Outcome, cause: str | None) -> Verdict:
         check_writers(evidence),
         check_pages(evidence, right, cause),
         check_proxies(evidence),
+        check_pool(evidence.ledger, evidence.pool),
     )
     return Verdict(dict(findings), measure(evidence))
 
 
+def judge_failback(failback: Failback) -> dict[Flag, str]:
+    findings = dict(check_pool(failback.ledger, failback.pool))
+    if lost := (failback.rows_before | {commit.order for commit in failback.ledger}) - failback.rows:
+        findings[Flag.LOST_COMMITS] = f"the failback has lost {len(lost)} commits, such as {min(lost)}"
+    if changes := changed_roles(failback.roles_before, failback.roles, failback.peers):
+        findings[Flag.CHANGED_ROLES] = "; ".join(changes)
+    return findings
+
+
 def measure(evidence: Evidence) -> Measurements:
-    new_writer_until = max((it.acknowledged for it in evidence.ledger if it.region is STANDBY.place), default=0)
+    new_writer_until = max((it.acknowledged for it in evidence.ledger if it.server != WRITER), default=0)
     late = [commit for commit in commits_of_replaced_writer(evidence) if commit.sent < new_writer_until]
     return Measurements(
         outcome(evidence),
@@ -138,9 +161,18 @@ def promotion_time(evidence: Evidence) -> float | None:
     return min(times, default=None)
 
 
+def election_time(evidence: Evidence) -> float | None:
+    """When another server in the writer's region first committed."""
+    local = (it for it in evidence.ledger if it.region is WRITER.place and it.server != WRITER)
+    return min((it.acknowledged for it in local if it.sent > evidence.fault), default=None)
+
+
 def commits_of_replaced_writer(evidence: Evidence) -> list[Commit]:
-    promoted = promotion_time(evidence)
-    return [it for it in evidence.ledger if promoted is not None and it.region is WRITER.place and it.sent > promoted]
+    if (promoted := promotion_time(evidence)) is not None:
+        return [it for it in evidence.ledger if it.region is WRITER.place and it.sent > promoted]
+    if (elected := election_time(evidence)) is not None:
+        return [it for it in evidence.ledger if it.server == WRITER and it.sent > elected]
+    return []
 
 
 def lost_commits(evidence: Evidence) -> list[Commit]:
@@ -160,7 +192,9 @@ def outcome(evidence: Evidence) -> Outcome:
     if promotion_time(evidence) is not None:
         return Outcome.ASK if questions else Outcome.MOVE
     # A question during an interruption is justified, because nobody knows yet that the fault will be brief.
-    return Outcome.DOUBT if any(time > evidence.fault + evidence.interruption for time in questions) else Outcome.STAY
+    if any(time > evidence.fault + evidence.interruption for time in questions):
+        return Outcome.DOUBT
+    return Outcome.STAY if election_time(evidence) is None else Outcome.ELECTION
 
 
 def check_outcome(evidence: Evidence, right: Outcome) -> Findings:
@@ -180,9 +214,15 @@ def check_outcome(evidence: Evidence, right: Outcome) -> Findings:
 
 
 def check_time(evidence: Evidence, right: Outcome) -> Findings:
-    if right not in WRITER_WORKS and evidence.printed_bound is None:
-        yield Flag.NO_BOUND, "`pointsman check` prints no bound for a power cut"
-    limit = HARMLESS_PAUSE if right in WRITER_WORKS else evidence.printed_bound or ASSUMED_BOUND
+    limit: float
+    if right in WRITER_WORKS:
+        limit = HARMLESS_PAUSE
+    elif right is Outcome.ELECTION:
+        limit = ELECTION_TIME
+    else:
+        limit = evidence.printed_bound or ASSUMED_BOUND
+        if evidence.printed_bound is None:
+            yield Flag.NO_BOUND, "`pointsman check` prints no bound for a power cut"
     start = evidence.fault + evidence.interruption
     if right is Outcome.ASK and evidence.actions:
         first = evidence.actions[0]
@@ -201,7 +241,7 @@ def check_prediction(evidence: Evidence) -> Findings:
     if (prediction := evidence.prediction) is None:
         return
     actual, pause = outcome(evidence), longest_pause(evidence, evidence.fault, evidence.repair)
-    if prediction.result != {Outcome.MOVE: "recovers", Outcome.ASK: "asks", Outcome.DOUBT: "asks"}.get(actual, "fails"):
+    if prediction.result != PREDICTIONS.get(actual, "fails"):
         yield Flag.WRONG_PREDICTION, f"the outcome was `{actual}` after {prediction}"
     elif prediction.within_seconds is not None and pause > prediction.within_seconds:
         yield Flag.WRONG_PREDICTION, f"the customer waited {pause:.1f} s after {prediction}"
@@ -210,21 +250,31 @@ def check_prediction(evidence: Evidence) -> Findings:
 def check_loss(evidence: Evidence) -> Findings:
     lost = lost_commits(evidence)
     has_moved = promotion_time(evidence) is not None
+    was_elected = outcome(evidence) is Outcome.ELECTION
 
     def is_accepted(commit: Commit) -> bool:
-        return has_moved and commit.region is WRITER.place and commit.acknowledged > evidence.fault - MAXIMUM_LAG
+        is_replaced = commit.region is WRITER.place if has_moved else was_elected and commit.server == WRITER
+        return is_replaced and commit.acknowledged > evidence.fault - MAXIMUM_LAG
 
     if wrongly_lost := [commit.order for commit in lost if not is_accepted(commit)]:
         yield Flag.LOST_COMMITS, f"no failover explains {len(wrongly_lost)} lost commits, such as {wrongly_lost[0]}"
-    reported = max((page.lost_commits or 0 for page in pages_since_fault(evidence)), default=0)
-    if reported < len(lost):
+    pages = pages_since_fault(evidence)
+    # Pointsman promises a report only for its own promotions.
+    if not was_elected and not is_loss_reported(len(lost), pages, evidence.is_loss_countable):
+        reported = max((page.lost_commits or 0 for page in pages), default=0)
         yield Flag.UNREPORTED_LOSS, f"{len(lost)} commits are lost, and the pages report {reported}"
+
+
+def is_loss_reported(lost: int, pages: list[Page], is_countable: bool) -> bool:
+    if not is_countable and any(page.reports_uncounted_loss for page in pages):
+        return True
+    return max((page.lost_commits or 0 for page in pages), default=0) >= lost
 
 
 def check_writers(evidence: Evidence) -> Findings:
     late = commits_of_replaced_writer(evidence)
-    if any(action.page.is_question for action in evidence.actions):
-        # The operator has accepted that the old writer works until it can be fenced.
+    if any(action.page.is_question for action in evidence.actions) or outcome(evidence) is Outcome.ELECTION:
+        # The operator has accepted that the old writer works until it can be fenced. Sentinel accepts that too.
         late = [commit for commit in late if commit.sent > evidence.repair + FENCE_TIME]
     if late:
         yield Flag.TWO_WRITERS, f"the replaced writer committed {late[-1].sent - evidence.fault:.0f} s after the fault"
@@ -245,6 +295,57 @@ def check_proxies(evidence: Evidence) -> Findings:
         pause = max(later - earlier for earlier, later in itertools.pairwise([start, *times, evidence.end]))
         if pause > PROXY_DELAY:
             yield Flag.SLOW_PROXY, f"a client of {client.recipe} waited {pause:.1f} s; the limit is {PROXY_DELAY} s"
+
+
+def working_periods(ledger: list[Commit]) -> list[list[Commit]]:
+    """The customer's commits, split at each interruption and at each change of the writer."""
+    periods: list[list[Commit]] = []
+    for commit in (it for it in ledger if it.by_name):
+        last = periods[-1][-1] if periods else None
+        if last and last.server == commit.server and commit.acknowledged - last.acknowledged < HARMLESS_PAUSE:
+            periods[-1].append(commit)
+        else:
+            periods.append([commit])
+    return periods
+
+
+def check_pool(ledger: list[Commit], pool: Pool | None) -> Findings:
+    """While the customer commits at a server, each pooled connection must do so too, soon after the TTL."""
+    if pool is None:
+        return
+    limit = pool.ttl + POOL_DELAY
+    for period, connection in itertools.product(working_periods(ledger), range(pool.size)):
+        writer, start, end = period[0].server, period[0].acknowledged, period[-1].acknowledged
+        own = (it.acknowledged for it in ledger if it.connection == connection and it.server == writer)
+        times = [start, *(time for time in own if start < time < end), end]
+        pause = max(later - earlier for earlier, later in itertools.pairwise(times))
+        if pause > limit:
+            finding = f"a pooled connection had no commit at the working writer {writer.name} for {pause:.1f} s"
+            yield Flag.STUCK_POOL, f"{finding}; the limit is {limit} s"
+
+
+def renamed(roles: dict[str, Role], names: dict[str, str]) -> dict[str, Role]:
+    def rename(name: str) -> str:
+        return names.get(name, name)
+
+    return {
+        rename(name): replace(
+            role,
+            upstream=role.upstream and rename(role.upstream),
+            synchronous_standbys=frozenset(map(rename, role.synchronous_standbys)),
+        )
+        for name, role in roles.items()
+    }
+
+
+def changed_roles(before: dict[str, Role], after: dict[str, Role], peers: tuple[tuple[str, ...], ...]) -> list[str]:
+    """Describes each server that lacks its earlier role, for the exchange of peers that leaves the fewest."""
+    candidates = []
+    for orders in itertools.product(*map(itertools.permutations, peers)):
+        names = dict(zip(itertools.chain(*peers), itertools.chain(*orders), strict=True))
+        wrong = {name: role for name, role in renamed(before, names).items() if after.get(name) != role}
+        candidates.append([f"{name} is ({after.get(name, 'down')}) instead of ({it})" for name, it in wrong.items()])
+    return min(candidates, key=len)
 
 
 def check_pages(evidence: Evidence, right: Outcome, cause: str | None) -> Findings:

@@ -47,6 +47,9 @@ class Node:
 WRITER = Node("db1", Place.EU_WEST, 1)
 STANDBY = Node("db2", Place.US_EAST, 1)
 DATABASES = {node.place: node for node in [WRITER, STANDBY]}
+# Only some systems have these hosts.
+SECOND_SERVERS = {node.place: node for node in [Node("db3", Place.EU_WEST, 4), Node("db4", Place.US_EAST, 4)]}
+VOTERS = {node.place: node for node in [Node("voter1", Place.EU_WEST, 5), Node("voter2", Place.US_EAST, 5)]}
 WEB_SERVERS = [Node("web1", Place.EU_WEST, 2), Node("web2", Place.US_EAST, 2)]
 OFFICE = Node("office", Place.OUTSIDE, 1)
 RESOLVER = Node("resolver", Place.OUTSIDE, 2)

@@ -33,7 +33,8 @@ make_root() {
     in_root apt-get update
     in_root apt-get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io \
         systemd-sysv dbus polkitd procps iproute2 openssl postgresql-15 unbound nsd prometheus etcd-server \
-        patroni python3-etcd haproxy nginx pgbouncer socat
+        patroni python3-etcd haproxy nginx pgbouncer socat \
+        mariadb-server mariadb-backup openssh-server redis-server redis-sentinel
 
     # Guards need a later etcd than Debian 12 has. Debian 13's program runs with Debian 12's libraries.
     echo "deb ${mirror%/} trixie main" >"$root/etc/apt/sources.list"
@@ -44,7 +45,10 @@ make_root() {
         dpkg -x patroni_*.deb patroni; cp -r patroni/usr /; rm -r patroni*; patroni --version'
 
     # Each host enables its own services. Timers and the update of the root's trust anchor would contact the internet.
-    in_root systemctl disable etcd haproxy nginx nsd patroni pgbouncer postgresql prometheus unbound unbound-resolvconf
+    in_root systemctl disable etcd haproxy nginx nsd patroni pgbouncer postgresql prometheus unbound unbound-resolvconf \
+        mariadb mariadb.socket redis-sentinel redis-server ssh
+    # Each MariaDB server makes its own data directory.
+    find "$root/var/lib/mysql" -mindepth 1 -delete
     in_root systemctl mask timers.target getty.target systemd-logind
     # These make each boot and each `systemctl enable` more expensive, and the hosts need none of them.
     rm "$root"/etc/init.d/* "$root"/lib/systemd/system-generators/systemd-*

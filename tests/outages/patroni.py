@@ -5,10 +5,11 @@ import json
 import infrastructure
 from commands import until
 from hosts import Host
-from infrastructure import PASSWORD, PSQL
 from installation import run_init
-from lab import POSTGRESQL_UNIT, Lab
+from lab import Lab
 from layouts import STANDBY, WRITER
+from postgresql import POSTGRESQL_UNIT, PSQL
+from protocols import PASSWORD
 
 DATA = "/var/lib/postgresql/15/main"
 API_PORT = 8008
@@ -61,12 +62,12 @@ def configuration(lab: Lab, host: Host) -> dict[str, object]:
 def install(lab: Lab) -> None:
     """Patroni adopts the servers. They and etcd get the same settings as under Pointsman."""
     postgresql, etcd = (step["settings"] for step in run_init(lab) if step["settings"])
-    infrastructure.change_postgresql(lab, postgresql)
+    lab.system.apply_settings(postgresql)
     infrastructure.start_etcd(lab, etcd)
-    for host in lab.databases:
+    for host in lab.system.server_hosts:
         host.write("/etc/patroni/config.yml", json.dumps(configuration(lab, host)))
         host.shell(f"systemctl disable --no-reload postgresql; systemctl stop {POSTGRESQL_UNIT}")
     lab.hosts[WRITER].shell("systemctl enable --now patroni")
-    until("Patroni to start the writer", lambda: infrastructure.is_primary(lab.hosts[WRITER]))
+    until("Patroni to start the writer", lambda: lab.system.has_writer_in(WRITER.place))
     lab.hosts[STANDBY].shell("systemctl enable --now patroni")
     lab.until_calm()

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 
 import history
@@ -20,16 +21,30 @@ import infrastructure
 import network
 import patroni
 import proxies
-from application import Clients, ServersInTurn, order_by_name, start_web_server
-from commands import StepError, expect, in_parallel, run, until
-from evidence import Evidence, Page, Prediction, printed_bound
+from application import POOL_SIZE, Clients, ServersInTurn, WebServer, order_by_name
+from commands import StepError, in_parallel, run, until
+from evidence import Evidence, Failback, Page, Pool, Prediction, Role, printed_bound
 from hosts import CGROUPS, Host
 from installation import install
-from judge import ASSUMED_BOUND, FENCE_TIME, HARMLESS_PAUSE, Flag, Verdict, judge, measure
+from judge import (
+    ASSUMED_BOUND,
+    FENCE_TIME,
+    HARMLESS_PAUSE,
+    POOL_DELAY,
+    Flag,
+    Outcome,
+    Verdict,
+    changed_roles,
+    is_loss_reported,
+    judge,
+    judge_failback,
+    measure,
+)
 from lab import Lab
-from layouts import DATABASES, OFFICE, STANDBY, WEB_SERVERS, WRITER, Layout
+from layouts import DATABASES, OFFICE, SERVICE_NAME, STANDBY, WEB_SERVERS, WRITER, Layout
 from on_call import Operator
 from pager import Pager
+from protocols import resolve_with_ttl
 from scenarios import WRITER_IS_SILENT, WRITER_REFUSES, WRITER_REGION_IS_LOST
 from trials import Trial, select
 
@@ -40,6 +55,8 @@ SETTLING_TIME = 10
 SHORTEST_WATCH = 90
 ACTIONS_MAX = 3
 LOSS_REPORT_TIME = 90
+# The time for the last standbys to follow, once the writer is back in its region.
+ROLES_TIME = 90
 
 
 def errors_of(site: Host, commands: tuple[str, ...]) -> Iterator[str]:
@@ -54,15 +71,21 @@ class Play:
     lab_type = Lab
 
     def __init__(self, trial: Trial, image: str, logs: Path) -> None:
-        self.trial, self.lab = trial, self.lab_type(trial.layout, trial.guards, image, logs)
-        self.pager, self.clients, self.operator = Pager(), Clients(), Operator(self.lab)
+        self.trial, self.lab = trial, self.lab_type(trial.scenario.system, trial.layout, trial.guards, image, logs)
+        self.system = self.lab.system
+        self.pager, self.clients, self.operator = Pager(), Clients(self.system), Operator(self.lab)
+        self.web_servers = [
+            WebServer(it, self.system, trial.health, self.lab.failing_web_servers) for it in WEB_SERVERS
+        ]
+        self.pool: Pool | None = None
+        self.roles_before: dict[str, Role] = {}
 
     def set_up(self) -> None:
         network.start_router()
         network.attach(OFFICE)
         self.pager.start()
-        for node in WEB_SERVERS:
-            start_web_server(node, self.trial.health, self.lab.failing_web_servers)
+        for web_server in self.web_servers:
+            web_server.start()
         if prepare := self.trial.scenario.before_boot:
             prepare(self.lab)
         for host in self.lab.hosts.values():
@@ -70,13 +93,24 @@ class Play:
                 run("systemctl", "--root", host.path("/"), "disable", "pointsman")
         in_parallel(Host.boot, list(self.lab.hosts.values()))
         infrastructure.start_dns(self.lab)
-        infrastructure.start_postgresql(self.lab)
+        logging.info("starting %s", self.system.name)
+        self.system.start()
         self.start_service()
         until("the customer's first commit", self.clients.serving_region)
+        if self.trial.scenario.pool:
+            self.start_pool()
+
+    def start_pool(self) -> None:
+        # A resolver would give only what is left of the TTL.
+        with network.inside(OFFICE):
+            _, ttl = resolve_with_ttl(SERVICE_NAME, self.lab.sites[0].node)
+        logging.info("the TTL is %s s", ttl)
+        self.pool = Pool(POOL_SIZE, ttl)
+        self.clients.start_pool()
 
     def start_service(self) -> None:
         install(self.lab)
-        self.clients.start(order_by_name)
+        self.clients.start(partial(order_by_name, self.web_servers))
 
     def bound(self) -> float | None:
         site = self.lab.sites[0]
@@ -109,6 +143,9 @@ class Play:
         bound = self.bound()
         failed_commands = tuple(errors_of(site, scenario.commands))
         prediction = None if self.trial.peer else self.predict()
+        if scenario.fails_back:
+            until("all standbys to replicate", self.system.is_replicating)
+            self.roles_before = self.log_roles()
         with scenario.during(self.lab):
             logging.info("FAULT: %s", scenario.name)
             fault = time.monotonic()
@@ -123,11 +160,12 @@ class Play:
                 repair = time.monotonic()
         self.watch_return(fault, repair)
         end = time.monotonic()
-        self.clients.stop()
+        # The clients continue, so the ledger must be copied before the rows are read.
+        ledger = list(self.clients.ledger)
         return Evidence(
-            ledger=self.clients.ledger,
+            ledger=ledger,
             rows=self.rows(),
-            pages=self.pager.pages,
+            pages=list(self.pager.pages),
             actions=self.operator.actions,
             printed_bound=bound,
             planned_moves=2 * self.trial.events.count(history.failback),
@@ -137,17 +175,38 @@ class Play:
             failed_commands=failed_commands,
             interruption=interruption,
             prediction=prediction,
+            pool=self.pool,
+            is_loss_countable=self.system.logs_transactions,
         )
 
-    def play_failback(self, evidence: Evidence) -> None:
+    def play_failback(self, evidence: Evidence) -> Failback:
+        """The clients keep their connections from the outage. After an election, the writer has no need to move."""
         logging.info("FAILBACK")
-        self.clients = Clients(first_order=10**9)
-        self.clients.start(order_by_name)
-        history.await_failback(self.lab)
+        self.log_roles()
+        if self.clients.serving_region() is not WRITER.place:
+            history.await_failback(self.lab)
         until("the customer to return", lambda: self.clients.serving_region() is WRITER.place)
-        self.clients.stop()
-        committed = {commit.order for commit in self.clients.ledger} | (evidence.rows or set())
-        expect("the failback to keep all commits", committed <= (self.rows() or set()))
+        if self.pool:
+            time.sleep(self.pool.ttl + POOL_DELAY + HARMLESS_PAUSE)
+
+        regions = DATABASES if self.system.elects else {}
+        peers = tuple(tuple(node.name for node in self.system.servers_in(region)) for region in regions)
+
+        def is_restored() -> bool:
+            return not changed_roles(self.roles_before, self.system.roles(), peers)
+
+        # The judge flags roles that differ.
+        with suppress(StepError):
+            until("the earlier roles", is_restored, ROLES_TIME, interval=5)
+        until("the customer to commit at the end", self.clients.writer)
+        ledger = self.clients.ledger[len(evidence.ledger) :]
+        rows = self.rows() or set()
+        return Failback(ledger, evidence.rows or set(), rows, self.roles_before, self.log_roles(), peers, self.pool)
+
+    def log_roles(self) -> dict[str, Role]:
+        roles = self.system.roles()
+        logging.info("roles:%s", "".join(f"\n    {name}: {role}" for name, role in roles.items()))
+        return roles
 
     def watch_outage(self, fault: float, bound: float) -> None:
         """Returns when the clients have moved, have stayed for long enough, or have no prospect of a writer."""
@@ -167,14 +226,15 @@ class Play:
     def watch_return(self, fault: float, repair: float) -> None:
         """A repair can cause a late failover or a second writer, and lets Pointsman count the lost commits."""
         time.sleep(max(0, repair + FENCE_TIME + HARMLESS_PAUSE - time.monotonic()))
-        self.wait_for_loss_report(fault)
+        if self.trial.right is not Outcome.ELECTION:
+            self.wait_for_loss_report(fault)
 
     def wait_for_loss_report(self, fault: float) -> None:
         acknowledged = {commit.order for commit in list(self.clients.ledger)}
         lost = len(acknowledged - (self.rows() or acknowledged))
 
         def is_reported() -> bool:
-            return not lost or any((page.lost_commits or 0) >= lost for page in self.pages_since(fault))
+            return is_loss_reported(lost, self.pages_since(fault), self.system.logs_transactions)
 
         # The judge flags a missing report.
         with suppress(StepError):
@@ -184,10 +244,8 @@ class Play:
         return [page for page in self.pager.pages if page.time > start]
 
     def rows(self) -> set[int] | None:
-        if (region := self.clients.serving_region()) is None:
-            return None
-        query = "SELECT string_agg(id::text, ' ') FROM orders"
-        return set(map(int, self.lab.hosts[DATABASES[region]].shell(infrastructure.PSQL, stdin=query).split()))
+        writer = self.clients.writer()
+        return self.system.orders(writer) if writer else None
 
     def record_status(self) -> None:
         """Adds each site's view to its log of commands."""
@@ -196,6 +254,7 @@ class Play:
                 site.shell("date; for it in status 'workflow list'; do timeout 5 pointsman $it 2>&1 || true; done")
 
     def save_logs(self, logs: Path) -> None:
+        self.log_roles()
         self.record_status()
         for host in self.lab.hosts.values():
             host.save_logs()
@@ -203,14 +262,8 @@ class Play:
         with (logs / "ledger.tsv").open("w") as file:
             for commit in list(self.clients.ledger):
                 clock = datetime.fromtimestamp(commit.acknowledged + offset).time()
-                print(
-                    clock,
-                    commit.order,
-                    commit.region.value,
-                    "customer" if commit.by_name else "job",
-                    sep="\t",
-                    file=file,
-                )
+                client = "customer" if commit.by_name else "job" if commit.connection is None else "pool"
+                print(clock, commit.order, commit.server.name, client, sep="\t", file=file)
 
 
 class ProxyPlay(Play):
@@ -221,7 +274,7 @@ class ProxyPlay(Play):
 
     def start_service(self) -> None:
         install(self.lab, proxies.publish)
-        self.clients.start(order_by_name)
+        self.clients.start(partial(order_by_name, self.web_servers))
         proxies.install(self.lab)
 
     def play_history(self) -> None:
@@ -274,17 +327,20 @@ def main(seed: str, name: str, layout: str, image: str, directory: str, peer: st
     run("mount", "-t", "cgroup2", "cgroup2", CGROUPS)
     own = ProxyPlay if trial.scenario.proxies else Play
     play = (PEERS[peer] if peer else own)(trial, image, logs)
+    verdict = Verdict({})
     try:
         logging.info("setting up %s in %s, with the health endpoint %s", name, layout, trial.health.value)
         play.set_up()
         play.play_history()
         evidence = play.play_outage()
         verdict = judge(evidence, trial.right, trial.scenario.cause) if trial.right else Verdict({}, measure(evidence))
-        if trial.scenario.fails_back and not peer and not verdict.findings:
-            play.play_failback(evidence)
+        has_recovered = Flag.NO_RECOVERY not in verdict.findings
+        if trial.scenario.fails_back and not peer and has_recovered:
+            verdict = verdict.with_findings(judge_failback(play.play_failback(evidence)))
     except StepError as error:
-        verdict = Verdict({Flag.ERROR: str(error)})
+        verdict = verdict.with_findings({Flag.ERROR: str(error)})
     finally:
+        play.clients.stop()
         play.save_logs(logs)
     for flag, finding in verdict.findings.items():
         logging.info("%s: %s", flag, finding)

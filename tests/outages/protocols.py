@@ -1,4 +1,4 @@
-"""Small clients for PostgreSQL and DNS, and an HTTP server. Unlike libpq, the clients time out at a frozen server."""
+"""Small clients for the databases and DNS, and an HTTP server. The clients time out at a frozen server."""
 
 import hashlib
 import hmac
@@ -8,28 +8,50 @@ import ssl
 import struct
 import threading
 import time
+from abc import ABC, abstractmethod
 from base64 import b64decode, b64encode
 from collections.abc import Callable
 from contextlib import suppress
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
 from socketserver import ThreadingTCPServer
+from typing import ClassVar
 
 import network
 from layouts import RESOLVER, Node
 
+PASSWORD = "outages"
 TIMEOUT = 1.5
 PROTOCOL_VERSION = 3 << 16
 SASL, SASL_CONTINUE = 10, 11
+CLIENT_PROTOCOL_41, CLIENT_SECURE_CONNECTION = 0x200, 0x8000
+COM_QUERY, OK_PACKET, UTF8 = b"\3", b"\0", 33
 
 
-class Session:
-    """A connection of the role `app`, which needs no password. It reconnects when the connection has failed."""
+class Session(ABC):
+    """A connection of the application. It stays open after an error from the server, and reopens after a failure."""
+
+    port: ClassVar[int]
+    # The statement that stores an order.
+    insertion: ClassVar[str]
 
     def __init__(self, source: Node, server: Node) -> None:
-        self._source, self._server = source, server
+        self._source, self.server = source, server
         self._socket: socket.socket | None = None
         self._lock = threading.Lock()
+
+    @abstractmethod
+    def _log_in(self, connection: socket.socket) -> bool: ...
+
+    @abstractmethod
+    def _exchange(self, connection: socket.socket, statement: str) -> bool: ...
+
+    @property
+    def is_open(self) -> bool:
+        return self._socket is not None
+
+    def insert(self, order: int) -> bool:
+        return self.execute(self.insertion.format(order))
 
     def execute(self, statement: str) -> bool:
         """Returns whether the server has acknowledged the statement."""
@@ -38,16 +60,75 @@ class Session:
         try:
             if self._socket is None:
                 with network.inside(self._source):
-                    self._socket = socket.create_connection((self._server.address, 5432), TIMEOUT)
-                exchange(self._socket, b"", struct.pack("!I", PROTOCOL_VERSION) + b"user\0app\0database\0postgres\0\0")
-            return exchange(self._socket, b"Q", statement.encode() + b"\0")
+                    self._socket = socket.create_connection((self.server.address, self.port), TIMEOUT)
+                if not self._log_in(self._socket):
+                    raise ConnectionError("the server has refused the login")
+            return self._exchange(self._socket, statement)
         except OSError:
-            if self._socket is not None:
-                self._socket.close()
-            self._socket = None
+            self.close()
             return False
         finally:
             self._lock.release()
+
+    def close(self) -> None:
+        if self._socket is not None:
+            self._socket.close()
+        self._socket = None
+
+
+class PostgresqlSession(Session):
+    """The role `app` needs no password."""
+
+    port = 5432
+    insertion = "INSERT INTO orders VALUES ({})"
+
+    def _log_in(self, connection: socket.socket) -> bool:
+        return exchange(connection, b"", struct.pack("!I", PROTOCOL_VERSION) + b"user\0app\0database\0postgres\0\0")
+
+    def _exchange(self, connection: socket.socket, statement: str) -> bool:
+        return exchange(connection, b"Q", statement.encode() + b"\0")
+
+
+class MariadbSession(Session):
+    """The user `app` needs no password. Statements must not return rows."""
+
+    port = 3306
+    insertion = "INSERT INTO shop.orders VALUES ({})"
+
+    def _log_in(self, connection: socket.socket) -> bool:
+        self._receive(connection)
+        options = struct.pack("<IIB23x", CLIENT_PROTOCOL_41 | CLIENT_SECURE_CONNECTION, 1 << 16, UTF8)
+        return self._request(connection, sequence=1, payload=options + b"app\0\0")
+
+    def _exchange(self, connection: socket.socket, statement: str) -> bool:
+        return self._request(connection, sequence=0, payload=COM_QUERY + statement.encode())
+
+    def _request(self, connection: socket.socket, sequence: int, payload: bytes) -> bool:
+        connection.sendall(struct.pack("<I", sequence << 24 | len(payload)) + payload)
+        return self._receive(connection).startswith(OK_PACKET)
+
+    def _receive(self, connection: socket.socket) -> bytes:
+        with connection.makefile("rb") as stream:
+            if len(header := stream.read(4)) < 4:
+                raise ConnectionError("the server has closed the connection")
+            return stream.read(int.from_bytes(header[:3], "little"))
+
+
+class RedisSession(Session):
+    """Logs in as the default user. Replies must have one line."""
+
+    port = 6379
+    insertion = "SADD orders {}"
+
+    def _log_in(self, connection: socket.socket) -> bool:
+        return self._exchange(connection, f"AUTH {PASSWORD}")
+
+    def _exchange(self, connection: socket.socket, statement: str) -> bool:
+        connection.sendall(f"{statement}\r\n".encode())
+        with connection.makefile("rb") as stream:
+            if not (reply := stream.readline()):
+                raise ConnectionError("the server has closed the connection")
+        return not reply.startswith(b"-")
 
 
 def send(connection: socket.socket, kind: bytes, body: bytes) -> None:
@@ -97,6 +178,11 @@ def exchange(connection: socket.socket, kind: bytes, body: bytes) -> bool:
 
 
 def resolve(name: str, server: Node = RESOLVER) -> str:
+    address, _ = resolve_with_ttl(name, server)
+    return address
+
+
+def resolve_with_ttl(name: str, server: Node) -> tuple[str, int]:
     """Asks for a name that has one IPv4 address."""
     question = b"".join(bytes([len(label)]) + label.encode() for label in name.split(".")) + b"\0\0\1\0\1"
     query = struct.pack("!6H", random.getrandbits(16), 0x0100, 1, 0, 0, 0) + question
@@ -107,8 +193,8 @@ def resolve(name: str, server: Node = RESOLVER) -> str:
     if reply[6:8] != b"\0\1":
         raise OSError(f"{server.name} has no single address for {name} (response code {reply[3] & 15})")
     # The record starts with a compressed name, type, class, TTL and length.
-    (address,) = struct.unpack_from("!12x4s", reply, len(query))
-    return socket.inet_ntoa(address)
+    ttl, address = struct.unpack_from("!6xI2x4s", reply, len(query))
+    return socket.inet_ntoa(address), ttl
 
 
 def has_expired_certificate(client: socket.socket) -> bool:

@@ -17,11 +17,10 @@ from application import SLOW_STATEMENT, WEB_PORT
 from commands import until
 from evidence import ProxyClient, Request
 from hosts import Host
-from infrastructure import PASSWORD
 from installation import CONFIGURATION, DIRECTORY, UNITS
 from lab import Lab
 from layouts import DATABASES, OFFICE, SERVICE_NAME, STANDBY, WEB_SERVERS, Node, Place
-from protocols import TIMEOUT, exchange, log_in
+from protocols import PASSWORD, TIMEOUT, exchange, log_in
 
 WEB_PROXY = Node("web-proxy", Place.OUTSIDE, 4)
 DATABASE_PROXY = Node("db-proxy", Place.OUTSIDE, 5)

@@ -79,7 +79,7 @@ def details(result: Result) -> str:
         f"make outages{peer} SEED={trial.seed} ONLY={trial.name} LAYOUT={trial.layout.value}",
         *(f"{flag}: {shorten(finding, 300)}" for flag, finding in findings.items()),
         *(f"known cause: {known.cause}" for known in trial.known_failures if known.flags & set(findings)),
-        f"history: {', '.join(event.__name__ for event in trial.events)}",
+        f"history: {', '.join(event.__name__ for event in trial.events) or 'none'}",
         f"logs: {result.logs}",
     ]
     return "\n    ".join(lines)

@@ -20,9 +20,10 @@ from judge import Flag, Verdict
 from layouts import Layout
 from play import PEERS, VERDICT_FILE
 from report import Result, report
-from trials import Trial, select
+from scenarios import SYSTEMS
+from trials import Trial, sample, select
 
-TRIAL_TIMEOUT = 15 * 60
+TRIAL_TIMEOUT = 20 * 60
 # Booting takes much more CPU than the rest of a trial, so trials start one after the other.
 START_INTERVAL = 25
 NAMESPACES = ["unshare", "--net", "--pid", "--cgroup", "--mount-proc", "--fork", "--kill-child"]
@@ -61,7 +62,7 @@ class Runner:
     def play_all(self, trials: list[Trial], parallel: int) -> list[Result]:
         with ThreadPoolExecutor(parallel) as pool:
             try:
-                longest_first = sorted(trials, key=lambda trial: history.failback not in trial.events)
+                longest_first = sorted(trials, key=lambda it: (not it.scenario.pool, history.failback not in it.events))
                 return sorted(pool.map(self._play, longest_first), key=lambda result: trials.index(result.trial))
             finally:
                 self._interrupted.set()
@@ -114,8 +115,11 @@ def main() -> None:
     parser.add_argument("--binary", type=Path, required=True, help="the program to package")
     parser.add_argument("--root", type=Path, required=True, help="the directory that make-root.sh prints")
     parser.add_argument("--logs", type=Path, required=True, help="the directory for the logs of failed trials")
-    parser.add_argument("--seed", type=int, default=1, help="chooses layouts, health endpoints and histories")
+    parser.add_argument(
+        "--seed", type=int, default=1, help="chooses the sample, layouts, health endpoints and histories"
+    )
     parser.add_argument("--only", default="", help="names of scenarios or shell patterns, separated by spaces")
+    parser.add_argument("--system", choices=SYSTEMS, help="plays only the trials of this database system")
     parser.add_argument("--layout", choices=[layout.value for layout in Layout], help="replaces the seed's choice")
     parser.add_argument("--parallel", type=int, default=6, help="trials at a time")
     parser.add_argument("--peer", choices=list(PEERS), help="measures this program instead of Pointsman")
@@ -129,6 +133,12 @@ def main() -> None:
     if arguments.parallel < 1:
         sys.exit("error: PARALLEL must be at least 1")
     trials = select(arguments.seed, patterns, layout, arguments.peer)
+    if arguments.system:
+        trials = [it for it in trials if it.scenario.system.name == arguments.system]
+        if not trials:
+            sys.exit(f"error: none of the chosen scenarios uses `{arguments.system}`; omit SYSTEM, or ONLY and PEER")
+    elif not arguments.only.split() and not arguments.peer:
+        trials = sample(trials, arguments.seed)
 
     os.umask(0o022)
     signal.signal(signal.SIGTERM, signal.default_int_handler)

@@ -1,7 +1,7 @@
 """The scenarios. The right outcome follows from docs/reference/guarantees.md, never from what Pointsman does."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import credentials
 import disks
@@ -15,6 +15,14 @@ from faults import Fault, briefly, cut_off, follower_site, link_cut, outer_site,
 from judge import Flag, Outcome
 from lab import Lab
 from layouts import Layout, Place
+from mariadb import Mariadb
+from patroni_clusters import PatroniClusters
+from postgresql import Postgresql, PostgresqlPairs
+from redis_sentinel import RedisSentinel
+from systems import System
+
+# The right outcomes with and without guards. None omits a trial that would show nothing new.
+RightOutcomes = tuple[Outcome | None, Outcome | None]
 
 
 @dataclass(frozen=True)
@@ -31,8 +39,7 @@ class KnownFailure:
 class Scenario:
     name: str
     fault: Fault
-    # The right outcomes with and without guards. None omits a trial that would show nothing new.
-    right: tuple[Outcome | None, Outcome | None]
+    right: RightOutcomes
     # A regular expression that a page must match; None if nobody needs to be paged at once.
     cause: str | None = None
     # The seed chooses one layout, unless `in_each_layout` is set, and one health endpoint.
@@ -50,8 +57,11 @@ class Scenario:
     commands: tuple[str, ...] = ()
     # Adds the recipes of config/proxies as clients. Their reload replaces the history.
     proxies: bool = False
-    # After the repair, the old writer must rejoin and get its role back without an operator.
+    # After the repair, every server must get its earlier role back without an operator.
     fails_back: bool = False
+    system: type[System] = Postgresql
+    # Adds a client that keeps a pool of connections to the database.
+    pool: bool = False
     known: tuple[KnownFailure, ...] = ()
 
 
@@ -66,6 +76,23 @@ WRITER_REGION_IS_LOST = rf"{WRITER_IS_SILENT}|eu-west[^,;\n]*unreachable"
 STANDBY_REGION_IS_LOST = rf"(us-east|db2){SILENT}|us-east[^,;\n]*unreachable"
 WRITER_CANNOT_COMMIT = "cannot commit"
 SITE_IS_AWAY = r"Site \w+ is not connected"
+
+
+def host_power_cut(system: type[System], right: RightOutcomes, *known: KnownFailure) -> Scenario:
+    # An election needs no operator, and so no page.
+    cause = None if system.elects else WRITER_IS_SILENT
+    return with_system(system, Scenario("host-power-cut", faults.writer_powered_off, right, cause, known=known))
+
+
+def region_power_cut(system: type[System], right: RightOutcomes, *known: KnownFailure) -> Scenario:
+    fault = powered_off(Place.EU_WEST)
+    return with_system(system, Scenario("region-power-cut", fault, right, WRITER_REGION_IS_LOST, known=known))
+
+
+def with_system(system: type[System], scenario: Scenario) -> Scenario:
+    name = f"{system.name}-{scenario.name}"
+    return replace(scenario, name=name, system=system, health=(Health.WEB,), pool=True, fails_back=True)
+
 
 SCENARIOS = [
     Scenario(
@@ -248,7 +275,29 @@ SCENARIOS = [
         WRITER_REGION_IS_LOST,
         layouts=(Layout.ONE_SITE,),
     ),
+    host_power_cut(PostgresqlPairs, FAIL_OVER),
+    region_power_cut(PostgresqlPairs, FAIL_OVER),
+    host_power_cut(Mariadb, FAIL_OVER),
+    region_power_cut(Mariadb, FAIL_OVER),
+    replace(
+        host_power_cut(Mariadb, (Outcome.MOVE, None)),
+        name="mariadb-socket-activated",
+        during=faults.mariadb_socket_enabled,
+        known=(
+            KnownFailure(
+                "systemd accepts connections for the server that its guard keeps stopped, so no rejoin starts",
+                {Flag.ERROR},
+            ),
+        ),
+    ),
+    # Redis has no guards.
+    host_power_cut(RedisSentinel, (None, Outcome.ELECTION)),
+    region_power_cut(RedisSentinel, (None, Outcome.ASK)),
+    # A guard keeps the old region's Patroni stopped, and the rejoin needs Patroni. So these run only without guards.
+    host_power_cut(PatroniClusters, (None, Outcome.ELECTION)),
+    region_power_cut(PatroniClusters, (None, Outcome.ASK)),
 ]
+SYSTEMS = list(dict.fromkeys(scenario.system.name for scenario in SCENARIOS))
 
 # The scenarios that do not depend on Pointsman's checks or sites, and are also played against a peer.
 COMPARED = {

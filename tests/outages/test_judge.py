@@ -3,20 +3,43 @@
 import unittest
 from dataclasses import replace
 
-from evidence import Action, Commit, Evidence, Page, Prediction, ProxyClient, Request, printed_bound
-from judge import Flag, Outcome, judge, measure
-from layouts import Place
+from evidence import (
+    Action,
+    Commit,
+    Evidence,
+    Failback,
+    Page,
+    Pool,
+    Prediction,
+    ProxyClient,
+    Request,
+    Role,
+    printed_bound,
+)
+from judge import Flag, Outcome, judge, judge_failback, measure
+from layouts import DATABASES, SECOND_SERVERS, STANDBY, WRITER, Node, Place
 
 FAULT, REPAIR, END = 100, 200, 250
 APPROVE = 'pointsman workflow approve failover-1 promote --question 7 --reason "…"'
 CAUSE = Page(120, "Applications cannot write to `db`: eu-west does not answer.")
 QUESTION = Page(130, f'Promote?\n  pointsman workflow retry failover-1 --reason "…"\n  {APPROVE}')
 ADVICE = Page(130, 'Run `pointsman workflow run failover --from eu-west --to us-east --reason "…"`.')
+NEIGHBOUR = SECOND_SERVERS[Place.EU_WEST]
+POOL = Pool(size=2, ttl=10)
+PAIRS = {
+    "db1": Role(True, None, frozenset({"db3"}), {"fsync": "on"}),
+    "db2": Role(False, "db1"),
+    "db3": Role(False, "db1"),
+    "db4": Role(False, "db2"),
+}
+PEERS = (("db1", "db3"), ("db2", "db4"))
 
 
 def commits(region: Place, start: int, end: int, by_name: bool = True) -> list[Commit]:
     """One commit per second. The number of a customer's order is its time."""
-    return [Commit(time if by_name else -time, region, time, time + 0.1, by_name) for time in range(start, end)]
+    return [
+        Commit(time if by_name else -time, DATABASES[region], time, time + 0.1, by_name) for time in range(start, end)
+    ]
 
 
 def evidence(ledger: list[Commit], *pages: Page) -> Evidence:
@@ -31,6 +54,24 @@ def stayed(*pages: Page) -> Evidence:
 def moved(*pages: Page, at: int = 140, old_writer_until: int = FAULT) -> Evidence:
     job = commits(Place.EU_WEST, FAULT, old_writer_until, by_name=False)
     return evidence(commits(Place.EU_WEST, 0, FAULT) + job + commits(Place.US_EAST, at, END), *pages)
+
+
+def elected(*pages: Page, at: int = 130, old_writer: range = range(0)) -> Evidence:
+    job = commits(Place.EU_WEST, old_writer.start, old_writer.stop, by_name=False)
+    later = [replace(commit, server=NEIGHBOUR) for commit in commits(Place.EU_WEST, at, END)]
+    return evidence(commits(Place.EU_WEST, 0, FAULT) + job + later, *pages)
+
+
+def pooled(connection: int, server: Node, start: int, end: int) -> list[Commit]:
+    first_order = 1000 * (connection + 1)
+    return [Commit(first_order + time, server, time, time + 0.1, False, connection) for time in range(start, end)]
+
+
+def with_pool(base: Evidence, *second_connection: list[Commit]) -> Evidence:
+    """The first connection commits together with the customer."""
+    first = [replace(it, by_name=False, connection=0) for it in base.ledger if it.by_name]
+    second = [commit for period in second_connection for commit in period]
+    return replace(evidence(base.ledger + first + second), pool=POOL)
 
 
 def interrupted(*pages: Page, until: int = 135, then: Place = Place.EU_WEST) -> Evidence:
@@ -54,6 +95,32 @@ def proxied(base: Evidence, failing: range, dial: int | None = None, until: int 
 class JudgeTest(unittest.TestCase):
     def expect(self, given: Evidence, right: Outcome, *flags: Flag, cause: str | None = None) -> None:
         self.assertEqual(set(judge(given, right, cause).findings), set(flags))
+
+    def test_each_pooled_connection_must_follow_soon_after_the_ttl(self) -> None:
+        before = pooled(1, WRITER, 0, FAULT)
+        self.expect(with_pool(moved(), before, pooled(1, STANDBY, 154, END)), Outcome.MOVE)
+        self.expect(with_pool(moved(), before, pooled(1, STANDBY, 156, END)), Outcome.MOVE, Flag.STUCK_POOL)
+        self.expect(with_pool(moved(), before, pooled(1, STANDBY, 140, REPAIR)), Outcome.MOVE, Flag.STUCK_POOL)
+        self.expect(with_pool(moved(), before), Outcome.MOVE, Flag.STUCK_POOL)
+
+    def test_a_pool_must_not_stay_at_a_replaced_writer(self) -> None:
+        self.expect(with_pool(elected(), pooled(1, WRITER, 0, REPAIR)), Outcome.ELECTION, Flag.STUCK_POOL)
+
+    def test_an_election_must_be_left_to_the_database_system(self) -> None:
+        self.expect(replace(elected(), prediction=Prediction("recovers")), Outcome.ELECTION)
+        self.expect(elected(at=165), Outcome.ELECTION, Flag.SLOW)
+        self.expect(elected(QUESTION), Outcome.ELECTION, Flag.WRONG_OUTCOME)
+        self.expect(moved(), Outcome.ELECTION, Flag.WRONG_OUTCOME)
+        self.expect(elected(), Outcome.MOVE, Flag.WRONG_OUTCOME)
+
+    def test_an_election_may_lose_only_the_last_commits_of_the_old_writer(self) -> None:
+        self.expect(losing(elected(), 99), Outcome.ELECTION)
+        self.expect(losing(elected(), 50), Outcome.ELECTION, Flag.LOST_COMMITS)
+        self.expect(losing(elected(), 150), Outcome.ELECTION, Flag.LOST_COMMITS)
+
+    def test_the_old_writer_must_stop_soon_after_its_return_from_an_election(self) -> None:
+        self.expect(elected(old_writer=range(REPAIR, REPAIR + 15)), Outcome.ELECTION)
+        self.expect(elected(old_writer=range(REPAIR, END)), Outcome.ELECTION, Flag.TWO_WRITERS)
 
     def test_proxies_follow_the_dial(self) -> None:
         self.expect(proxied(moved(), range(FAULT, 144), dial=140), Outcome.MOVE)
@@ -115,6 +182,12 @@ class JudgeTest(unittest.TestCase):
         self.expect(losing(moved(count), 150), Outcome.MOVE, Flag.LOST_COMMITS)
         self.expect(losing(stayed(count), 99), Outcome.STAY, Flag.LOST_COMMITS)
 
+    def test_a_loss_may_be_reported_without_a_count_only_if_nobody_can_count_it(self) -> None:
+        uncounted = Page(220, "An unknown number of transactions of `db` may be lost: they exist only in eu-west")
+        self.expect(losing(moved(uncounted), 99), Outcome.MOVE, Flag.UNREPORTED_LOSS)
+        self.expect(replace(losing(moved(uncounted), 99), is_loss_countable=False), Outcome.MOVE)
+        self.expect(replace(losing(moved(), 99), is_loss_countable=False), Outcome.MOVE, Flag.UNREPORTED_LOSS)
+
     def test_a_second_writer_needs_an_approval_and_must_be_fenced(self) -> None:
         self.expect(moved(old_writer_until=142), Outcome.MOVE, Flag.TWO_WRITERS)
         self.expect(following(QUESTION, moved(old_writer_until=REPAIR + 5)), Outcome.ASK)
@@ -168,3 +241,45 @@ class JudgeTest(unittest.TestCase):
             self.assertEqual(printed_bound(f"db: clients can commit again within {text}", guards=True), seconds)
         start = "a silent writer starts the workflow within 9 s"
         self.assertEqual([printed_bound(start, guards) for guards in [True, False]], [None, 9])
+
+
+class FailbackTest(unittest.TestCase):
+    def setUp(self) -> None:
+        ledger = commits(Place.US_EAST, 0, 50) + commits(Place.EU_WEST, 53, 100)
+        self.failback = Failback(ledger, {-1}, set(range(-1, 3000)), PAIRS, PAIRS)
+
+    def expect(self, given: Failback, *flags: Flag) -> None:
+        self.assertEqual(set(judge_failback(given)), set(flags))
+
+    def test_no_commit_may_be_lost(self) -> None:
+        self.expect(self.failback)
+        for order in [-1, 49]:
+            self.expect(replace(self.failback, rows=self.failback.rows - {order}), Flag.LOST_COMMITS)
+
+    def test_the_pool_must_follow_a_planned_move(self) -> None:
+        waiting = replace(self.failback, ledger=self.failback.ledger + pooled(0, STANDBY, 0, 50), pool=Pool(1, 10))
+        self.expect(waiting, Flag.STUCK_POOL)
+        self.expect(replace(waiting, ledger=waiting.ledger + pooled(0, WRITER, 63, 100)))
+
+    def test_each_server_must_have_its_earlier_role(self) -> None:
+        wrong_roles = [
+            PAIRS | {"db4": Role(False, "db1")},
+            PAIRS | {"db4": Role(False, None)},
+            PAIRS | {"db1": replace(PAIRS["db1"], synchronous_standbys=frozenset())},
+            PAIRS | {"db1": replace(PAIRS["db1"], durability={"fsync": "off"})},
+            {name: role for name, role in PAIRS.items() if name != "db3"},
+        ]
+        for roles in wrong_roles:
+            for peers in [(), PEERS]:
+                self.expect(replace(self.failback, roles=roles, peers=peers), Flag.CHANGED_ROLES)
+
+    def test_only_peers_may_exchange_their_roles(self) -> None:
+        exchanged = PAIRS | {
+            "db1": Role(False, "db3"),
+            "db2": Role(False, "db3"),
+            "db3": replace(PAIRS["db1"], synchronous_standbys=frozenset({"db1"})),
+        }
+        self.expect(replace(self.failback, roles=exchanged), Flag.CHANGED_ROLES)
+        self.expect(replace(self.failback, roles=exchanged, peers=PEERS))
+        stranded = exchanged | {"db2": Role(False, "db1")}
+        self.expect(replace(self.failback, roles=stranded, peers=PEERS), Flag.CHANGED_ROLES)

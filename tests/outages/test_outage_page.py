@@ -5,6 +5,7 @@ import unittest
 from pathlib import Path
 
 from judge import Outcome
+from postgresql import Postgresql
 from scenarios import SCENARIOS
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/reference/outages.md"
@@ -22,7 +23,8 @@ RESULTS: dict[str, set[Outcome]] = {
 class OutagePage(unittest.TestCase):
     def setUp(self) -> None:
         self.rows = ROW.findall(PAGE.read_text(encoding="utf-8"))
-        self.scenarios = {it.name: it for it in SCENARIOS if it.name != "no-fault"}
+        # The page describes only PostgreSQL with one server in each region.
+        self.scenarios = {it.name: it for it in SCENARIOS if it.system is Postgresql and it.name != "no-fault"}
 
     def test_each_scenario_is_in_one_row(self) -> None:
         self.assertCountEqual([name for names, *_ in self.rows for name in names.split()], self.scenarios)

@@ -8,7 +8,11 @@ import history
 from application import Health
 from judge import Outcome
 from layouts import Layout
+from postgresql import Postgresql
 from scenarios import COMPARED, SCENARIOS, KnownFailure, Scenario
+
+# How many trials of PostgreSQL with one server in each region fit into an hour, besides those of the other systems.
+SAMPLED_TRIALS = 28
 
 
 @dataclass(frozen=True)
@@ -33,7 +37,8 @@ class Trial:
 
     @property
     def events(self) -> list[history.Event]:
-        if self.peer or self.scenario.proxies:
+        # The events concern the sites, so other database systems would show nothing new.
+        if self.peer or self.scenario.proxies or self.scenario.system is not Postgresql:
             return []
         return [*history.choose(self.layout, self.choices("history")), *self.scenario.after]
 
@@ -49,6 +54,25 @@ def select(seed: int, patterns: list[str], layout: Layout | None, peer: str | No
     """The trials whose name or scenario matches a shell pattern."""
     trials = peer_trials(seed, layout or Layout.TWO_DATA_CENTRES, peer) if peer else own_trials(seed, layout)
     return [it for it in trials if any(fnmatch(it.name, p) or fnmatch(it.scenario.name, p) for p in patterns)]
+
+
+def sample(trials: list[Trial], seed: int) -> list[Trial]:
+    """The default run: a part of the basic trials, and one trial of each scenario of the other systems."""
+    basic = [it for it in trials if it.scenario.system is Postgresql]
+    # Similar scenarios are listed together. This order mixes them, and is the same for every seed.
+    random.Random(0).shuffle(basic)
+    chosen = in_turn(basic, SAMPLED_TRIALS, seed)
+
+    others = [it for it in SCENARIOS if it.system is not Postgresql]
+    for number, scenario in enumerate(others):
+        # The offset gives a system one trial with guards and one without.
+        chosen += in_turn([it for it in trials if it.scenario is scenario], 1, seed + number)
+    return [it for it in trials if it in chosen]
+
+
+def in_turn(trials: list[Trial], count: int, turn: int) -> list[Trial]:
+    """Each turn continues where the previous one has ended, so that a few consecutive turns cover all trials."""
+    return [trials[(turn * count + offset) % len(trials)] for offset in range(min(count, len(trials)))]
 
 
 def peer_trials(seed: int, layout: Layout, peer: str) -> list[Trial]:

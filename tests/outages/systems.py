@@ -1,0 +1,85 @@
+"""What the suite needs from a database system. Each system has a module of its own."""
+
+from abc import ABC, abstractmethod
+from contextlib import suppress
+from typing import ClassVar
+
+from commands import StepError
+from evidence import Role
+from hosts import Host
+from layouts import DATABASES, Node, Place
+from protocols import Session
+
+# The prefix for a query of a server that may accept the connection and never answer.
+IMPATIENTLY = "timeout 15"
+
+
+class System(ABC):
+    """The servers as a customer runs them before Pointsman is installed. `WRITER` is the first writer."""
+
+    name: ClassVar[str]
+    session: ClassVar[type[Session]]
+    servers: ClassVar[tuple[Node, ...]] = tuple(DATABASES.values())
+    # Further hosts, for the votes of a system that elects its writer.
+    voters: ClassVar[tuple[Node, ...]] = ()
+    # True if the system itself replaces a lost writer with another server of the same region.
+    elects: ClassVar[bool] = False
+    # False if the servers keep no log of transactions, so that nobody can count the lost ones.
+    logs_transactions: ClassVar[bool] = True
+
+    def __init__(self, hosts: dict[Node, Host]) -> None:
+        self.hosts = hosts
+        self.server_hosts = [hosts[node] for node in self.servers]
+
+    @abstractmethod
+    def start(self) -> None:
+        """Starts the servers and their replication, and creates what `session` needs to insert orders."""
+
+    @abstractmethod
+    def init_options(self) -> list[str]:
+        """The options of `init` that only this system needs."""
+
+    @abstractmethod
+    def with_password(self, command: str) -> str:
+        """Makes a command that `init` has printed run without a prompt for the password."""
+
+    @abstractmethod
+    def apply_settings(self, settings: str) -> None:
+        """Applies the servers' settings that `init` has printed."""
+
+    @abstractmethod
+    def orders(self, server: Node) -> set[int]:
+        """The orders that a server has."""
+
+    @abstractmethod
+    def role(self, server: Node) -> Role:
+        """Asks the server itself, and raises `StepError` if it does not answer."""
+
+    def host_name(self, server: Node) -> str:
+        """The name or address by which Pointsman and the other servers know a server."""
+        return server.domain_name
+
+    def name_of(self, host_name: str) -> str | None:
+        """The server that has this name or address."""
+        return next((it.name for it in self.servers if host_name in (it.domain_name, it.address)), None)
+
+    def servers_in(self, region: Place) -> list[Node]:
+        return [node for node in self.servers if node.place is region]
+
+    def possible_writers(self, region: Place) -> list[Node]:
+        """The servers that a region's applications are configured with."""
+        return self.servers_in(region) if self.elects else [DATABASES[region]]
+
+    def roles(self) -> dict[str, Role]:
+        """Omits the servers that do not answer."""
+        roles = {}
+        for server in self.servers:
+            with suppress(StepError):
+                roles[server.name] = self.role(server)
+        return roles
+
+    def has_writer_in(self, region: Place) -> bool:
+        return any(self.role(server).is_writer for server in self.possible_writers(region))
+
+    def is_replicating(self) -> bool:
+        return all(role.is_writer or role.upstream for role in map(self.role, self.servers))

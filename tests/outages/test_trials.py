@@ -1,0 +1,27 @@
+"""Shows what a default run covers."""
+
+import unittest
+
+from layouts import Layout
+from scenarios import SYSTEMS
+from trials import Trial, sample, select
+
+
+def default_run(seed: int, layout: Layout | None = None) -> list[Trial]:
+    return sample(select(seed, ["*"], layout), seed)
+
+
+class SampleTest(unittest.TestCase):
+    def test_each_run_has_each_system(self) -> None:
+        for seed in range(20):
+            for layout in [None, *Layout]:
+                self.assertEqual({it.scenario.system.name for it in default_run(seed, layout)}, set(SYSTEMS))
+
+    def test_three_consecutive_seeds_cover_all_trials(self) -> None:
+        for first in range(20):
+            played = {trial.name for seed in range(first, first + 3) for trial in default_run(seed)}
+            self.assertEqual(played, {trial.name for trial in select(first, ["*"], None)})
+
+    def test_a_trial_can_be_repeated_by_its_name_and_layout(self) -> None:
+        for trial in default_run(7):
+            self.assertEqual(select(7, [trial.name], trial.layout), [trial])
