@@ -10,6 +10,8 @@ from protocols import PASSWORD
 
 CONFIGURATION = "/etc/patroni/config.yml"
 API_PORT = 8008
+# Patroni reads the timeline of its own server through a replication connection.
+LOCAL_REPLICATION = ["local replication all trust", "host replication all samehost scram-sha-256"]
 
 
 class PatroniClusters(Postgresql):
@@ -74,7 +76,7 @@ class PatroniClusters(Postgresql):
         settings: dict[str, object] = {
             "synchronous_mode": True,
             "postgresql": {
-                "pg_hba": ["local all all peer", "local replication all trust", *ACCESS_RULES],
+                "pg_hba": ["local all all peer", *LOCAL_REPLICATION, *ACCESS_RULES],
                 # The level `log` keeps the errors of the jobs on the standbys out of the journal.
                 "parameters": {"shared_buffers": "16MB", "log_min_messages": "log"},
             },
