@@ -5,7 +5,7 @@ import shlex
 import signal
 import time
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 
 import network
 from commands import in_parallel
@@ -18,6 +18,7 @@ from layouts import DATABASES, NETWORK, RESOLVER, STANDBY, WRITER, Place
 Fault = Callable[[Lab], AbstractContextManager[None]]
 # A place, or a function that finds it when the fault begins.
 Where = Place | Callable[[Lab], Place]
+REPLICATION_LAG = 2
 
 
 def outer_site(lab: Lab) -> Place:
@@ -143,6 +144,21 @@ def check_mistyped(lab: Lab) -> Iterator[None]:
     edit("/healthz", "/helthz")
     yield
     edit("/helthz", "/healthz")
+
+
+def with_commits_in_flight(fault: Fault) -> Fault:
+    """The other region lacks the writer's last commits, as it would under a load that is higher than the suite's."""
+
+    @contextmanager
+    def fault_after_lag(lab: Lab) -> Iterator[None]:
+        standbys = [server.address for server in lab.system.servers_in(STANDBY.place)]
+        with ExitStack() as stack:
+            with network.cut(WRITER.address, *standbys):
+                time.sleep(REPLICATION_LAG)
+                stack.enter_context(fault(lab))
+            yield
+
+    return fault_after_lag
 
 
 def briefly(seconds: float, fault: Fault) -> Fault:

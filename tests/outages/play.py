@@ -119,7 +119,8 @@ class Play:
     def predict(self) -> Prediction | None:
         """None for a fault that is not rehearsed."""
         cause = self.trial.scenario.cause
-        if cause not in (WRITER_REFUSES, WRITER_IS_SILENT, WRITER_REGION_IS_LOST):
+        is_rehearsed = cause in (WRITER_REFUSES, WRITER_IS_SILENT, WRITER_REGION_IS_LOST)
+        if not is_rehearsed and self.trial.right is not Outcome.ELECTION:
             return None
         # Each site tests when it is asked, so the last one has new results of all.
         outputs = [site.shell("pointsman workflow ready -o json || true") for site in reversed(self.lab.sites)]

@@ -78,20 +78,27 @@ WRITER_CANNOT_COMMIT = "cannot commit"
 SITE_IS_AWAY = r"Site \w+ is not connected"
 
 
-def host_power_cut(system: type[System], right: RightOutcomes, *known: KnownFailure) -> Scenario:
+def host_power_cut(system: type[System], right: RightOutcomes) -> Scenario:
     # An election needs no operator, and so no page.
     cause = None if system.elects else WRITER_IS_SILENT
-    return with_system(system, Scenario("host-power-cut", faults.writer_powered_off, right, cause, known=known))
+    return with_system(system, Scenario("host-power-cut", faults.writer_powered_off, right, cause))
 
 
-def region_power_cut(system: type[System], right: RightOutcomes, *known: KnownFailure) -> Scenario:
-    fault = powered_off(Place.EU_WEST)
-    return with_system(system, Scenario("region-power-cut", fault, right, WRITER_REGION_IS_LOST, known=known))
+def region_power_cut(system: type[System], right: RightOutcomes) -> Scenario:
+    return with_system(system, Scenario("region-power-cut", powered_off(Place.EU_WEST), right, WRITER_REGION_IS_LOST))
 
 
 def with_system(system: type[System], scenario: Scenario) -> Scenario:
-    name = f"{system.name}-{scenario.name}"
-    return replace(scenario, name=name, system=system, health=(Health.WEB,), pool=True, fails_back=True)
+    return replace(
+        scenario,
+        name=f"{system.name}-{scenario.name}",
+        system=system,
+        # The old region then has commits of its own, so its rejoin must count them and replace its data.
+        fault=faults.with_commits_in_flight(scenario.fault),
+        health=(Health.WEB,),
+        pool=True,
+        fails_back=True,
+    )
 
 
 SCENARIOS = [
@@ -275,7 +282,8 @@ SCENARIOS = [
         WRITER_REGION_IS_LOST,
         layouts=(Layout.ONE_SITE,),
     ),
-    host_power_cut(PostgresqlPairs, FAIL_OVER),
+    # The standby beside the writer has commits that the other region lacks, and only an operator may give those up.
+    host_power_cut(PostgresqlPairs, (Outcome.ASK, Outcome.ASK)),
     region_power_cut(PostgresqlPairs, FAIL_OVER),
     host_power_cut(Mariadb, FAIL_OVER),
     region_power_cut(Mariadb, FAIL_OVER),
