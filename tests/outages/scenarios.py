@@ -294,7 +294,7 @@ SCENARIOS = [
         known=(
             KnownFailure(
                 "systemd accepts connections for the server that its guard keeps stopped, so no rejoin starts",
-                {Flag.ERROR},
+                {Flag.ERROR, Flag.UNREPORTED_LOSS},
             ),
         ),
     ),
