@@ -111,12 +111,24 @@ const FROZEN_LEADER_DELAYS: KnownFailure = KnownFailure {
     ],
 };
 
-const KNOWN_FAILURES: [KnownFailure; 5] = [
+/// The estimate compares the log positions of two servers whose histories have diverged.
+const REPLACED_WRITER_UNDERSTATES_LOSS: KnownFailure = KnownFailure {
+    name: "a replaced writer that is made the writer again estimates an approved loss as 0 bytes",
+    rule: Rule::ReportedLoss,
+    story: &[
+        "OPERATOR runs pointsman workflow approve",
+        "was the writer already, on timeline",
+        "approved: an unknown number of commits are lost",
+    ],
+};
+
+const KNOWN_FAILURES: [KnownFailure; 6] = [
     SHUTDOWN_ASKS,
     FAILED_BAR_MOVES,
     INTERRUPTED_ATTEMPT_MOVES,
     MISTYPED_CHECK_MOVES,
     FROZEN_LEADER_DELAYS,
+    REPLACED_WRITER_UNDERSTATES_LOSS,
 ];
 
 impl KnownFailure {
@@ -360,5 +372,11 @@ mod known_failures {
     #[ignore = "known failure"]
     fn a_frozen_leader_does_not_delay_the_next_one() {
         play(87, &FROZEN_LEADER_DELAYS);
+    }
+
+    #[test]
+    #[ignore = "known failure"]
+    fn a_replaced_writer_does_not_understate_what_it_lacks() {
+        play(2028, &REPLACED_WRITER_UNDERSTATES_LOSS);
     }
 }
