@@ -122,13 +122,25 @@ const REPLACED_WRITER_UNDERSTATES_LOSS: KnownFailure = KnownFailure {
     ],
 };
 
-const KNOWN_FAILURES: [KnownFailure; 6] = [
+/// The first attempt waits for the fence until it times out, so the page has no reason to show yet.
+const NO_WAY_AFTER_UNREPLAYED_FENCE: KnownFailure = KnownFailure {
+    name: "no page says how to leave a failed application if replication breaks before the fence",
+    rule: Rule::Recovery,
+    story: &[
+        "FAULT BEGINS: errors of the application",
+        "next step: Fence",
+        "it has not caught up",
+    ],
+};
+
+const KNOWN_FAILURES: [KnownFailure; 7] = [
     SHUTDOWN_ASKS,
     FAILED_BAR_MOVES,
     INTERRUPTED_ATTEMPT_MOVES,
     MISTYPED_CHECK_MOVES,
     FROZEN_LEADER_DELAYS,
     REPLACED_WRITER_UNDERSTATES_LOSS,
+    NO_WAY_AFTER_UNREPLAYED_FENCE,
 ];
 
 impl KnownFailure {
@@ -378,5 +390,11 @@ mod known_failures {
     #[ignore = "known failure"]
     fn a_replaced_writer_does_not_understate_what_it_lacks() {
         play(2028, &REPLACED_WRITER_UNDERSTATES_LOSS);
+    }
+
+    #[test]
+    #[ignore = "known failure"]
+    fn a_page_offers_a_way_out_after_a_fence_that_was_never_replayed() {
+        play(2059, &NO_WAY_AFTER_UNREPLAYED_FENCE);
     }
 }
