@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
 use std::{env, io};
 
-use pointsman_agent::{GuardSettings, GuardedServer, Registration, ServerProcess, ServerProgram};
+use pointsman_agent::{
+    GuardSettings, GuardedServer, Patronictl, Registration, ServerProcess, ServerProgram,
+};
 use pointsman_base::show_span;
 use pointsman_io::Clock;
 
@@ -43,7 +45,7 @@ pub(super) async fn install(
     check(guard, &own, &server).await?;
     let command =
         command(common, guard, &server).map_err(|why| format!("cannot find a path: {why}"))?;
-    let files = [
+    let mut files = vec![
         (own.path(), own.service(&server, &user, &command)),
         (
             Path::new(DIRECTORY)
@@ -52,6 +54,11 @@ pub(super) async fn install(
             own.drop_in(),
         ),
     ];
+    files.extend(
+        own.starter_paths()
+            .into_iter()
+            .zip(own.starter_units(&server)),
+    );
     let earlier: Vec<_> = installed_files(&own)
         .filter_map(|it| Some((it.clone(), fs::read_to_string(it).ok()?)))
         .collect();
@@ -76,6 +83,15 @@ pub(super) async fn install(
 
     if guard.sites.is_empty() {
         complain("warning: without `--ask`, the guard stops a writer whenever etcd is down\n");
+    }
+
+    if let Some(patroni) = Patronictl::of_command(&property(&server, "ExecStart")?)
+        && let Err(why) = patroni.is_standby_cluster().await
+    {
+        complain(&format!(
+            "warning: the guard cannot read Patroni's configuration, so this region will not \
+             rejoin without an operator: {why}\n"
+        ));
     }
 
     Ok(format!("{} guards {server}", own.name()))
@@ -292,6 +308,11 @@ fn remove(own: &GuardUnit) -> Result<(), String> {
         systemctl(&["disable", "--no-reload", &own.name()])?;
     }
 
+    let [starter, _] = own.starter_paths();
+    if starter.exists() {
+        systemctl(&["stop", &own.starter_name()])?;
+    }
+
     let files: Vec<_> = installed_files(own).collect();
     for path in &files {
         fs::remove_file(path).map_err(|why| format!("cannot remove {}: {why}", path.display()))?;
@@ -304,11 +325,12 @@ fn remove(own: &GuardUnit) -> Result<(), String> {
     }
 }
 
-/// The server's drop-in, and then the guard's unit.
+/// The server's drop-in, and then the guard's units.
 fn installed_files(own: &GuardUnit) -> impl Iterator<Item = PathBuf> {
     let directories = fs::read_dir(DIRECTORY).into_iter().flatten().flatten();
     directories
         .map(|it| it.path().join(own.drop_in_name()))
         .chain([own.path()])
+        .chain(own.starter_paths())
         .filter(|it| it.exists())
 }

@@ -3,7 +3,7 @@
 
 mod install;
 mod service;
-
+mod unit_status;
 mod units;
 
 use std::path::PathBuf;

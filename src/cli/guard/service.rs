@@ -5,12 +5,13 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use std::{env, fs, io};
 
-use pointsman_agent::{Reach, Supervisor};
+use pointsman_agent::{Reach, Supervisor, UnitStatus};
 use pointsman_log::info;
 use pointsman_sys::Systemd;
 
-use super::units::{MARKER, STOP_TIMEOUT};
-use crate::cli::systemd::property;
+use super::unit_status;
+use super::units::{MARKER, START_REQUEST, STOP_TIMEOUT};
+use crate::cli::systemd::{property, systemctl};
 
 pub(super) struct Service {
     systemd: Systemd,
@@ -26,6 +27,8 @@ pub(super) struct Service {
 struct Installed {
     server: String,
     marker: PathBuf,
+    /// Where the server's drop-in records each exit; `None` with the units of an earlier release.
+    exit_file: Option<PathBuf>,
 }
 
 impl Service {
@@ -54,6 +57,7 @@ impl Service {
             (Some(server), Some(directory)) => Some(Installed {
                 server,
                 marker: PathBuf::from(directory).join(MARKER),
+                exit_file: env::var_os("POINTSMAN_EXIT_FILE").map(PathBuf::from),
             }),
         };
 
@@ -145,5 +149,28 @@ impl Supervisor for Service {
             Some(Installed { marker, .. }) if armed && marker.exists() => fs::remove_file(marker),
             _ => Ok(()),
         }
+    }
+
+    fn unit_status(&self) -> Option<UnitStatus> {
+        let installed = self.installed.as_ref()?;
+        unit_status::read(&installed.server, installed.exit_file.as_ref()?)
+    }
+
+    fn server_command(&self) -> Option<String> {
+        property(&self.installed.as_ref()?.server, "ExecStart").ok()
+    }
+
+    fn start_server(&self) -> io::Result<()> {
+        let directory = self.runtime_directory().ok_or(io::ErrorKind::Unsupported)?;
+        fs::write(directory.join(START_REQUEST), "")
+    }
+
+    fn is_shutting_down(&self) -> bool {
+        systemctl(&["show", "--property=SystemState", "--value"])
+            .is_ok_and(|state| state == "stopping")
+    }
+
+    fn runtime_directory(&self) -> Option<PathBuf> {
+        Some(self.installed.as_ref()?.marker.parent()?.to_owned())
     }
 }

@@ -11,6 +11,8 @@ pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// A file in the guard's runtime directory. It exists only while etcd is known to have no record of
 /// the guard, so a reboot errs on the safe side.
 pub(super) const MARKER: &str = "withdrawn";
+/// A file in the same directory, with which the guard asks for a start of the server.
+pub(super) const START_REQUEST: &str = "start";
 
 /// The name of a guard's service, without the suffix.
 pub(super) struct GuardUnit(String);
@@ -41,6 +43,43 @@ impl GuardUnit {
         Path::new("/run").join(&self.0).join(MARKER)
     }
 
+    /// The name of the two units that start the server for the guard, without the suffix.
+    fn starter(&self) -> String {
+        format!("{}-start", self.0)
+    }
+
+    /// The unit that waits for the guard's requests.
+    pub(super) fn starter_name(&self) -> String {
+        format!("{}.path", self.starter())
+    }
+
+    pub(super) fn starter_paths(&self) -> [PathBuf; 2] {
+        ["path", "service"]
+            .map(|kind| Path::new(DIRECTORY).join(format!("{}.{kind}", self.starter())))
+    }
+
+    /// The texts of the files in [`Self::starter_paths`].
+    pub(super) fn starter_units(&self, server: &str) -> [String; 2] {
+        let request = self.marker().with_file_name(START_REQUEST);
+        [
+            format!(
+                include_str!("start.path"),
+                server = server,
+                request = request.display()
+            ),
+            format!(
+                include_str!("start.service"),
+                server = server,
+                request = request.display()
+            ),
+        ]
+    }
+
+    /// Root writes this file, so it is not in the directory that the server's user owns.
+    fn exit_file(&self) -> String {
+        format!("/run/{}.exit", self.0)
+    }
+
     pub(super) fn service(&self, server: &str, user: &str, command: &[String]) -> String {
         format!(
             include_str!("guard.service"),
@@ -52,6 +91,8 @@ impl GuardUnit {
                 .collect::<Vec<_>>()
                 .join(" "),
             directory = self.0,
+            starter = self.starter(),
+            exit_file = self.exit_file(),
             marker = self.marker().display(),
             watchdog = WATCHDOG.as_secs(),
             stop_timeout = STOP_TIMEOUT.as_secs(),
@@ -59,7 +100,11 @@ impl GuardUnit {
     }
 
     pub(super) fn drop_in(&self) -> String {
-        format!(include_str!("server.conf"), guard = self.name())
+        format!(
+            include_str!("server.conf"),
+            guard = self.name(),
+            exit_file = self.exit_file()
+        )
     }
 }
 

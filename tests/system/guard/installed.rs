@@ -1,6 +1,7 @@
 //! The units of `guard --install` under a user's systemd. `make outages` runs the command itself.
 
 use std::path::Path;
+use std::time::Duration;
 
 use super::{EU, GUARD, PATIENCE, SERVER, SITE, US, configure};
 use crate::common::daemon::{BINARY, Daemon};
@@ -15,6 +16,8 @@ use crate::common::until;
 /// are.
 const CURRENT_UNITS: &str = "src/cli/guard";
 const RELEASED_UNITS: &str = "tests/released/b5626cf3/units";
+/// The units with which the guard starts its server, without their suffixes.
+const STARTER: &str = "pointsman-test-guard-start";
 
 struct Trial<'a> {
     systemd: Systemd,
@@ -48,6 +51,11 @@ impl<'a> Trial<'a> {
                 ("{marker}", "%t/guard/withdrawn"),
                 ("{watchdog}", "3"),
                 ("{stop_timeout}", "2"),
+                ("{starter}", STARTER),
+                ("{request}", "%t/guard/start"),
+                ("{exit_file}", "%t/guard.exit"),
+                ("{{", "{"),
+                ("}}", "}"),
             ];
             let text = std::fs::read_to_string(template).unwrap();
             values
@@ -67,12 +75,19 @@ impl<'a> Trial<'a> {
                     .any(|it| line.starts_with(it))
             })
             .collect();
-        let units = [
+        let mut units = vec![
             (GUARD, guard),
             (SERVER, format!("{drop_in}ExecStart={server}\n")),
         ];
-        let units =
-            units.map(|(name, text)| (name, text.replace("systemctl ", "systemctl --user ")));
+        let starter = ["path", "service"].map(|kind| format!("{STARTER}.{kind}"));
+        if templates == CURRENT_UNITS {
+            units.push((&starter[0], fill("start.path")));
+            units.push((&starter[1], fill("start.service")));
+        }
+        for (_, text) in &mut units {
+            *text = text.replace("systemctl ", "systemctl --user ");
+        }
+
         let trial = Self {
             systemd: Systemd::start(&net.host(EU), &units),
             etcd,
@@ -90,6 +105,9 @@ impl<'a> Trial<'a> {
                 ])
                 .succeeded()
         });
+        if templates == CURRENT_UNITS {
+            trial.ctl(&["start", &starter[0]]);
+        }
         trial.ctl(&["start", GUARD]);
         trial.until_unverified();
         trial
@@ -106,6 +124,85 @@ impl<'a> Trial<'a> {
         let (succeeded, keys) = self.etcd.ctl(0, &["get", "--prefix", "--keys-only", "/"]);
         assert!(succeeded);
         keys.contains(&format!("/eu/{kind}/"))
+    }
+
+    /// The key of the guard's region that ends with this text.
+    fn key(&self, suffix: &str) -> String {
+        format!(
+            "{}guards/shop-db/eu/{suffix}",
+            super::store(self.etcd).prefix
+        )
+    }
+
+    #[track_caller]
+    fn until_reported(&self, condition: &str) {
+        until(&format!("the report `{condition}`"), PATIENCE, || {
+            let (_, report) = self.etcd.ctl(0, &["get", &self.key("state/server")]);
+            report.contains(&format!(r#""condition":"{condition}""#))
+        });
+    }
+
+    fn server_process(&self) -> String {
+        self.ctl(&["show", "--property=MainPID", "--value", SERVER])
+    }
+
+    fn signal_server(&self, signal: &str) {
+        self.ctl(&[
+            "kill",
+            "--kill-whom=main",
+            &format!("--signal={signal}"),
+            SERVER,
+        ]);
+    }
+
+    /// A crash is undone, and a stop on purpose is not.
+    fn crash_and_stop(&self) {
+        self.until_guarded();
+        self.ctl(&["start", SERVER]);
+        self.until_reported("serving");
+
+        let crashed = self.server_process();
+        self.signal_server("KILL");
+        until("the restart", PATIENCE, || {
+            let process = self.server_process();
+            process != crashed && process != "0"
+        });
+
+        // SIGQUIT is `pg_ctl stop --mode=immediate`. A stop job kills a frozen server in the end.
+        for is_frozen in [false, true] {
+            self.until_reported("serving");
+            if is_frozen {
+                self.signal_server("STOP");
+                self.ctl(&["stop", "--no-block", SERVER]);
+                self.signal_server("KILL");
+            } else {
+                std::thread::sleep(Duration::from_secs(2));
+                self.signal_server("QUIT");
+            }
+
+            self.until_reported("stopped");
+            std::thread::sleep(Duration::from_secs(3));
+            assert_eq!(self.server_process(), "0", "frozen: {is_frozen}");
+            self.ctl(&["start", SERVER]);
+        }
+        self.until_reported("serving");
+    }
+
+    /// The guard confirms the stop of a barred writer, and the site learns of it.
+    fn bar(&self) {
+        let process = Path::new("/proc").join(self.server_process());
+        assert!(
+            self.etcd
+                .ctl(0, &["put", &self.key("barred"), "move-7/promote"])
+                .0
+        );
+
+        until("the confirmation", PATIENCE, || self.has_key("stopped"));
+        assert!(!process.exists() && !self.has_key("lease"));
+        until("the report of the stop", PATIENCE, || {
+            let (_, report) = self.etcd.ctl(0, &["get", &self.key("state/server")]);
+            report.contains("move-7/promote has moved the writer")
+        });
     }
 
     fn until_unverified(&self) {
@@ -157,16 +254,25 @@ impl<'a> Trial<'a> {
 
 #[test]
 fn a_guard_vouches_only_for_a_postgresql_that_it_would_stop() {
-    guards_postgresql(CURRENT_UNITS);
+    with_postgresql(CURRENT_UNITS, guards_postgresql);
 }
 
 #[test]
 #[ignore = "long"]
 fn the_units_of_release_b5626cf3_still_guard_postgresql() {
-    guards_postgresql(RELEASED_UNITS);
+    with_postgresql(RELEASED_UNITS, guards_postgresql);
 }
 
-fn guards_postgresql(templates: &str) {
+#[test]
+fn a_guard_restarts_only_a_crashed_postgresql_and_confirms_the_stop_of_a_barred_one() {
+    with_postgresql(CURRENT_UNITS, |trial, eu| {
+        eu.shut_down();
+        trial.crash_and_stop();
+        trial.bar();
+    });
+}
+
+fn with_postgresql(templates: &str, test: impl FnOnce(&Trial<'_>, &mut Postgres)) {
     let _alone = Systemd::turn();
     let net = Net::start(3);
     let mut eu = Postgres::primary_on("eu", &net.host(EU));
@@ -189,7 +295,10 @@ fn guards_postgresql(templates: &str) {
         &eu.command_line(),
         &format!("--data {}", eu.data().display()),
     );
+    test(&trial, &mut eu);
+}
 
+fn guards_postgresql(trial: &Trial<'_>, eu: &mut Postgres) {
     eu.shut_down();
     trial.until_guarded();
     eu.start();

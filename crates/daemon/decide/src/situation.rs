@@ -6,6 +6,7 @@
 pub(crate) mod agreement;
 pub(crate) mod arming;
 pub(crate) mod failover_facts;
+mod guard_reports;
 pub mod load;
 mod seen;
 pub(crate) mod writers;

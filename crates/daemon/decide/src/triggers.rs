@@ -188,7 +188,7 @@ pub(super) struct Watch {
     /// Its hold-down has begun again, because the workflow has just moved things into the failing
     /// region.
     has_arrived: bool,
-    /// The workflow that it waits for, as text.
+    /// The workflow or the restart that it waits for, as text.
     behind: Option<String>,
     /// The turn whose hold-down has begun again because the target recovered, and when.
     target_recovered: Option<(u64, Mono)>,

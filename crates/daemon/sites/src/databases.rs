@@ -1,35 +1,82 @@
 //! What the other sites and the guards know about databases.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use pointsman_base::Mono;
 use pointsman_config::Config;
-use pointsman_store_protocol::guards;
+use pointsman_store_protocol::guards::{self, GuardReport, ServerCondition};
 use pointsman_workflow::NodeRole;
 
 use crate::Sites;
+use crate::change::SitesChange;
+use crate::content::from_json;
 use crate::region_votes::has_vote;
 
 /// The keys below `guards/`.
 #[derive(Debug, Default)]
-pub(super) struct GuardKeys(BTreeSet<String>);
+pub(super) struct GuardKeys {
+    keys: BTreeSet<String>,
+    reports: BTreeMap<String, HeardReport>,
+}
+
+/// The report of a guard, as this site has heard it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HeardReport {
+    /// The newest report.
+    pub report: GuardReport,
+    /// Since when all reports have said that the server does not serve; `None` if it serves.
+    pub down_since: Option<Mono>,
+}
 
 impl GuardKeys {
-    pub(super) fn note_change(&mut self, key: &str, exists: bool) {
-        if exists {
-            self.0.insert(key.to_owned());
-        } else {
-            self.0.remove(key);
-        }
+    /// Asks for probes of a region whose server has failed or is back.
+    pub(super) fn note_change(
+        &mut self,
+        key: &str,
+        text: Option<&str>,
+        now: Mono,
+    ) -> Option<SitesChange> {
+        let before = self.reports.remove(key);
+        let Some(text) = text else {
+            self.keys.remove(key);
+            return None;
+        };
+        self.keys.insert(key.to_owned());
+
+        let region = region_of_report(key)?;
+        let report: GuardReport = from_json(text)?;
+        let condition = report.condition;
+        let was_down_since = before.as_ref().and_then(|before| before.down_since);
+        let down_since = match condition {
+            None | Some(ServerCondition::Serving) => None,
+            Some(_) => was_down_since.or(Some(now)),
+        };
+        self.reports
+            .insert(key.to_owned(), HeardReport { report, down_since });
+
+        let has_changed = before.is_some_and(|before| before.report.condition != condition);
+        let is_news = matches!(
+            condition,
+            Some(ServerCondition::Serving | ServerCondition::Failed)
+        );
+        (has_changed && is_news).then(|| SitesChange::RegionSuspected(region.to_owned()))
     }
 
     /// The number of keys of one `kind` for a cluster's servers in a region.
     fn count(&self, cluster: &str, region: &str, kind: &str) -> usize {
         let prefix = guards::of_region("", cluster, region) + kind;
-        self.0
+        self.keys
             .range(prefix.clone()..)
             .take_while(|key| key.starts_with(&prefix))
             .count()
     }
+}
+
+/// The region in a key such as `guards/CLUSTER/REGION/state/NAME`; `None` for other kinds of keys.
+fn region_of_report(key: &str) -> Option<&str> {
+    let mut parts = key.splitn(4, '/');
+    let region = parts.nth(2)?;
+    parts.next()?.starts_with(guards::REPORTS).then_some(region)
 }
 
 /// What the shared store has about the guards of a database in one region.
@@ -51,6 +98,20 @@ impl Sites {
             with_lease: self.guards.count(cluster, region, guards::LEASES),
             is_barred: self.guards.count(cluster, region, guards::BARRED) > 0,
         }
+    }
+
+    /// The reports of a database's guards in a region, each with the guard's name. There are none
+    /// while this site's copy may be out of date.
+    pub fn guard_reports(&self, cluster: &str, region: &str) -> Vec<(&str, &HeardReport)> {
+        if self.cut_off().is_some() || self.current_reports().is_none() {
+            return Vec::new();
+        }
+
+        let prefix = guards::of_region("", cluster, region) + guards::REPORTS;
+        let from_prefix = self.guards.reports.range(prefix.clone()..);
+        from_prefix
+            .map_while(|(key, heard)| Some((key.strip_prefix(&prefix)?, heard)))
+            .collect()
     }
 
     /// Whether each of a region's `servers` has a guard, and all their leases have expired.

@@ -25,7 +25,7 @@
 //! | `signing/SITE` | that site, bound to a lease | the DNSSEC keys that it serves (`signing`) |
 //! | `outcomes/SITE/TOKEN` | that site, bound to a lease | the result of a hook that it ran as the leader (`hook_outcomes`) |
 //! | `orders/SITE/N` | that site, bound to a lease | an order for the leader (`orders`) |
-//! | `guards/…` | guards and promotions | which servers are guarded, and their leases (`databases`) |
+//! | `guards/…` | guards and promotions | which servers are guarded, their leases and their states (`databases`) |
 //! | `answers/SITE/N` | the leader | the reply to that order |
 //! | `state/…` | the leader | what operators and workflows have ordered, and the health that the sites agree on |
 //! | `journal/…`, `ended/…` | the leader | the records of the workflow engine (`journal`) |
@@ -123,7 +123,7 @@ pub use self::report::{LISTED_MAX, LocalFacts};
 pub use self::site_report::{DatabaseRoles, RegionRoles, ScopeSightings, Sighting, SiteReport};
 pub use self::spill::{PeerPools, PoolReport};
 pub use self::view::SiteView;
-pub use databases::GuardCounts;
+pub use databases::{GuardCounts, HeardReport};
 
 /// Checks that this release can read a value of the shared state. The caller supplies the check,
 /// because it defines the types of many values.

@@ -26,7 +26,7 @@ impl Sites {
                 set_or_remove(&mut self.peers.applied, site, text);
             }
             Key::Signing(site) => set_or_remove(&mut self.peers.served_keys, site, text),
-            Key::Guard => self.guards.note_change(key, text.is_some()),
+            Key::Guard => return Vec::from_iter(self.guards.note_change(key, text, now.mono)),
             Key::Outcome => self.outcomes.note_stored(key.to_owned(), text),
             Key::Offers(site) => set_or_remove(&mut self.peers.offers, site, text),
             Key::Tests(site) => self.note_test_results(site, text),

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use pointsman_base::Timestamp;
+use serde::{Deserialize, Serialize};
+
 /// The default of `guard --lease`.
 pub const DEFAULT_LEASE: Duration = Duration::from_secs(20);
 /// Follows a region's prefix in the key that registers a guard; the guard's name follows.
@@ -10,6 +13,8 @@ pub const RECORDS: &str = "guard/";
 pub const LEASES: &str = "lease/";
 /// Follows a region's prefix in the key that forbids the region to run the writer.
 pub const BARRED: &str = "barred";
+/// Follows a region's prefix in the key of a [`GuardReport`]; the guard's name follows.
+pub const REPORTS: &str = "state/";
 
 /// A guard's clock may run slower than etcd's clock by at most 1/`CLOCK_RATE`.
 const CLOCK_RATE: u32 = 10;
@@ -29,4 +34,48 @@ pub fn of_cluster(prefix: &str, cluster: &str) -> String {
 /// The prefix of all keys about the guards of a cluster in a region.
 pub fn of_region(prefix: &str, cluster: &str, region: &str) -> String {
     format!("{}{region}/", of_cluster(prefix, cluster))
+}
+
+/// What a guard tells the sites about its server. The key ends with the guard's lease.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GuardReport {
+    /// `None` if the guard cannot tell, as under Patroni or with the units of an earlier release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub condition: Option<ServerCondition>,
+    /// The server accepts no writes, and would accept none after a start.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_standby: bool,
+    /// The guard has restarted the server so often that it is in a crash loop.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_crashing: bool,
+    /// The last time since the host's boot that the guard has stopped the server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_stop: Option<GuardStop>,
+}
+
+/// The state of a server, as its guard sees it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ServerCondition {
+    /// It runs.
+    Serving,
+    /// It is starting, or is about to.
+    Starting,
+    /// Somebody has stopped it, or is stopping it.
+    Stopped,
+    /// It has crashed or has failed to start, and nothing will start it.
+    Failed,
+    /// A state that only a later release knows.
+    #[serde(other)]
+    Other,
+}
+
+/// A stop of a server by its guard.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct GuardStop {
+    /// The time on the server's host.
+    pub at: Timestamp,
+    /// The reason, for operators.
+    pub cause: String,
 }

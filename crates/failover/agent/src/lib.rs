@@ -30,7 +30,7 @@ pub use bus::{Restart, Taker, Tried, try_agents};
 pub use database::discard;
 pub use guard::{
     GuardSettings, GuardedServer, Guards, Reach, Registration, ServerProcess, ServerProgram,
-    Supervisor, forget,
+    Supervisor, UnitExit, UnitJob, UnitPhase, UnitStatus, forget,
 };
 pub use pointsman_attempt::{HostAnswer, HostOrder};
 pub use pooler::{Pooler, PoolerAnswer, PoolerOrder};

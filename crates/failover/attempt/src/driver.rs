@@ -1,15 +1,14 @@
 //! Performs one attempt: observes, asks the rules, and performs their steps, until there is an
 //! outcome.
 
+mod barring;
 mod cloud;
 mod first_step;
 mod provided;
 mod undo;
 
-use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::future::{Either, select};
 use pointsman_base::{Late, Timestamp};
 use pointsman_promotion::{
     self as promotion, Admission, AttemptPlan, AttemptVerdict, Awaited, Commits, Notes,
@@ -19,6 +18,7 @@ use pointsman_workflow::{
     Act, Call, DatabaseRole, Outcome, Promoted, RetryAdvice, TookOver, with_phrases,
 };
 
+use self::barring::Barring;
 use super::guards::ClusterGuards;
 use super::report::Report;
 use super::server::{Fencing, ServerSession, WriterEntry};
@@ -151,6 +151,7 @@ struct Attempt<'a, S: ServerSession> {
     /// The states of the servers that this attempt has fenced.
     fenced: Vec<(ServerId, ReportedState)>,
     took_over: Option<TookOver>,
+    barring: Barring,
 }
 
 impl<'a, S: ServerSession> Attempt<'a, S> {
@@ -175,6 +176,7 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
             has_acted: false,
             fenced: Vec::new(),
             took_over: None,
+            barring: Barring::default(),
         }
     }
 
@@ -230,6 +232,9 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
                 self.report.found_shut(id, snapshot.state(id));
             }
 
+            self.report.saw_writer = snapshot
+                .reachable()
+                .any(|(_, it)| it.role == WriteRole::Writer);
             self.report.saw_all =
                 (0..self.task.op.nodes.len()).all(|id| snapshot.state(id).is_some());
 
@@ -294,12 +299,13 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
                         // The old writer may have come back while we inspected the standby. Barring
                         // it now would kill a working server whose newest commits the standby
                         // lacks.
-                        if step.bars_region() && Box::pin(self.survey.find_returned()).await {
+                        if step.bars_region() && Box::pin(self.find_returned(step)).await {
                             task.agents.note(AttemptProgress::ServerReturned);
                             return Ok(None);
                         }
 
                         self.yield_if_over()?;
+                        let had_acted = self.has_acted;
                         self.has_acted |= !step.is_preparation();
                         let performed = self.perform(&plan, step).await;
                         if let (Err(Outcome::NotApplied { .. }), Step::Fence { server, .. }) =
@@ -311,6 +317,10 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
                         }
 
                         performed?;
+                        if self.barring.take_refusal() {
+                            self.has_acted = had_acted;
+                            return Ok(None);
+                        }
                         self.done.push(step.clone());
                     }
 
@@ -473,17 +483,7 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
                 )
                 .await
             }
-            Step::StopByGuard(id) => {
-                self.report.barred(region(id), true);
-                // A writer that starts just after the bar commits until its guard has read the bar.
-                // The second check then finds it stopped, and must still know what it has
-                // committed.
-                let closed = pin!(guards.close(region(id), &self.key, task.before_promotion()));
-                match select(closed, Box::pin(self.survey.watch_barred(region(id)))).await {
-                    Either::Left((closed, _)) => closed,
-                    Either::Right((never, _)) => match never {},
-                }
-            }
+            Step::StopByGuard(id) => Box::pin(self.stop_by_guard(*id)).await,
             Step::Bar(id) => {
                 if guards.bar(region(id), &self.key).await? {
                     self.report.barred(region(id), false);

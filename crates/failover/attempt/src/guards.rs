@@ -6,23 +6,39 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use pointsman_base::{TimeLimit, Timer, show_span};
-use pointsman_etcd_protocol::messages::{Done, Found, Operation, Range, Transaction};
+use pointsman_etcd_protocol::messages::{
+    Compare, Done, Expected, Found, Operation, Range, Transaction,
+};
 use pointsman_etcd_protocol::{ConnectionChoice, EtcdRequest, Repetition, below};
 use pointsman_guard::{ALLOWED, BARRED, Bar, StoredGuards};
 use pointsman_promotion::RegionGuards;
-use pointsman_store_protocol::guards::{margin, of_cluster, of_region};
+use pointsman_store_protocol::guards::{REPORTS, ServerCondition, margin, of_cluster, of_region};
 use pointsman_workflow::{ReadinessFinding, RetryAdvice};
 
 use crate::outcome::{CallResult, not_applied};
 use crate::platform::{AttemptProgress, CallDeadline, GuardStore, Platform};
 
 /// How often to check whether a lease has expired.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a read may take before it is also sent over new connections. The member that answered
 /// last may have been lost together with the writer.
 const OVERDUE_AFTER: Duration = Duration::from_millis(500);
 /// Time limit of a read, including a connection and a login at a distant member.
 const READ_MAX: Duration = Duration::from_secs(8);
+
+/// The reports of a region's guards as a stage has read them, in the form of conditions for the
+/// bar's transaction. The default has no conditions.
+#[derive(Debug, Default)]
+pub(crate) struct SeenReports(Vec<Compare>);
+
+/// How [`ClusterGuards::close`] has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Closure {
+    /// The region is barred, and no writer runs there.
+    Closed,
+    /// A guard's report has changed, so the region was not barred.
+    ReportChanged,
+}
 
 /// The guards of one database, as a site reaches them through etcd.
 pub struct ClusterGuards<'a, P> {
@@ -76,16 +92,43 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
         }
     }
 
+    /// Reads the reports of a region's guards. If that fails, the bar will fail too, and say why.
+    pub(crate) async fn reports(&self, region: &str) -> SeenReports {
+        let stored = self.read(region).await.unwrap_or_default();
+        let prefix = self.prefix_of(region);
+
+        let conditions = stored.guards.keys().map(|name| {
+            let expected = match stored.reports.get(name) {
+                Some(report) => Expected::Revision(report.revision),
+                None => Expected::Version(0),
+            };
+            Compare::new(&format!("{prefix}{REPORTS}{name}"), expected)
+        });
+        SeenReports(conditions.collect())
+    }
+
+    /// Waits while a guard reports that its server is starting.
+    pub(crate) async fn await_starts(&self, region: &str, until: CallDeadline<P>) {
+        while let Ok(stored) = self.read(region).await {
+            let mut conditions = stored.reports.values().map(|it| it.report.condition);
+            let is_starting = conditions.any(|it| it == Some(ServerCondition::Starting));
+            if !is_starting || until.sleep(POLL_INTERVAL).await.is_err() {
+                return;
+            }
+        }
+    }
+
     /// Forbids a region to have the writer, and waits until any writer there must have stopped.
     /// `by`: the stage that moves the writer.
     pub(crate) async fn close(
         &self,
         region: &str,
         by: &str,
+        seen: SeenReports,
         until: CallDeadline<P>,
-    ) -> CallResult<()> {
+    ) -> CallResult<Closure> {
         let Some(store) = self.agents.guard_store() else {
-            return Ok(());
+            return Ok(Closure::Closed);
         };
         let lost = |why: String| {
             not_applied(
@@ -93,13 +136,16 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
                 RetryAdvice::Backoff,
             )
         };
-        let revision = self.write_bar(region, by).await.map_err(lost)?;
+        let Some(revision) = self.write_bar(region, by, seen).await.map_err(lost)? else {
+            return Ok(Closure::ReportChanged);
+        };
+
         let mut lease = Duration::ZERO;
-        loop {
+        let is_confirmed = loop {
             let stored = self.read(region).await.map_err(lost)?;
             lease = lease.max(stored.longest());
             if stored.leases.is_empty() {
-                break;
+                break stored.confirm_stop(revision);
             }
 
             if until.sleep(POLL_INTERVAL).await.is_err() {
@@ -109,14 +155,14 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
                 );
                 return Err(not_applied(why, RetryAdvice::After(lease)));
             }
-        }
+        };
 
         if lease.is_zero() {
             return Err(lost("etcd no longer knows its guard".to_owned()));
         }
 
         let wait = self
-            .wait_after_lease(store, lease)
+            .wait_after_lease(store, lease, is_confirmed)
             .ok_or_else(|| lost("etcd was lost meanwhile".to_owned()))?;
         if wait > until.left() {
             let why = format!(
@@ -141,18 +187,26 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
             ));
         }
 
-        Ok(())
+        Ok(Closure::Closed)
     }
 
     /// How long a promotion waits after a guard's lease has expired. The wait covers the drift of
     /// the guard's clock, any report that this site gave a guard while it was cut off from etcd,
     /// and any lease that a rollback of etcd may have removed. `None` if the site is cut off.
-    fn wait_after_lease(&self, store: &P::Etcd, lease: Duration) -> Option<Duration> {
+    ///
+    /// `is_confirmed`: the guards have verified the stop, so their clocks do not matter.
+    fn wait_after_lease(
+        &self,
+        store: &P::Etcd,
+        lease: Duration,
+        is_confirmed: bool,
+    ) -> Option<Duration> {
         let trusted_since = store.joined_since()?.max(store.doubted_at());
         let trusted_for = self.agents.timer().mono().since(trusted_since);
 
         let margin = margin(lease);
-        Some(margin.max((lease + margin).saturating_sub(trusted_for)))
+        let for_drift = if is_confirmed { Duration::ZERO } else { margin };
+        Some(for_drift.max((lease + margin).saturating_sub(trusted_for)))
     }
 
     /// Forbids a region to have the writer if the cluster has guards anywhere, without waiting.
@@ -167,7 +221,9 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
 
         let has_guards = self.exist().await.map_err(lost)?;
         if has_guards {
-            self.write_bar(region, by).await.map_err(lost)?;
+            self.write_bar(region, by, SeenReports::default())
+                .await
+                .map_err(lost)?;
         }
         Ok(has_guards)
     }
@@ -242,9 +298,16 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
             } else {
                 "it would stop its server if that became the writer"
             };
+
+            // `--forget` would also lift the bar, while another region has the writer.
+            let removal = if stored.barred.is_some() {
+                "--uninstall` on its host"
+            } else {
+                "--forget`"
+            };
             return Some(ReadinessFinding::stops(format!(
                 "the guard in {region} has no lease, and {what}: start it, or run `pointsman guard \
-                 {cluster} {region} --forget`"
+                 {cluster} {region} {removal}"
             )));
         }
 
@@ -262,18 +325,31 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
             })
     }
 
-    /// Returns the revision of the bar.
-    async fn write_bar(&self, region: &str, by: &str) -> Result<i64, String> {
+    /// Returns the revision of the bar; `None` if a report has changed.
+    async fn write_bar(
+        &self,
+        region: &str,
+        by: &str,
+        seen: SeenReports,
+    ) -> Result<Option<i64>, String> {
         // The read finds a connection that works.
         self.read(region).await?;
 
         let put = Operation::put(self.bar_key(region), by.to_owned(), 0);
-        let done = write(self.agents, Transaction::of([put])).await?;
+        let transaction = Transaction {
+            when: seen.0,
+            ..Transaction::of([put])
+        };
+        let done = write(self.agents, transaction).await?;
+        if !done.succeeded {
+            return Ok(None);
+        }
+
         self.agents.note(AttemptProgress::Barred {
             cluster: self.cluster,
             region,
         });
-        Ok(done.revision())
+        Ok(Some(done.revision()))
     }
 
     async fn read(&self, region: &str) -> Result<StoredGuards, String> {

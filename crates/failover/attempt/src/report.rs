@@ -41,6 +41,8 @@ pub(super) struct Report<'a, P: Platform> {
     barred: BTreeMap<&'a str, bool>,
     /// Every server has answered, so `shut` is complete.
     pub saw_all: bool,
+    /// A server that answers accepts writes, so lifting a bar could give two writers.
+    pub saw_writer: bool,
     /// The result of the attempt to give the role back.
     given_back: Option<Result<String, String>>,
     /// Why the candidate does not replicate after the role was given back.
@@ -67,6 +69,7 @@ impl<'a, P: Platform> Report<'a, P> {
             demoted: None,
             barred: BTreeMap::new(),
             saw_all: false,
+            saw_writer: false,
             given_back: None,
             unreplicated: None,
             proof: None,
@@ -162,6 +165,15 @@ impl<'a, P: Platform> Report<'a, P> {
 
     pub fn barred(&mut self, region: &'a str, stopped: bool) {
         self.barred.insert(region, stopped);
+    }
+
+    pub fn has_barred(&self, region: &str) -> bool {
+        self.barred.contains_key(region)
+    }
+
+    /// The bar of a region has certainly not been set.
+    pub fn forget_bar(&mut self, region: &str) {
+        self.barred.remove(region);
     }
 
     pub fn took_over(&mut self, cut: &TookOver) {
@@ -440,10 +452,12 @@ impl<'a, P: Platform> Report<'a, P> {
         };
         let barred = still_barred.into_iter().map(|region| {
             let cluster = &op.cluster;
-            format!(
-                "The server in {region} may not be the writer any more; `pointsman guard {cluster} \
-                 {region} --forget` allows it again"
-            )
+            let barred = format!("The server in {region} may not be the writer any more");
+            if self.requested || self.saw_writer {
+                barred
+            } else {
+                format!("{barred}; `pointsman guard {cluster} {region} --forget` allows it again")
+            }
         });
         let retired = if self.promoted { None } else { self.retired };
         let retired = retired.map(|id| {

@@ -5,7 +5,7 @@ use pointsman_config::Trigger;
 use pointsman_policy::{Eligibility, Override};
 use pointsman_region::Agreed;
 
-use crate::Repair;
+use crate::{Repair, WriterRecovery};
 
 /// The input of [`decide`](crate::decide): a region's flip, and the progress of its failover.
 #[derive(Clone, Debug)]
@@ -62,6 +62,8 @@ pub struct SourceRegion<'a> {
     /// A database that works in this region, and that would be moved only because another database
     /// has failed.
     pub bystander: Option<&'a str>,
+    /// The writers in this region that are down, and may be back soon.
+    pub recoveries: Vec<WriterRecovery<'a>>,
 }
 
 /// The region that would take over.

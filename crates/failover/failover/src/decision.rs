@@ -6,7 +6,7 @@ use pointsman_base::{Health, Mono, Timestamp};
 use pointsman_policy::Override;
 use pointsman_region::Why;
 
-use crate::UnfitRegion;
+use crate::{UnfitRegion, WriterRecovery};
 
 /// Whether to fail over. Even after `Move`, a trigger starts nothing before its hold-down is over.
 #[derive(Clone, PartialEq, Debug)]
@@ -36,6 +36,8 @@ pub enum Stay<'a> {
 pub enum Wait<'a> {
     /// The region was already failing when the scope arrived, and may recover because of that move.
     Arrived,
+    /// A writer in the source region may be back soon.
+    WriterRecovers(WriterRecovery<'a>),
     /// Both regions were down, and the target recovered at this time. The source may be about to
     /// recover too.
     TargetRecovered(Mono),
@@ -129,6 +131,7 @@ impl fmt::Display for Wait<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Arrived => f.write_str("the region has only just taken over"),
+            Self::WriterRecovers(recovery) => recovery.fmt(f),
             Self::TargetRecovered(_) => f.write_str("the target region has only just recovered"),
             Self::Cooldown(until) => {
                 write!(f, "the target region is in its cooldown until {until:.0}")

@@ -16,12 +16,14 @@
 
 mod case;
 mod decision;
+mod recovery;
 mod repair;
 mod rules;
 mod target;
 
 pub use case::{Case, FailoverProgress, Precedent, Proposal, SourceRegion, TargetRegion};
 pub use decision::{Blocker, FailoverQuestion, LossDoubt, MoveDecision, Stay, Wait};
+pub use recovery::{RecoveryKind, WriterRecovery};
 pub use repair::{NeededPromotion, Repair, TargetFailure};
 pub use rules::decide;
 pub use target::{ServiceHealth, UnfitRegion, service_against_move, unfit};

@@ -1,13 +1,13 @@
 //! The rules of a failover decision, in their order of precedence.
 
-use pointsman_base::Timestamp;
+use pointsman_base::{Now, Timestamp};
 use pointsman_config::Trigger;
 use pointsman_policy::OverrideKind;
 use pointsman_region::Known;
 
 use crate::{
     Blocker, Case, FailoverProgress, FailoverQuestion, LossDoubt, MoveDecision, Precedent,
-    Proposal, Repair, SourceRegion, Stay, TargetRegion, UnfitRegion, Wait, unfit,
+    Proposal, Repair, SourceRegion, Stay, TargetRegion, UnfitRegion, Wait, WriterRecovery, unfit,
 };
 
 /// Decides whether to fail over.
@@ -95,6 +95,11 @@ fn decide_before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDeci
         return MoveDecision::Wait(Wait::Arrived);
     }
 
+    // A restart needs neither a move nor an operator.
+    if let Some(recovery) = awaited_recovery(known, trigger, source, now) {
+        return MoveDecision::Wait(Wait::WriterRecovers(recovery));
+    }
+
     // The questions to operators come before the remaining blockers, because waiting for a blocker
     // to end would not answer them.
     if let Some(why) = proposal.too_few_voters.clone() {
@@ -174,6 +179,23 @@ fn has_just_arrived(
 
     let is_recent = now.duration_since(left_target).unsigned_abs() < trigger.hold;
     is_recent && known.since < left_target
+}
+
+/// The writer that may end the failure of the source region by coming back.
+fn awaited_recovery<'a>(
+    known: &Known,
+    trigger: &Trigger,
+    source: &SourceRegion<'a>,
+    now: Now,
+) -> Option<WriterRecovery<'a>> {
+    if !trigger.leaves() {
+        return None;
+    }
+
+    let failing_for = now.wall.duration_since(known.since).unsigned_abs();
+    let overdue_for = failing_for.saturating_sub(trigger.hold);
+    let mut recoveries = source.recoveries.iter().copied();
+    recoveries.find(|recovery| recovery.is_awaited(overdue_for, now.mono))
 }
 
 /// The question to ask if the failing source is drained: its failure may then be planned.

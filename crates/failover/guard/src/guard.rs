@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use pointsman_base::Mono;
 use pointsman_etcd_protocol::{EtcdAnswer, EtcdError, EtcdRequest};
+use pointsman_store_protocol::guards::{GuardReport, GuardStop};
 
 use super::exchange::{Exchange, Sent};
 use super::output::{GuardOutput, GuardRequestId};
+use super::patroni::{Member, PatroniCluster};
 use super::reading;
 use super::renewal::{Leases, Next, Renewal, State};
-use super::role::{GuardedRole, ServerPlacement};
+use super::restarts::Restarts;
+use super::role::{GuardedRole, ServerPlacement, ServerSighting};
 use super::rules::{Held, MAY_RUN, Verdict, judge, overdue_after};
 use super::terms::{ASK_MAX, GuardTerms};
 use super::trust::{Permission, Trust};
@@ -22,6 +25,20 @@ const ASK_SITES_EVERY: Duration = Duration::from_millis(500);
 /// How long the first renewal waits until the server's process has been found. Otherwise it could
 /// register a server that runs outside its unit.
 const PLACEMENT_WAIT: Duration = Duration::from_secs(1);
+/// During a shutdown of the host, how long the guard may take to notice that the server has stopped.
+const SHUTDOWN_WAIT: Duration = Duration::from_secs(2);
+
+/// What the previous guard process since the host's boot has left.
+#[derive(Clone, Debug, Default)]
+pub struct GuardPredecessor {
+    /// The end of this process would stop the server, because etcd may have the guard's record.
+    pub is_armed: bool,
+    /// The previous process has stopped the server because its permission was about to end at this
+    /// time.
+    pub permitted_until: Option<Mono>,
+    /// The last stop of the server by a guard.
+    pub last_stop: Option<GuardStop>,
+}
 
 /// The decisions of one guard process.
 ///
@@ -34,10 +51,14 @@ pub struct Guard {
     trust: Trust,
     exchange: Exchange,
     phase: Phase,
-    /// The placement has changed since the last pause ended, so the next pause is skipped.
-    has_new_placement: bool,
-    /// The service manager may have started the server on this process's report.
-    may_have_started: bool,
+    restarts: Restarts,
+    patroni: PatroniCluster,
+    /// The role that the server or its files show.
+    observed_role: GuardedRole,
+    /// The server has changed since the last pause ended, so the next pause is skipped.
+    has_news: bool,
+    /// Set while the host shuts down: when the guard ceases to wait for the server's stop.
+    shutdown_until: Option<Mono>,
     /// What the last check of the server was based on.
     checked: Held,
     check_at: Mono,
@@ -65,21 +86,31 @@ enum Phase {
 }
 
 impl Guard {
-    /// A guard that has just started. `is_armed`: its end would stop the server, because an earlier
-    /// process may have left its record in etcd.
-    pub fn new(terms: GuardTerms, role: GuardedRole, is_armed: bool, now: Mono) -> Self {
+    /// A guard that has just started.
+    pub fn new(
+        terms: GuardTerms,
+        role: GuardedRole,
+        predecessor: GuardPredecessor,
+        now: Mono,
+    ) -> Self {
         let held = Held {
-            vouches: is_armed,
+            vouches: predecessor.is_armed,
             ..Held::default()
         };
+        let mut trust = Trust::new(terms.site_lease);
+        trust.inherit(predecessor.permitted_until);
+
         Self {
-            trust: Trust::new(terms.site_lease),
+            trust,
             exchange: Exchange::default(),
             phase: Phase::Pausing {
                 until: now + PLACEMENT_WAIT,
             },
-            has_new_placement: false,
-            may_have_started: false,
+            restarts: Restarts::default(),
+            patroni: PatroniCluster::default(),
+            observed_role: role.clone(),
+            has_news: false,
+            shutdown_until: None,
             checked: held.clone(),
             check_at: now,
             ask_sites_at: now,
@@ -88,6 +119,12 @@ impl Guard {
                 held,
                 role,
                 placement: ServerPlacement::Unknown,
+                is_data_unused: false,
+                may_have_started: false,
+                report: GuardReport {
+                    last_stop: predecessor.last_stop,
+                    ..GuardReport::default()
+                },
                 leases: Leases::default(),
             },
         }
@@ -130,31 +167,62 @@ impl Guard {
         if now >= self.ask_sites_at {
             self.ask_sites_at = now + ASK_SITES_EVERY;
             self.ask_sites_if_overdue(now);
+            self.ask_patroni_if_overdue(now);
         }
         self.advance(now);
     }
 
     /// Records the server's role. The next regular check acts on it.
     pub fn set_role(&mut self, role: GuardedRole) {
-        self.state.role = role;
+        self.observed_role = role;
     }
 
-    /// The server's process has started, ended or moved.
-    pub fn handle_placement(&mut self, placement: ServerPlacement, now: Mono) {
-        self.state.placement = placement;
-        self.has_new_placement = true;
+    /// Something about the server has changed.
+    pub fn handle_sighting(&mut self, sighting: ServerSighting, now: Mono) {
+        self.state.placement = sighting.placement;
+        self.state.is_data_unused = sighting.is_data_unused;
+
+        if let Some(activity) = sighting.activity
+            && self.restarts.observe(activity, self.may_restart(now), now)
+        {
+            self.exchange.output(GuardOutput::StartServer);
+        }
+
+        self.has_news = true;
+        self.advance(now);
+    }
+
+    /// The result of [`GuardOutput::AskPatroni`].
+    pub fn handle_patroni(&mut self, is_standby_cluster: bool, now: Mono) {
+        // A promotion may change the configuration as soon as the guard has its lease.
+        if self.is_overdue(now) {
+            self.patroni.note_answer(is_standby_cluster);
+        }
+        self.advance(now);
+    }
+
+    /// The process was asked to stop because systemd itself is shutting down. If the server has
+    /// stopped, the guard keeps its record, as after a power cut: at the next boot, the server
+    /// cannot start without the guard. Otherwise it withdraws as in [`Guard::handle_stop`].
+    pub fn handle_shutdown(&mut self, now: Mono) {
+        self.shutdown_until = Some(now + SHUTDOWN_WAIT);
+        self.check_at = now;
         self.advance(now);
     }
 
     /// The process was asked to stop. It does so once it has withdrawn its record.
     pub fn handle_stop(&mut self, now: Mono) {
+        self.begin_leaving(now);
+        self.advance(now);
+    }
+
+    fn begin_leaving(&mut self, now: Mono) {
         if !self.state.held.is_leaving
             && let Phase::Pausing { until } = &mut self.phase
         {
             *until = now;
         }
         self.state.held.is_leaving = true;
-        self.advance(now);
     }
 
     /// Every site has answered a question of [`GuardOutput::AskSites`], and none reaches etcd. No
@@ -205,8 +273,13 @@ impl Guard {
 
     /// Sends the requests that are due, and checks the server.
     fn advance(&mut self, now: Mono) {
+        self.update_role_and_report(now);
+        if self.can_check() {
+            self.continue_shutdown(now);
+        }
+
         if let Phase::Pausing { until } = self.phase
-            && (now >= until || self.has_new_placement)
+            && (now >= until || self.has_news)
         {
             self.begin_read(now);
         }
@@ -219,6 +292,47 @@ impl Guard {
             self.checked = self.state.held.clone();
             self.check_server(now);
         }
+    }
+
+    fn update_role_and_report(&mut self, now: Mono) {
+        let state = &mut self.state;
+        state.role = if state.terms.is_under_patroni {
+            let member = Member {
+                has_process: state.placement.has_process(),
+                may_have_started: state.may_have_started,
+                is_vouched_for: state.held.vouches,
+            };
+            self.patroni.role(&self.observed_role, member, now)
+        } else {
+            self.observed_role.clone()
+        };
+
+        let report = &mut state.report;
+        report.condition = self.restarts.condition(now);
+        report.keeps_crashing = self.restarts.keeps_crashing(now);
+        report.is_standby = report.condition.is_some() && state.role == GuardedRole::Reader;
+    }
+
+    fn continue_shutdown(&mut self, now: Mono) {
+        let Some(until) = self.shutdown_until else {
+            return;
+        };
+
+        if self.state.held.vouches && self.state.placement == ServerPlacement::Stopped {
+            self.exit(Ok(()));
+        } else if now >= until || !self.state.held.vouches {
+            self.shutdown_until = None;
+            self.begin_leaving(now);
+        }
+    }
+
+    /// Whether a writer could run now, and nobody is stopping the guard.
+    fn may_restart(&self, now: Mono) -> bool {
+        let State { terms, held, .. } = &self.state;
+        let verdict = judge(&GuardedRole::Writer, held, now + terms.stops_within);
+        let is_ending = held.is_leaving || self.shutdown_until.is_some();
+
+        verdict == Verdict::Runs && held.vouches && !self.trust.obeys_bar() && !is_ending
     }
 
     /// While the guard arms or disarms, it does not know whether its end would stop the server. The
@@ -244,7 +358,7 @@ impl Guard {
         // MySQL starts read-only, but an operator may make it the writer again as soon as it
         // answers.
         let is_about_to_start = matches!(role, GuardedRole::ReaderAt(_))
-            && !self.may_have_started
+            && !self.state.may_have_started
             && !placement.has_process()
             && held.awaits_confirmation();
         let role = if is_about_to_start {
@@ -255,7 +369,10 @@ impl Guard {
         let verdict = judge(role, held, now + terms.stops_within);
 
         // A renewal lets the server start, too, when it gets the first permission.
-        self.may_have_started |= verdict == Verdict::Runs || held.latest != Mono::default();
+        self.state.may_have_started |= verdict == Verdict::Runs || held.latest != Mono::default();
+        let State {
+            held, placement, ..
+        } = &self.state;
 
         if let Verdict::Not(why) = &verdict {
             if self.must_kill_server() {
@@ -263,7 +380,13 @@ impl Guard {
             }
             // Even a guard that does not vouch must begin again, or systemd would let the server
             // start.
-            if self.may_have_started {
+            if self.state.may_have_started {
+                if let Some(until) = held.until
+                    && !self.trust.obeys_bar()
+                {
+                    self.exchange.output(GuardOutput::PassOnPermission(until));
+                }
+
                 let result = if held.vouches {
                     Err(why.clone())
                 } else {
@@ -277,7 +400,7 @@ impl Guard {
             may_run: verdict == Verdict::Runs,
             status: status(&verdict, held, placement),
         });
-        if held.is_leaving {
+        if held.is_leaving || self.shutdown_until.is_some() {
             self.exchange.output(GuardOutput::DelayStop);
         }
     }
@@ -293,7 +416,7 @@ impl Guard {
 
         // While etcd answers and has no bar, the next renewal withdraws from a server outside its
         // unit.
-        let will_withdraw = !self.may_have_started
+        let will_withdraw = !self.state.may_have_started
             && matches!(placement, ServerPlacement::Unverified { .. })
             && held.barred.is_none()
             && held.trouble.is_none();
@@ -307,19 +430,34 @@ impl Guard {
     /// Nor do they wait for an earlier question, which may have been sent during a partition.
     fn ask_sites_if_overdue(&mut self, now: Mono) {
         let State { terms, held, .. } = &self.state;
-        // Only an existing permission may be extended.
-        let Some(until) = held.until.filter(|until| now < *until) else {
-            return;
-        };
 
-        let is_overdue = until + terms.beat() + ASK_SITES_EVERY < now + terms.lease;
-        if is_overdue && terms.asks_sites {
+        // Only an existing permission may be extended.
+        let is_permitted = held.until.is_some_and(|until| now < until);
+        if is_permitted && self.is_overdue(now) && terms.asks_sites {
             self.exchange.output(GuardOutput::AskSites(now));
         }
     }
 
+    /// Patroni's configuration matters only to a guard that has no lease, or may lose it.
+    fn ask_patroni_if_overdue(&mut self, now: Mono) {
+        let terms = &self.state.terms;
+        if terms.is_under_patroni
+            && self.is_overdue(now)
+            && self.patroni.take_question(terms.idle_beat(), now)
+        {
+            self.exchange.output(GuardOutput::AskPatroni);
+        }
+    }
+
+    /// Whether the guard has no permission, or has missed a renewal.
+    fn is_overdue(&self, now: Mono) -> bool {
+        let State { terms, held, .. } = &self.state;
+        held.until
+            .is_none_or(|until| until + terms.beat() + ASK_SITES_EVERY < now + terms.lease)
+    }
+
     fn begin_read(&mut self, now: Mono) {
-        self.has_new_placement = false;
+        self.has_news = false;
         self.phase = Phase::Reading {
             fails_at: now + ASK_MAX,
         };
@@ -404,6 +542,7 @@ impl Guard {
                 );
             }
             Next::StartWatchdogAndArm => {
+                self.state.may_have_started = true;
                 self.exchange.output(GuardOutput::Report {
                     may_run: true,
                     status: MAY_RUN.to_owned(),
@@ -447,6 +586,9 @@ impl Guard {
             until: read_at + pause,
         };
 
+        if result == Ok(Permission::Granted) {
+            self.patroni = PatroniCluster::default();
+        }
         match result {
             Ok(permission) => self
                 .state
@@ -478,6 +620,7 @@ impl Guard {
     }
 
     fn exit(&mut self, result: Result<(), String>) {
+        self.shutdown_until = None;
         self.phase = Phase::Ended;
         self.exchange.cancel();
         self.exchange.output(GuardOutput::Exit(result));

@@ -25,22 +25,37 @@
 //! Until then no guard lets a stopped writer start (`trust`), and a promotion waits
 //! for a full lease.
 //!
+//! A lease need not run out. The process that follows one which has stopped a barred server
+//! verifies that the server is gone, and hands the lease back. systemd starts no server until a
+//! guard has said that it may run, so that proof stays true.
+//!
+//! A guard also reports what its server does (`activity`), and restarts it after a crash
+//! (`restarts`). A report only makes the sites wait or hurry. No promotion relies on it.
+//!
 //! [`Guard`] is a state machine without I/O. `pointsman guard` connects it to etcd and systemd, and
 //! the simulation to their models. The promotion's side is in `pointsman_attempt`.
 
+mod activity;
 mod exchange;
 mod guard;
 mod output;
+mod patroni;
 mod reading;
 mod renewal;
+mod restarts;
 mod role;
 mod rules;
 mod stored;
 mod terms;
 mod trust;
 
-pub use guard::Guard;
+pub use activity::{
+    ProcessPhase, ServerActivity, ServerEnding, UnitExit, UnitJob, UnitPhase, UnitStatus,
+};
+pub use guard::{Guard, GuardPredecessor};
 pub use output::{GuardOutput, GuardRequestId};
-pub use role::{GuardedRole, ServerPlacement};
-pub use stored::{ALLOWED, ALLOWED_FOR, BARRED, Bar, GuardRecord, StoredGuards, forgetting};
+pub use role::{GuardedRole, ServerPlacement, ServerSighting};
+pub use stored::{
+    ALLOWED, ALLOWED_FOR, BARRED, Bar, GuardRecord, StoredGuards, StoredReport, forgetting,
+};
 pub use terms::{ASK_MAX, GuardTerms};

@@ -24,6 +24,9 @@ pub enum GuardOutput {
     /// Ask every site whether it has lost etcd. If all have, pass this time to
     /// [`crate::Guard::handle_sites_alone`].
     AskSites(Mono),
+    /// Read Patroni's configuration from its store, and pass the result to
+    /// [`crate::Guard::handle_patroni`].
+    AskPatroni,
     /// Show the service manager that the guard is alive. The first `may_run` lets the server start,
     /// and starts the watchdog.
     Report {
@@ -39,6 +42,10 @@ pub enum GuardOutput {
     Arm(bool),
     /// Kill the server's process.
     KillServer,
+    /// Have the service manager start the server's unit.
+    StartServer,
+    /// Leave this time for the next process, as [`crate::GuardPredecessor::permitted_until`].
+    PassOnPermission(Mono),
     /// The guard ends although it could not delete its record, for this reason.
     RecordRemains(String),
     /// End the process. An error is the reason why the server must stop.

@@ -1,14 +1,14 @@
 //! One renewal: after a read of etcd, it brings the guard's record and lease up to date.
 
 use pointsman_base::Mono;
-use pointsman_etcd_protocol::messages::{Done, Operation, Range, Transaction};
+use pointsman_etcd_protocol::messages::{Compare, Done, Expected, Operation, Range, Transaction};
 use pointsman_etcd_protocol::{EtcdRequest, EtcdResponse};
-use pointsman_store_protocol::guards::{LEASES, RECORDS};
+use pointsman_store_protocol::guards::{GuardReport, LEASES, RECORDS, REPORTS};
 
 use super::exchange::Sent;
 use super::role::{GuardedRole, ServerPlacement};
 use super::rules::{Held, Stance, stance};
-use super::stored::{BARRED, GuardRecord, PRESENT, StoredGuards, UNVERIFIED};
+use super::stored::{BARRED, GuardRecord, PRESENT, STOPPED, StoredGuards, UNVERIFIED};
 use super::terms::GuardTerms;
 use super::trust::Permission;
 
@@ -17,8 +17,15 @@ use super::trust::Permission;
 pub(super) struct State {
     pub terms: GuardTerms,
     pub held: Held,
+    /// The role on which the guard acts. Under Patroni it can differ from the observed one.
     pub role: GuardedRole,
     pub placement: ServerPlacement,
+    /// See [`crate::ServerSighting::is_data_unused`].
+    pub is_data_unused: bool,
+    /// The service manager may have started the server on this process's report.
+    pub may_have_started: bool,
+    /// What the sites should know; the default if there is nothing to report.
+    pub report: GuardReport,
     pub leases: Leases,
 }
 
@@ -185,7 +192,18 @@ impl Renewal {
             Step::GrantingPresence => {
                 let lease = response.lease()?;
                 let put = Operation::put(state.terms.own_key(PRESENT), String::new(), lease);
-                self.transact(Step::WritingPresence(lease), [put])
+
+                // The report is written only once under a bar, so its condition would get old.
+                let report = GuardReport {
+                    condition: None,
+                    keeps_crashing: false,
+                    ..state.report.clone()
+                };
+                let report = self.report_change(&state.terms, &report, lease);
+                self.transact(
+                    Step::WritingPresence(lease),
+                    [put].into_iter().chain(report),
+                )
             }
             Step::WritingPresence(lease) => {
                 state.leases.presence = Some(lease);
@@ -228,7 +246,8 @@ impl Renewal {
         };
 
         // The keys are rewritten only if they are wrong, because all sites read each write.
-        if self.is_stored_lease(state, lease) && self.is_recorded(state) {
+        let report = self.report_change(&state.terms, &state.report, lease);
+        if self.is_stored_lease(state, lease) && self.is_recorded(state) && report.is_none() {
             return self.done();
         }
 
@@ -237,8 +256,30 @@ impl Renewal {
         let lease_and_bar = [put_lease(&state.terms, lease), get_bar(&state.terms)];
         self.transact(
             Step::Registering,
-            registration(&state.terms).into_iter().chain(lease_and_bar),
+            registration(&state.terms)
+                .into_iter()
+                .chain(report)
+                .chain(lease_and_bar),
         )
+    }
+
+    /// The operation that stores a report with this lease; `None` if etcd has it already.
+    fn report_change(
+        &self,
+        terms: &GuardTerms,
+        report: &GuardReport,
+        lease: i64,
+    ) -> Option<Operation> {
+        let is_current = match self.stored.reports.get(&terms.name) {
+            Some(stored) => stored.report == *report && stored.lease == lease,
+            None => *report == GuardReport::default(),
+        };
+        if is_current {
+            return None;
+        }
+
+        let text = serde_json::json!(report).to_string();
+        Some(Operation::put(terms.own_key(REPORTS), text, lease))
     }
 
     /// The lease of a server that may not write is not renewed, because a promotion waits for it to
@@ -251,17 +292,50 @@ impl Renewal {
             return self.grant(state, Step::GrantingLastLease);
         }
 
-        // A standby needs no lease. The lease of an earlier process stays, because its server may
-        // still be stopping.
+        // A standby needs no lease. The lease of an earlier process stays for as long as its server
+        // may still be stopping.
         let is_own = state
             .leases
             .writer
             .is_some_and(|lease| self.is_stored_lease(state, lease));
-        let gives_back = is_own && !self.writes;
+        let is_standby = is_own && !self.writes;
+        let has_stopped = !state.may_have_started
+            && state.is_data_unused
+            && state.placement == ServerPlacement::Stopped;
+
+        if (is_standby || has_stopped)
+            && self.is_recorded(state)
+            && let Some(confirmation) = self.confirmation(&state.terms)
+        {
+            self.step = Step::Recording;
+            return Next::Send(EtcdRequest::Transaction(confirmation));
+        }
         self.record(
             state,
-            gives_back.then(|| delete(state.terms.own_key(LEASES))),
+            is_standby.then(|| delete(state.terms.own_key(LEASES))),
         )
+    }
+
+    /// The transaction that confirms a stop and hands the lease back; `None` without a bar or a
+    /// lease. If it arrives late, the bar or the lease has changed, and it does nothing.
+    fn confirmation(&self, terms: &GuardTerms) -> Option<Transaction> {
+        let bar = self.stored.barred.as_ref()?;
+        let lease = self.stored.leases.get(&terms.name)?;
+
+        let lease_key = terms.own_key(LEASES);
+        let when = vec![
+            Compare::new(&bar_key(terms), Expected::Revision(bar.revision)),
+            Compare::new(&lease_key, Expected::Value(lease.clone().into_bytes())),
+        ];
+        let stopped = Operation::put(
+            terms.own_key(STOPPED),
+            bar.revision.to_string(),
+            lease.parse().ok()?,
+        );
+        Some(Transaction {
+            when,
+            ..Transaction::of([stopped, delete(lease_key)])
+        })
     }
 
     fn record(&mut self, state: &State, lease_change: Option<Operation>) -> Next {
@@ -393,7 +467,11 @@ fn put_lease(terms: &GuardTerms, lease: i64) -> Operation {
 }
 
 fn get_bar(terms: &GuardTerms) -> Operation {
-    Operation::Get(Range::key(format!("{}{BARRED}", terms.region_prefix)))
+    Operation::Get(Range::key(bar_key(terms)))
+}
+
+fn bar_key(terms: &GuardTerms) -> String {
+    format!("{}{BARRED}", terms.region_prefix)
 }
 
 fn delete(key: String) -> Operation {

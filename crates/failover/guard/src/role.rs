@@ -4,6 +4,19 @@ use std::time::Duration;
 
 use pointsman_base::{Failure, FailureClass, Mono};
 
+use super::activity::ServerActivity;
+
+/// What the guard's host shows of the server.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ServerSighting {
+    /// Where it runs.
+    pub placement: ServerPlacement,
+    /// `None` if that is unknown, or if Patroni manages the server.
+    pub activity: Option<ServerActivity>,
+    /// The server's unit has no process, and no other process uses the server's data.
+    pub is_data_unused: bool,
+}
+
 /// Where the server runs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ServerPlacement {

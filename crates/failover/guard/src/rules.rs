@@ -94,8 +94,8 @@ pub(super) fn judge(role: &GuardedRole, held: &Held, by: Mono) -> Verdict {
     };
     if let Some(by) = &held.barred {
         return not(format!(
-            "the writer has been in another region since {by}: make this server a standby, or run \
-             `pointsman guard --forget`"
+            "{by} has moved the writer to another region, or is moving it. This server may run again \
+             as a standby: see `pointsman status`"
         ));
     }
 
@@ -163,8 +163,7 @@ pub(super) fn stance(
         )),
         // To begin vouching must not stop a running server, or one that is being promoted.
         (_, Some(by)) => Stance::Withdraw(Some(format!(
-            "{by} has moved the writer to another region. Make this server a standby, or run \
-             `pointsman guard --forget`"
+            "{by} has moved the writer to another region. Make this server a standby"
         ))),
         _ if matches!(permission, Permission::Withheld(_)) => Stance::Withdraw(None),
         _ => Stance::Vouch,

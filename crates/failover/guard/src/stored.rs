@@ -5,13 +5,16 @@ use std::time::Duration;
 
 use pointsman_etcd_protocol::below;
 use pointsman_etcd_protocol::messages::{Operation, Pair, Range, Transaction};
-use pointsman_store_protocol::guards::{LEASES, RECORDS};
+use pointsman_store_protocol::guards::{GuardReport, LEASES, RECORDS, REPORTS};
 use serde::{Deserialize, Serialize};
 
 /// Follows a region's prefix in the key that says why a guard does not vouch for its server.
 pub(crate) const UNVERIFIED: &str = "unverified/";
 /// Follows a region's prefix in the key that the guard of a barred server keeps.
 pub(crate) const PRESENT: &str = "present/";
+/// Follows a region's prefix in the key by which a guard confirms that its server accepts no writes
+/// and will accept none. The value is the revision of the bar.
+pub(crate) const STOPPED: &str = "stopped/";
 pub use pointsman_store_protocol::guards::BARRED;
 /// Follows a region's prefix in the key that `pointsman guard --forget` writes.
 pub const ALLOWED: &str = "allowed";
@@ -55,10 +58,25 @@ pub struct StoredGuards {
     pub present: BTreeSet<String>,
     /// The guards that do not vouch for their server, each with the reason.
     pub unverified: BTreeMap<String, String>,
+    /// What the guards report about their servers.
+    pub reports: BTreeMap<String, StoredReport>,
+    /// The guards that have confirmed a stop, each with the revision of the bar.
+    pub stopped: BTreeMap<String, i64>,
     /// Set if no server there may be the writer.
     pub barred: Option<Bar>,
     /// An operator has just allowed a writer there, whatever has happened to the store.
     pub allowed: bool,
+}
+
+/// A guard's report, as etcd has it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StoredReport {
+    /// The report.
+    pub report: GuardReport,
+    /// The revision at which it was written.
+    pub revision: i64,
+    /// The lease with which it ends.
+    pub lease: i64,
 }
 
 /// Forbids a region to have the writer.
@@ -117,6 +135,17 @@ impl StoredGuards {
                 stored.present.insert(name.to_owned());
             } else if let Some(name) = key.strip_prefix(UNVERIFIED) {
                 stored.unverified.insert(name.to_owned(), text.to_owned());
+            } else if let Some(name) = key.strip_prefix(REPORTS) {
+                let report = StoredReport {
+                    report: serde_json::from_str(text).unwrap_or_default(),
+                    revision: pair.revision,
+                    lease: pair.lease,
+                };
+                stored.reports.insert(name.to_owned(), report);
+            } else if let Some(name) = key.strip_prefix(STOPPED)
+                && let Ok(revision) = text.parse()
+            {
+                stored.stopped.insert(name.to_owned(), revision);
             } else if key == BARRED {
                 stored.barred = Some(Bar::read(text, pair.revision));
             } else if key == ALLOWED {
@@ -137,6 +166,12 @@ impl StoredGuards {
             return true;
         }
         self.present.is_empty() && self.guards.values().all(|guard| guard.shows_presence)
+    }
+
+    /// Whether every guard has confirmed its server's stop for the bar with this revision.
+    pub fn confirm_stop(&self, bar: i64) -> bool {
+        let has_confirmed = |name| self.stopped.get(name) == Some(&bar);
+        !self.guards.is_empty() && self.guards.keys().all(has_confirmed)
     }
 
     /// The longest lease.

@@ -30,6 +30,8 @@ pub struct GuardTerms {
     /// The guard can end without stopping its server. It cannot if the server's unit has
     /// `BindsTo=`.
     pub can_withdraw: bool,
+    /// The server's unit runs Patroni.
+    pub is_under_patroni: bool,
 }
 
 impl GuardTerms {

@@ -7,6 +7,8 @@
 //!   before.
 //! - Any other guard gets the permission only after the sites have vouched for the store for some
 //!   time.
+//! - A guard that has stopped its server counts as holding the permission until that has ended, but
+//!   obeys every bar and every doubt.
 //!
 //! A guard that has just started cannot tell a restored snapshot from the current store. It has to
 //! give the sites the time to notice the rollback, and the keys of sites that are gone the time to
@@ -106,6 +108,8 @@ pub(super) struct Trust {
     /// The bars that were seen before the current permission, and so have been lifted. There is one
     /// per move.
     lifted: Vec<Bar>,
+    /// The end of the previous process's permission, unless a bar has been seen since.
+    inherited_until: Option<Mono>,
 }
 
 impl Trust {
@@ -117,7 +121,19 @@ impl Trust {
             clean_since: None,
             obeyed: None,
             lifted: Vec::new(),
+            inherited_until: None,
         }
+    }
+
+    /// The previous process had the permission until this time. No promotion can have finished
+    /// before then, so a store without a bar needs no confirmation.
+    pub(super) fn inherit(&mut self, until: Option<Mono>) {
+        self.inherited_until = until;
+    }
+
+    /// Whether a bar has ended the present permission.
+    pub(super) fn obeys_bar(&self) -> bool {
+        self.obeyed.is_some()
     }
 
     /// A read has failed. The store may be another one when it answers again.
@@ -167,9 +183,14 @@ impl Trust {
             self.lifted.push(bar.clone());
         }
 
+        if reading.bar.is_some() {
+            self.inherited_until = None;
+        }
+        let is_inherited = self.inherited_until.is_some_and(|until| now < until);
+
         let doubt = reading.doubt.or_else(|| {
             let confirmed = *self.clean_since.get_or_insert(now) + self.confirmation;
-            (now < confirmed).then(|| Doubt::Unconfirmed(confirmed.since(now)))
+            (now < confirmed && !is_inherited).then(|| Doubt::Unconfirmed(confirmed.since(now)))
         });
         match (&reading.bar, doubt) {
             (Some(bar), _) => Permission::Barred(bar.by.clone()),
@@ -320,6 +341,24 @@ mod tests {
             let permission = trust.judge(&barred(at(51, 40), 51), true, Mono::default());
             assert_eq!(permission, Permission::Barred("move-7".to_owned()));
         }
+    }
+
+    #[test]
+    fn an_inherited_permission_saves_the_confirmation_only_until_it_ends_or_a_bar_is_seen() {
+        let second = |seconds| Mono(Duration::from_secs(seconds));
+        let is_granted = |readings: &[Reading], now| {
+            let mut trust = Trust::new(Duration::from_secs(5));
+            trust.inherit(Some(second(20)));
+            let each = readings
+                .iter()
+                .map(|it| trust.judge(it, false, second(now)));
+            each.collect::<Vec<_>>().pop() == Some(Permission::Granted)
+        };
+
+        assert!(is_granted(&[at(50, 40)], 19));
+        assert!(!is_granted(&[at(50, 40)], 20));
+        assert!(!is_granted(&[doubted(at(50, 40))], 19));
+        assert!(!is_granted(&[barred(at(50, 40), 45), at(44, 40)], 19));
     }
 
     #[test]

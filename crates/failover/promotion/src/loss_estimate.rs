@@ -17,6 +17,21 @@ pub(super) struct Estimate {
     pub doubt: Option<Doubt>,
 }
 
+impl Estimate {
+    /// The lower bound that a promotion reports.
+    ///
+    /// A replaced writer may have written more log than its successor, and none of the same. A
+    /// bound of zero would then read as if it had all of the successor's commits.
+    pub fn reported(self) -> Option<KnownLoss> {
+        let has_other_history = matches!(
+            self.doubt,
+            Some(Doubt::NeverFollowed | Doubt::UnfinishedMove | Doubt::Usurped)
+        );
+        self.at_least
+            .filter(|loss| loss.amount() > 0 || !has_other_history)
+    }
+}
+
 /// Why the evidence does not bound a loss.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Doubt {

@@ -678,7 +678,7 @@ impl<'a> Lineup<'a> {
             how: self.how(),
             commits,
             unfenced: unseen.owed(case, own),
-            loss: unseen.estimate.and_then(|estimate| estimate.at_least),
+            loss: unseen.estimate.and_then(Estimate::reported),
             ..AttemptPlan::default()
         };
         if case.request.done.contains(&Step::Recheck) {

@@ -88,6 +88,17 @@ impl TriggerState {
 
     /// Processes the region's current health; returns the turn if the workflow is due.
     pub fn step(&mut self, trigger: &Trigger, region: Agreed<'_>, now: Mono) -> Option<u64> {
+        self.step_with_hold(trigger, trigger.hold, region, now)
+    }
+
+    /// Like [`Self::step`], with another hold-down than the trigger's own.
+    pub fn step_with_hold(
+        &mut self,
+        trigger: &Trigger,
+        hold: Duration,
+        region: Agreed<'_>,
+        now: Mono,
+    ) -> Option<u64> {
         let Some(occasion) = region
             .known()
             .and_then(|known| current_turn(trigger, known))
@@ -126,7 +137,7 @@ impl TriggerState {
         // respond again may be back before the role has moved. In both cases the hold-down
         // continues, but the workflow does not start.
         let is_health_certain = region.is_current() && !region.wavers();
-        let has_held_long_enough = now.since(since) >= trigger.hold;
+        let has_held_long_enough = now.since(since) >= hold;
         let is_due = is_health_certain && occasion > 0 && has_held_long_enough;
         is_due.then_some(occasion)
     }

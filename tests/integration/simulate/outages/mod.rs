@@ -9,6 +9,7 @@ mod isolation;
 mod missed_promotions;
 mod promotions;
 mod rehearsals;
+mod restarts;
 mod scripted;
 mod teams;
 

@@ -85,6 +85,11 @@ impl Daemon {
     }
 
     fn notify_of_alerts(&mut self, cluster: &str, now: Now) {
+        if let Some(sites) = self.storage.sites() {
+            let outputs = self.oversight.notify_of_guard_stops(sites, cluster);
+            self.emit(outputs);
+        }
+
         for kind in AlertKind::ALL {
             let must_notify = self.oversight.must_notify(
                 &self.engine,

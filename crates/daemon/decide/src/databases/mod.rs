@@ -16,6 +16,7 @@ pub(crate) mod database;
 pub(crate) mod describe;
 mod differences;
 mod elsewhere;
+mod guard_stops;
 mod heartbeats;
 mod losses;
 mod notify;
@@ -31,6 +32,7 @@ mod watch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use pointsman_base::Timestamp;
 use pointsman_sites::DatabaseRoles;
 use pointsman_store_protocol::{StateChange, Stored};
 use pointsman_workflow::Engine;
@@ -49,6 +51,7 @@ pub(super) use returned::AfterPromotion;
 pub use returned_sessions::FormerWriter;
 
 use self::database::Database;
+use self::guard_stops::NOTIFIED_STOPS;
 use self::losses::Losses;
 use self::notify::{NOTIFIED, Notified};
 use self::protection::Protection;
@@ -72,6 +75,7 @@ pub struct Oversight {
     with_new_round: BTreeSet<String>,
     losses: Losses,
     notified: Stored<Notified>,
+    notified_stops: Stored<Timestamp>,
     /// Rebuilds that are not in the record of rewinds yet.
     rebuilt: Vec<rewinds::Rebuilt>,
     protection: Protection,
@@ -105,6 +109,7 @@ impl Oversight {
             partly_hidden: BTreeSet::new(),
             losses: Losses::read(state),
             notified: Stored::read(NOTIFIED, state),
+            notified_stops: Stored::read(NOTIFIED_STOPS, state),
             rebuilt: Vec::new(),
         };
 
@@ -116,12 +121,14 @@ impl Oversight {
     pub(super) fn reread(&mut self, state: &BTreeMap<String, Value>) {
         self.losses = Losses::read(state);
         self.notified = Stored::read(NOTIFIED, state);
+        self.notified_stops = Stored::read(NOTIFIED_STOPS, state);
     }
 
     /// Applies a change of the shared state that the leader site has written.
     pub(super) fn follow(&mut self, key: &str, text: Option<&str>) {
         self.losses.follow(key, text);
         self.notified.follow(key, text);
+        self.notified_stops.follow(key, text);
     }
 
     /// Applies a new configuration. A database whose servers are unchanged keeps its state.
@@ -146,6 +153,7 @@ impl Oversight {
     fn take_shared_changes(&mut self) -> Vec<StateChange> {
         let mut changes = self.losses.take_changes();
         changes.extend(self.notified.take_changes());
+        changes.extend(self.notified_stops.take_changes());
         changes
     }
 }

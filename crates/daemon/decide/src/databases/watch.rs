@@ -7,6 +7,7 @@ use pointsman_cluster::WriterClues;
 use pointsman_config::Config;
 use pointsman_database::{DatabaseModel, Databases, ModelEvent};
 use pointsman_sites::Sites;
+use pointsman_store_protocol::guards::ServerCondition;
 use pointsman_workflow::{Engine, Subject};
 
 use super::review::Review;
@@ -92,6 +93,11 @@ impl Oversight {
                 .sites
                 .is_some_and(|sites| sites.guards_have_stopped(cluster, region, servers));
             clues.is_doubtful = database.writes_for_other_sites();
+
+            if let Some(heard) = situation.writer_report(cluster) {
+                clues.has_failed = heard.report.condition == Some(ServerCondition::Failed);
+                clues.keeps_crashing = heard.report.keeps_crashing;
+            }
         }
 
         clues

@@ -99,6 +99,8 @@ pub enum DatabaseEvent {
     Superseded,
     /// An agent has counted or estimated lost transactions.
     Loss,
+    /// A guard has reported that it has stopped its server.
+    GuardStopped,
 }
 
 impl DatabaseEvent {
@@ -110,6 +112,7 @@ impl DatabaseEvent {
             Self::FenceUndone => "database.fence_undone",
             Self::Superseded => "database.promotion_superseded",
             Self::Loss => "database.loss",
+            Self::GuardStopped => "database.guard_stopped",
         }
     }
 }

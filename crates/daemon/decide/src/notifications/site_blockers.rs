@@ -9,7 +9,7 @@ use std::time::Duration;
 use pointsman_base::{GroupId, Health, Mono, Now, RegionId};
 use pointsman_cluster::LinearizableResult;
 use pointsman_config::Mode;
-use pointsman_workflow::ExecutionId;
+use pointsman_workflow::{ExecutionId, NodeRole};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -340,6 +340,13 @@ impl Situation<'_> {
 
         let failure = match self.last_failure_of(id, now) {
             Some(why) => format!("The last attempt reported: {}.", why.trim_end_matches('.')),
+            None if self.is_replication_broken(cluster, &plan.deactivate, &plan.activate) => {
+                format!(
+                    "That server receives nothing from {source}. Repair the replication, or stop the \
+                 database server in {source} and give up the commits that only it has.",
+                    source = plan.deactivate
+                )
+            }
             None => "Read that server's log.".to_owned(),
         };
         Some(format!(
@@ -347,6 +354,20 @@ impl Situation<'_> {
              workflow show {id}`.",
             plan.activate
         ))
+    }
+
+    /// Whether the primary in `from` answers, and all servers in `to` are standbys that do not
+    /// stream.
+    fn is_replication_broken(&self, cluster: &str, from: &str, to: &str) -> bool {
+        let Some(topology) = self.databases.get(cluster).and_then(|it| it.topology()) else {
+            return false;
+        };
+
+        let is_primary =
+            |server| matches!(topology.role(server), NodeRole::Writer | NodeRole::Fenced);
+        let is_detached =
+            |server| topology.role(server) == NodeRole::Standby && !topology.is_streaming(server);
+        topology.in_region(from).any(is_primary) && topology.in_region(to).all(is_detached)
     }
 
     /// What the stage that an execution is retrying has last reported.

@@ -144,9 +144,9 @@ impl Triggers {
             ) => {
                 watch.state.leave(source);
             }
-            MoveDecision::Wait(Wait::Behind(why)) => {
+            MoveDecision::Wait(why @ (Wait::Behind(_) | Wait::WriterRecovers(_))) => {
                 watch.state.hold(now.mono);
-                watch.behind = Some(why);
+                watch.behind = Some(why.to_string());
             }
             MoveDecision::Wait(Wait::Arrived) if had_arrived => {}
             MoveDecision::Wait(Wait::Arrived) => watch.state.hold_from(now.mono),
@@ -273,7 +273,19 @@ impl Triggers {
         let situation = self.watches[position].narrow(situation);
         let trigger = self.watches[position].trigger(setup);
         let region = situation.agreed(trigger.region);
-        let due = self.watches[position].state.step(trigger, region, now.mono);
+
+        // The hold-down is meant for a failure that may end by itself.
+        let watch = &mut self.watches[position];
+        let is_final = watch.state.waits()
+            && trigger.leaves()
+            && situation.has_failed_writer(&setup.workflows[watch.workflow], trigger.region);
+        let hold = if is_final {
+            Duration::ZERO
+        } else {
+            trigger.hold
+        };
+
+        let due = watch.state.step_with_hold(trigger, hold, region, now.mono);
         if situation.sites.is_some_and(|sites| !sites.leads()) {
             // The leader starts the workflow, and reports what prevents it.
             return None;

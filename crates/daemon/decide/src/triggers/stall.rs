@@ -78,7 +78,12 @@ impl Triggers {
                         self.precedent(situation, watch),
                         Some(Precedent::Awaited(_))
                     );
-                    let is_empty = is_behind || situation.has_nothing_to_move(watch);
+                    let is_restarting = matches!(
+                        self.decide(situation, watch, now).0,
+                        MoveDecision::Wait(Wait::WriterRecovers(_))
+                    );
+                    let is_empty =
+                        is_behind || is_restarting || situation.has_nothing_to_move(watch);
                     let empty_at = is_empty.then_some(now.mono).or(outage.empty_at);
                     let is_overdue = empty_at.is_none_or(|at| now.mono.since(at) >= patience);
                     let is_stalled = is_lost && is_overdue && situation.is_stalled(watch);

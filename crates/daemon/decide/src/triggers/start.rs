@@ -79,6 +79,7 @@ impl<'a> Situation<'a> {
                     order: self.traffic.override_of(deactivate),
                     holds: self.still_in(workflow, deactivate),
                     bystander: self.bystander(workflow, deactivate),
+                    recoveries: self.writer_recoveries(workflow, deactivate, now.mono),
                 };
                 let target = TargetRegion {
                     name: regions.name(activate),

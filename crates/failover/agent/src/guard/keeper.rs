@@ -2,6 +2,7 @@
 //! service manager.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use pointsman_base::Mono;
 use pointsman_etcd_protocol::EtcdAnswer;
@@ -10,11 +11,18 @@ use pointsman_io::etcd::{Connection, EtcdError};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
+use super::note::Note;
 use super::now;
-use super::placement::Location;
 use super::process::ServerProcess;
+use super::server::GuardedServer;
 use super::settings::GuardSettings;
+use super::sighting::Sight;
 use super::supervisor::Supervisor;
+use crate::Patronictl;
+
+/// How long systemd may take to say whether it is shutting down. Without an answer, the guard
+/// withdraws.
+const SHUTDOWN_SHOWS_WITHIN: Duration = Duration::from_millis(1500);
 
 /// A running guard, and the requests that it has under way.
 struct Keeper {
@@ -25,8 +33,10 @@ struct Keeper {
     /// The server's process, if it has been found.
     process: Option<ServerProcess>,
     requests: JoinSet<(GuardRequestId, Result<EtcdAnswer, EtcdError>)>,
-    /// Each question ends with its time if no site reaches etcd.
-    questions: JoinSet<Option<Mono>>,
+    /// The questions to the sites, to Patroni and to systemd.
+    questions: JoinSet<Input>,
+    patroni: Option<Patronictl>,
+    note: Note,
 }
 
 impl GuardSettings {
@@ -37,25 +47,33 @@ impl GuardSettings {
     pub async fn keep(self, supervisor: Arc<dyn Supervisor>) -> Result<(), String> {
         let mut terminate = signal(SignalKind::terminate()).map_err(|why| why.to_string())?;
         let is_armed = supervisor.is_armed();
-        let terms = self.terms(is_armed.is_some());
+        let patroni = supervisor
+            .server_command()
+            .and_then(|it| Patronictl::of_command(&it));
+        let terms = self.terms(is_armed.is_some(), patroni.is_some());
+        let (note, predecessor) =
+            Note::take(supervisor.runtime_directory(), is_armed != Some(false));
 
         let seen = self.server.clone().watch().await;
-        let mut location = Location::watch(
+        let mut sight = Sight::watch(
             self.server.clone(),
             seen.clone(),
             Arc::clone(&supervisor),
-            terms.idle_beat(),
+            &terms,
+            note.data(),
         );
 
         let role = seen.borrow().role.clone();
         let mut keeper = Keeper {
-            guard: Guard::new(terms, role, is_armed != Some(false), now()),
+            guard: Guard::new(terms, role, predecessor, now()),
             etcd: Arc::new(Connection::new(self.store.clone())),
             settings: self,
             supervisor,
             process: None,
             requests: JoinSet::new(),
             questions: JoinSet::new(),
+            patroni,
+            note,
         };
 
         loop {
@@ -66,22 +84,31 @@ impl GuardSettings {
             let wait = keeper.guard.poll_timeout(now()).since(now());
             let input = tokio::select! {
                 () = tokio::time::sleep(wait) => Input::Timeout,
-                _ = terminate.recv() => Input::Stop,
-                Ok(()) = location.changed() => Input::Location(location.borrow().clone()),
+                _ = terminate.recv() => Input::Terminate,
+                Ok(()) = sight.changed() => Input::Sight(sight.borrow().clone()),
                 Some(Ok((id, response))) = keeper.requests.join_next() => Input::Response(id, response),
-                Some(Ok(asked_at)) = keeper.questions.join_next() => asked_at.map_or(Input::Timeout, Input::SitesAlone),
+                Some(Ok(answer)) = keeper.questions.join_next() => answer,
             };
 
-            keeper.guard.set_role(seen.borrow().role.clone());
+            let observation = seen.borrow().clone();
+            keeper.guard.set_role(observation.role);
             keeper.handle(input);
+            keeper
+                .note
+                .record_server(keeper.process.is_some(), observation.data);
         }
     }
 }
 
 enum Input {
     Timeout,
+    /// The signal has arrived, and its reason is not known yet.
+    Terminate,
     Stop,
-    Location(Location),
+    Shutdown,
+    Sight(Sight),
+    /// Whether Patroni's cluster is a standby cluster.
+    Patroni(bool),
     Response(GuardRequestId, Result<EtcdAnswer, EtcdError>),
     SitesAlone(Mono),
 }
@@ -90,14 +117,68 @@ impl Keeper {
     fn handle(&mut self, input: Input) {
         match input {
             Input::Timeout => self.guard.handle_timeout(now()),
+            Input::Terminate => self.ask_why_terminated(),
             Input::Stop => self.guard.handle_stop(now()),
-            Input::Location(location) => {
-                self.process = location.process();
-                self.guard
-                    .handle_placement(location.into_placement(), now());
+            Input::Shutdown => self.guard.handle_shutdown(now()),
+            Input::Sight(sight) => {
+                self.process = sight.location.process();
+                self.guard.handle_sighting(sight.into_sighting(), now());
+            }
+            Input::Patroni(is_standby_cluster) => {
+                self.guard.handle_patroni(is_standby_cluster, now())
             }
             Input::Response(id, response) => self.guard.handle_response(id, response, now()),
             Input::SitesAlone(asked_at) => self.guard.handle_sites_alone(asked_at, now()),
+        }
+    }
+
+    fn ask_why_terminated(&mut self) {
+        self.supervisor.delay_stop();
+
+        let supervisor = Arc::clone(&self.supervisor);
+        let question = tokio::task::spawn_blocking(move || supervisor.is_shutting_down());
+        self.questions.spawn(async move {
+            match tokio::time::timeout(SHUTDOWN_SHOWS_WITHIN, question).await {
+                Ok(Ok(true)) => Input::Shutdown,
+                _ => Input::Stop,
+            }
+        });
+    }
+
+    fn ask_patroni(&mut self) {
+        let (Some(patroni), GuardedServer::Postgres(data)) =
+            (self.patroni.clone(), self.settings.server.clone())
+        else {
+            return;
+        };
+
+        self.questions.spawn(async move {
+            let why = match patroni.is_standby_cluster().await {
+                Ok(is_standby_cluster) => return Input::Patroni(is_standby_cluster),
+                Err(why) => why,
+            };
+            pointsman_log::warn!(%why, "cannot read Patroni's configuration");
+
+            // A standby that has rejoined must be able to start even if patronictl does not work.
+            let was_standby = tokio::task::spawn_blocking(move || {
+                data.join("standby.signal").exists() && Patronictl::remembers_standby_cluster(&data)
+            });
+            match was_standby.await {
+                Ok(true) => Input::Patroni(true),
+                _ => Input::Timeout,
+            }
+        });
+    }
+
+    fn restart_server(&self) {
+        match self.supervisor.start_server() {
+            Ok(()) => pointsman_log::warn!(
+                event = "guard.restarts",
+                "the server has crashed, and is restarted"
+            ),
+            Err(why) => {
+                pointsman_log::error!(%why, "the server has crashed, and cannot be restarted")
+            }
         }
     }
 
@@ -119,12 +200,14 @@ impl Keeper {
                     let settings = self.settings.clone();
                     self.questions.spawn(async move {
                         let answers = settings.sites_are_alone().await;
-                        answers
-                            .iter()
-                            .all(|is_alone| *is_alone == Ok(true))
-                            .then_some(asked_at)
+                        if answers.iter().all(|is_alone| *is_alone == Ok(true)) {
+                            Input::SitesAlone(asked_at)
+                        } else {
+                            Input::Timeout
+                        }
                     });
                 }
+                GuardOutput::AskPatroni => self.ask_patroni(),
                 GuardOutput::Report { may_run, status } => self.supervisor.report(may_run, &status),
                 GuardOutput::DelayStop => self.supervisor.delay_stop(),
                 GuardOutput::Arm(is_armed) => {
@@ -134,12 +217,19 @@ impl Keeper {
                     self.guard.handle_armed(result, now());
                 }
                 GuardOutput::KillServer => self.process.into_iter().for_each(ServerProcess::kill),
+                GuardOutput::StartServer => self.restart_server(),
+                GuardOutput::PassOnPermission(until) => self.note.record_permission(until),
                 GuardOutput::RecordRemains(why) => pointsman_log::warn!(
                     target: "pointsman::agent::guard::renewal",
                     %why,
                     "etcd still knows of this guard: `pointsman guard --forget` removes it"
                 ),
-                GuardOutput::Exit(result) => return Some(result),
+                GuardOutput::Exit(result) => {
+                    if let Err(cause) = &result {
+                        self.note.record_stop(cause);
+                    }
+                    return Some(result);
+                }
             }
         }
         None

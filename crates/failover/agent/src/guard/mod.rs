@@ -1,16 +1,19 @@
 //! The I/O of guards. [`pointsman_guard`] explains them, and has their rules.
 
 mod keeper;
+mod note;
 mod placement;
 mod process;
 mod server;
 mod settings;
+mod sighting;
 mod store;
 mod supervisor;
 
 use std::time::Duration;
 
 use pointsman_base::Mono;
+pub use pointsman_guard::{UnitExit, UnitJob, UnitPhase, UnitStatus};
 pub use process::{ServerProcess, ServerProgram};
 use rustix::time::{ClockId, clock_gettime};
 pub use server::GuardedServer;

@@ -5,14 +5,11 @@ use std::time::Duration;
 
 use pointsman_base::Mono;
 use pointsman_guard::ServerPlacement;
-use tokio::sync::watch;
 
 use super::now;
 use super::process::ServerProcess;
 use super::server::{GuardedServer, Observation};
 use super::supervisor::{Reach, Supervisor};
-
-const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// Where the server runs: a [`ServerPlacement`], with the process that the guard may have to kill.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,38 +43,10 @@ impl Location {
             },
         }
     }
-
-    /// Keeps the location current for as long as a receiver exists. A hanging disk blocks only its
-    /// own thread. `beat`: how often the service manager is asked about an unchanged process.
-    pub fn watch(
-        server: GuardedServer,
-        seen: watch::Receiver<Observation>,
-        supervisor: Arc<dyn Supervisor>,
-        beat: Duration,
-    ) -> watch::Receiver<Self> {
-        let (report, placement) = watch::channel(Self::Unknown);
-        let mut search = Search {
-            server,
-            supervisor,
-            beat,
-            missing_since: None,
-            asked: None,
-            verified: Reach::Unknown,
-        };
-        std::thread::spawn(move || {
-            while !report.is_closed() {
-                let seen = seen.borrow().clone();
-                if let Some(new) = search.look(&seen).filter(|new| *new != *report.borrow()) {
-                    report.send_replace(new);
-                }
-                std::thread::sleep(LOOK_EVERY);
-            }
-        });
-        placement
-    }
 }
 
-struct Search {
+/// Finds the server's process, and asks the service manager whether it would stop that process.
+pub(super) struct Search {
     server: GuardedServer,
     supervisor: Arc<dyn Supervisor>,
     beat: Duration,
@@ -90,8 +59,20 @@ struct Search {
 }
 
 impl Search {
+    /// `beat`: how often the service manager is asked about an unchanged process.
+    pub fn new(server: GuardedServer, supervisor: Arc<dyn Supervisor>, beat: Duration) -> Self {
+        Self {
+            server,
+            supervisor,
+            beat,
+            missing_since: None,
+            asked: None,
+            verified: Reach::Unknown,
+        }
+    }
+
     /// `None` if nothing new is known.
-    fn look(&mut self, seen: &Observation) -> Option<Location> {
+    pub fn look(&mut self, seen: &Observation) -> Option<Location> {
         if let (None, Some(why)) = (&seen.pid_file, &seen.failure) {
             self.asked = None;
             return Some(match self.supervisor.reach() {

@@ -4,6 +4,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use pointsman_guard::ProcessPhase;
 use rustix::process::{Pid, Signal, getuid, kill_process};
 
 /// The programs of a database system.
@@ -33,12 +34,38 @@ impl ServerProgram {
         })
     }
 
+    /// Whether any process of this program may be using a data directory; without one, whether
+    /// there is any such process. A process that cannot be inspected counts.
+    pub(super) fn may_use(self, data: Option<&Path>) -> bool {
+        let Ok(entries) = fs::read_dir("/proc") else {
+            return true;
+        };
+
+        let mut processes = entries
+            .flatten()
+            .filter_map(|entry| self.named(entry.file_name().to_str()?));
+        processes.any(|process| {
+            // The first thread of a killed process can be gone while another waits for the disk.
+            let is_gone = process.status("State").is_none_or(|state| state == "Z")
+                && process.status("Threads").is_none_or(|count| count == "1");
+            !is_gone && data.and_then(|data| process.works_in(data)) != Some(false)
+        })
+    }
+
     /// `None` if the process has ended, or its number belongs to another program.
     fn process(self, id: &str) -> Option<ServerProcess> {
+        let process = self.named(id)?;
+        (process.status("State")? != "Z").then_some(process)
+    }
+
+    /// Like [`Self::process`], but the process may be a zombie.
+    fn named(self, id: &str) -> Option<ServerProcess> {
         let id = Pid::from_raw(id.trim().parse().ok().filter(|id| *id > 0)?)?;
         let process = ServerProcess { id, program: self };
         let name = process.status("Name")?;
-        (self.names().iter().any(|it| name.starts_with(it)) && process.status("State")? != "Z")
+        self.names()
+            .iter()
+            .any(|it| name.starts_with(it))
             .then_some(process)
     }
 }
@@ -162,6 +189,23 @@ impl ServerProcess {
 
     fn file(self, name: &str) -> PathBuf {
         format!("/proc/{}/{name}", self.id()).into()
+    }
+}
+
+/// What PostgreSQL says about itself, in the eighth line of its PID file.
+pub(super) fn postgres_phase(data: &Path, has_process: bool) -> ProcessPhase {
+    let text = fs::read_to_string(data.join("postmaster.pid"));
+    if !has_process {
+        return ProcessPhase::Absent {
+            has_pid_file: text.is_ok(),
+        };
+    }
+
+    match text.unwrap_or_default().lines().nth(7).map(str::trim) {
+        Some("ready" | "standby") => ProcessPhase::Ready,
+        Some("starting") => ProcessPhase::Starting,
+        Some("stopping") => ProcessPhase::Stopping,
+        _ => ProcessPhase::Unresponsive,
     }
 }
 

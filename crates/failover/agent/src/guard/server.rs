@@ -10,6 +10,7 @@ use pointsman_io::{Contact, FailureClass, Net, TrustFiles};
 use tokio::sync::watch;
 
 use super::now;
+use super::process::ServerProgram;
 
 /// The server that a guard protects.
 #[derive(Clone, Debug)]
@@ -26,6 +27,10 @@ pub(super) struct Observation {
     pub role: GuardedRole,
     /// The PID file that MySQL has named last, and when it was asked for it.
     pub pid_file: Option<(PathBuf, Mono)>,
+    /// The data directory that MySQL has named in its newest answer.
+    pub data: Option<PathBuf>,
+    /// MySQL has answered the newest question.
+    pub has_answered: bool,
     /// Why MySQL does not answer, unless it refuses connections.
     pub failure: Option<String>,
 }
@@ -53,6 +58,7 @@ impl GuardedServer {
         before: Option<Observation>,
     ) -> Observation {
         let (role, mut pid_file) = before.map_or((None, None), |it| (Some(it.role), it.pid_file));
+        let mut data = None;
         let mut failure = None;
         let role = match self {
             // PostgreSQL removes the file when it is promoted, before it accepts any write.
@@ -60,12 +66,15 @@ impl GuardedServer {
             Self::Postgres(_) => GuardedRole::Writer,
             Self::Mysql(address, login) => {
                 let asked = now();
-                let read_only = ask(net, address, login, session)
-                    .await
-                    .map(|(read_only, file)| {
-                        pid_file = Some((file, asked));
-                        read_only
-                    });
+                let read_only = match ask(net, address, login, session).await {
+                    Ok(answer) => {
+                        // The PID file may be relative to the data directory.
+                        pid_file = Some((answer.data.join(answer.pid_file), asked));
+                        data = Some(answer.data);
+                        Ok(answer.is_read_only)
+                    }
+                    Err(error) => Err(refused_if_stopped(error).await),
+                };
                 failure = read_only
                     .as_ref()
                     .err()
@@ -78,19 +87,39 @@ impl GuardedServer {
         Observation {
             role,
             pid_file,
+            has_answered: data.is_some(),
+            data,
             failure,
         }
     }
 }
 
-/// Whether the server is read-only, and its PID file. The session is kept, so that a server without
-/// a free connection still answers.
+/// With `mariadb.socket`, systemd accepts the connections of a server that does not run. The guard
+/// would wait for that server's role, while the server's start waits for the guard.
+async fn refused_if_stopped(mut error: MysqlFailure) -> MysqlFailure {
+    if error.failure.class == FailureClass::Silent {
+        let search = tokio::task::spawn_blocking(|| ServerProgram::Mysql.may_use(None));
+        if matches!(search.await, Ok(false)) {
+            error.failure.class = FailureClass::Refused;
+        }
+    }
+    error
+}
+
+/// What MySQL says about itself.
+struct MysqlAnswer {
+    is_read_only: bool,
+    data: PathBuf,
+    pid_file: PathBuf,
+}
+
+/// The session is kept, so that a server without a free connection still answers.
 async fn ask(
     net: &Net,
     address: &HostPort,
     login: &MysqlLogin,
     kept: &mut Option<Session>,
-) -> Result<(bool, PathBuf), MysqlFailure> {
+) -> Result<MysqlAnswer, MysqlFailure> {
     let mut contact = Contact::new(GuardedRole::ASK_MAX);
     let mut session = match kept.take() {
         Some(session) => session,
@@ -114,10 +143,13 @@ async fn ask(
         .await?;
     *kept = Some(session);
     let mut values = rows.into_iter().flatten().flatten();
-    let read_only = values
+    let is_read_only = values
         .next()
         .is_some_and(|value| !matches!(value.as_str(), "0" | "OFF"));
 
-    // The PID file may be relative to the data directory.
-    Ok((read_only, values.collect()))
+    Ok(MysqlAnswer {
+        is_read_only,
+        data: values.next().unwrap_or_default().into(),
+        pid_file: values.next().unwrap_or_default().into(),
+    })
 }

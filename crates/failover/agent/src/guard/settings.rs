@@ -38,7 +38,7 @@ pub struct GuardSettings {
 }
 
 impl GuardSettings {
-    pub(super) fn terms(&self, can_withdraw: bool) -> GuardTerms {
+    pub(super) fn terms(&self, can_withdraw: bool, is_under_patroni: bool) -> GuardTerms {
         GuardTerms {
             store_prefix: self.store.prefix.clone(),
             region_prefix: self.below(),
@@ -49,6 +49,7 @@ impl GuardSettings {
             stops_within: self.stops_within,
             asks_sites: !self.sites.is_empty(),
             can_withdraw,
+            is_under_patroni,
         }
     }
 

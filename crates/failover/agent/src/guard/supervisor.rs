@@ -3,6 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
+use pointsman_guard::UnitStatus;
+
 /// The service manager, which stops the server if the guard dies or hangs.
 pub trait Supervisor: Send + Sync + 'static {
     /// Shows that the guard is alive. The first `may_run` lets the server start, and starts the
@@ -24,6 +26,35 @@ pub trait Supervisor: Send + Sync + 'static {
     /// # Errors
     /// The setting cannot be stored.
     fn set_armed(&self, armed: bool) -> io::Result<()>;
+
+    /// The state of the server's unit. `None` if the service manager does not answer, or the units
+    /// of an earlier release do not record how the server ends. This may block.
+    fn unit_status(&self) -> Option<UnitStatus> {
+        None
+    }
+
+    /// The `ExecStart=` of the server's unit, as `systemctl show` prints it. This may block.
+    fn server_command(&self) -> Option<String> {
+        None
+    }
+
+    /// Asks for a start of the server's unit, and does not wait for it.
+    ///
+    /// # Errors
+    /// The request cannot be made.
+    fn start_server(&self) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Whether the whole host is shutting down. This may block.
+    fn is_shutting_down(&self) -> bool {
+        false
+    }
+
+    /// A directory in memory that outlasts this process, but not a reboot.
+    fn runtime_directory(&self) -> Option<PathBuf> {
+        None
+    }
 }
 
 /// What the service manager stops with the guard.

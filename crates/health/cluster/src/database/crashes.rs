@@ -62,6 +62,12 @@ impl Crashes {
         self.is_looping = self.do_outages_form_loop(now);
     }
 
+    /// The writer's guard has counted a crash loop. Its restarts may be too quick for the probes.
+    /// This holds until the next [`Self::record`].
+    pub(super) fn note_reported_loop(&mut self) {
+        self.is_looping = true;
+    }
+
     fn do_outages_form_loop(&self, now: Mono) -> bool {
         let Some(newest) = self.outages.back() else {
             return false;

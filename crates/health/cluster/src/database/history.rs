@@ -17,6 +17,10 @@ pub struct WriterClues {
     pub followers: Vec<usize>,
     /// The lease of the writer's guard has expired.
     pub is_stopped: bool,
+    /// The writer's guard reports that the server is down, and that nothing will start it.
+    pub has_failed: bool,
+    /// The writer's guard reports a crash loop.
+    pub keeps_crashing: bool,
     /// The writer's silence may be caused by this site's own network.
     pub is_doubtful: bool,
     /// Patroni or Sentinels replace a lost writer within its region.

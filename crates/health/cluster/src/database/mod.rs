@@ -88,6 +88,9 @@ pub(super) fn judge(
 
     let is_down = is_writer_down(case, history.writer, &answered);
     history.crashes.record(history.writer, is_down, case.now);
+    if clues.keeps_crashing && clues.writer == history.writer {
+        history.crashes.note_reported_loop();
+    }
     if let Some(lost) = judge_crash_loop(case, history, clues, &answered, &judgement) {
         return lost;
     }

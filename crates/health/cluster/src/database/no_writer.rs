@@ -28,7 +28,7 @@ pub(super) fn standing_without_writer(
     };
 
     match case.view(writer) {
-        NodeView::Refused(_) => standing_with_dead_writer(case, past, writer, answered),
+        NodeView::Refused(_) => standing_with_dead_writer(case, past, clues, writer, answered),
         NodeView::Answered(facts) => standing_with_former_writer(case, past, writer, facts),
         _ => {
             past.leaderless_since = None;
@@ -41,10 +41,18 @@ pub(super) fn standing_without_writer(
 fn standing_with_dead_writer(
     case: &Case<'_>,
     past: &mut Past,
+    clues: &WriterClues,
     writer: usize,
     answered: &[Server<'_>],
 ) -> (Standing, String) {
     let description = format!("the writer {} refuses connections", case.endpoint(writer));
+
+    // The usual wait is meant for a restart, and none is coming.
+    if clues.has_failed && clues.writer == Some(writer) {
+        past.leaderless_for(case.now);
+        let reason = format!("{description}, and its guard reports that it cannot start");
+        return (Standing::NoQuorum, reason);
+    }
 
     // Patroni gets time to elect a standby in the writer's region. A promotion in another region
     // would race with that election, and leave two writers.

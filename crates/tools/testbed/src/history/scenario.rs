@@ -115,6 +115,12 @@ fn cut(partition: Partition, places: &Places) -> Deed {
     Deed::Fault(Fault::Cut(partition, places.direction))
 }
 
+/// What should cause no move.
+const ROUTINE: [Kind; 2] = [
+    |at| Deed::Fault(Fault::SingleCrash(at.region)),
+    |at| Deed::Fault(Fault::ServerRestart(at.region)),
+];
+
 /// What can cause a move.
 const CAUSES: [Kind; 16] = [
     |at| Deed::Fault(Fault::ServerCrash(at.writer)),
@@ -325,12 +331,19 @@ impl Scenario {
             9 => Episode::interrupted_move(&mut rng, &theme),
             _ => Episode::random(&mut rng, &theme),
         });
-        Self {
+        let mut scenario = Self {
             episodes: episodes.collect(),
             conditions,
             is_unattended: rng.bool(),
             prescales: rng.u8(..6) == 0,
+        };
+
+        scenario.conditions.has_released_units = rng.u8(..5) == 0;
+        if rng.bool() {
+            let episode = Episode::routine(&mut rng, &theme);
+            scenario.episodes.push(episode);
         }
+        scenario
     }
 }
 
@@ -357,6 +370,21 @@ impl Episode {
     fn plain(rng: &mut Rng) -> Self {
         let cause = Action::lasting(rng, &PLAIN);
         Self::of(rng, vec![cause])
+    }
+
+    /// A restart or a single crash, often while something else goes wrong.
+    fn routine(rng: &mut Rng, theme: &Theme) -> Self {
+        let mut event = Action::lasting(rng, &ROUTINE);
+        if rng.u8(..4) == 0 {
+            return Self::of(rng, vec![event]);
+        }
+
+        if rng.bool() {
+            event.begins = theme.moment(rng);
+        }
+        let mut episode = Self::random(rng, theme);
+        episode.actions.push(event);
+        episode
     }
 
     /// Something goes wrong while a planned move has shut the applications out.

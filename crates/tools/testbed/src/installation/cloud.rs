@@ -6,6 +6,8 @@ use pointsman_attempt::{CallResult, not_applied, unknown};
 use pointsman_base::Mono;
 use pointsman_workflow::{RequestState, RetryAdvice};
 
+use pointsman_guard::ServerEnding;
+
 use super::Installation;
 
 /// How long a promotion keeps its server down.
@@ -67,7 +69,9 @@ impl Installation {
             self.accept_cloud_promotion();
             self.cluster.promote(region);
             self.cloud.restarting = Some((region, now + RESTART_TAKES));
-            self.after(Duration::from_secs(1), move |it| it.end_server(region));
+            self.after(Duration::from_secs(1), move |it| {
+                it.end_server(region, ServerEnding::Deliberate)
+            });
         }
         if let Some((region, _)) = self.cloud.restarting.take_if(|(_, ends)| now >= *ends) {
             self.request_start(region);

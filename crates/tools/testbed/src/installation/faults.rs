@@ -12,8 +12,12 @@ use super::{Event, Installation};
 /// A fault that lasts until it is ended. Numbers are regions or sites.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault {
-    /// The server's process dies, and nobody starts it.
+    /// The server's process dies, and cannot start again.
     ServerCrash(usize),
+    /// The server's process dies once. It could start again, but only a guard would start it.
+    SingleCrash(usize),
+    /// An operator restarts the server once.
+    ServerRestart(usize),
     /// The server is down for 12 s and up for 7 s, again and again.
     CrashLoop(usize),
     /// An operator stops the server cleanly.
@@ -196,6 +200,8 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (what, place) = match *self {
             Self::ServerCrash(region) => ("a crash of the server in", REGIONS[region]),
+            Self::SingleCrash(region) => ("a single crash of the server in", REGIONS[region]),
+            Self::ServerRestart(region) => ("a restart of the server in", REGIONS[region]),
             Self::CrashLoop(region) => ("a crash loop of the server in", REGIONS[region]),
             Self::ServerStop(region) => ("a clean stop of the server in", REGIONS[region]),
             Self::ServerFreeze(region) => ("a freeze of the server in", REGIONS[region]),
@@ -276,6 +282,8 @@ impl Installation {
         self.changed_at = self.now;
 
         match fault {
+            Fault::SingleCrash(region) => self.crash_server(region),
+            Fault::ServerRestart(region) => self.restart_server(region),
             Fault::GuardKill(region) => self.kill_guard(region),
             Fault::GuardRestart(region) => self.stop_guard(region),
             Fault::CrashLoop(region) => self.loop_crashes(region, self.now),
@@ -296,7 +304,10 @@ impl Installation {
         self.changed_at = self.now;
 
         match fault {
-            Fault::ServerCrash(region) | Fault::ServerStop(region) | Fault::CrashLoop(region) => {
+            Fault::ServerCrash(region)
+            | Fault::SingleCrash(region)
+            | Fault::ServerStop(region)
+            | Fault::CrashLoop(region) => {
                 self.request_start(region);
             }
             Fault::Mistyped(region) => self.edit(&check(region, "/missing"), &check(region, "/")),

@@ -6,9 +6,10 @@ use std::time::Duration;
 use pointsman_base::{Mono, TimeLimit};
 use pointsman_etcd_protocol::{EtcdAnswer, EtcdError};
 use pointsman_guard::{
-    ASK_MAX, Guard, GuardOutput, GuardRequestId, GuardTerms, GuardedRole, ServerPlacement,
+    ASK_MAX, Guard, GuardOutput, GuardPredecessor, GuardRequestId, GuardTerms, GuardedRole,
+    ServerPlacement, ServerSighting,
 };
-use pointsman_store_protocol::guards::{DEFAULT_LEASE, of_region};
+use pointsman_store_protocol::guards::{DEFAULT_LEASE, GuardStop, of_region};
 
 use super::layout::{REGIONS, SITES};
 use super::network::Node;
@@ -20,6 +21,8 @@ use crate::faulty_store::PREFIX;
 const WATCHDOG: Duration = Duration::from_secs(3);
 const RESTART_AFTER: Duration = Duration::from_secs(2);
 const STOPS_WITHIN: Duration = Duration::from_secs(5);
+/// How long the path unit takes to pass a request for a start on.
+const START_REQUEST_TAKES: Duration = Duration::from_millis(300);
 /// How long before its guard must act a writer is about to be stopped.
 const JUST_BEFORE: Duration = Duration::from_millis(20);
 /// The round trips of a question to a site.
@@ -30,6 +33,9 @@ pub(super) struct GuardUnit {
     running: Option<Running>,
     /// The marker in the runtime directory: the end of the guard does not stop the server.
     is_disarmed: bool,
+    /// The note in the runtime directory.
+    permitted_until: Option<Mono>,
+    last_stop: Option<GuardStop>,
     /// When etcd last got a renewal.
     renewed_at: Mono,
 }
@@ -86,17 +92,23 @@ impl Installation {
             stops_within: STOPS_WITHIN + WATCHDOG,
             asks_sites: self.conditions.guards_ask_sites,
             can_withdraw: true,
+            is_under_patroni: false,
         };
         let drift = Drift {
             origin: Mono::default(),
             rate: self.conditions.host_clock_rates[region],
             wall_offset: Duration::ZERO,
         };
-        let is_armed = !self.hosts[region].guard.is_disarmed;
+        let unit = &mut self.hosts[region].guard;
+        let predecessor = GuardPredecessor {
+            is_armed: !unit.is_disarmed,
+            permitted_until: unit.permitted_until.take(),
+            last_stop: unit.last_stop.clone(),
+        };
         let guard = Guard::new(
             terms,
             self.role(region),
-            is_armed,
+            predecessor,
             drift.read(self.now).mono,
         );
 
@@ -120,16 +132,21 @@ impl Installation {
         }
     }
 
+    /// Lets the guard see its server as it is now.
     pub(super) fn report_placement(&mut self, region: usize) {
-        self.give_to_guard(region, |guard, has_server, now| {
-            guard.handle_placement(
-                if has_server {
-                    ServerPlacement::Inside
-                } else {
-                    ServerPlacement::Stopped
-                },
-                now,
-            );
+        let is_running = self.cluster.servers[region].is_running();
+        let host = &self.hosts[region];
+        let sighting = ServerSighting {
+            placement: if is_running {
+                ServerPlacement::Inside
+            } else {
+                ServerPlacement::Stopped
+            },
+            activity: (!self.conditions.has_released_units).then(|| host.activity()),
+            is_data_unused: host.has_no_process(),
+        };
+        self.give_to_guard(region, move |guard, now| {
+            guard.handle_sighting(sighting, now)
         });
     }
 
@@ -139,12 +156,17 @@ impl Installation {
             Some(running) => running.is_stopping = true,
             None => return self.finish_shutdown(region),
         }
-        self.give_to_guard(region, |guard, _, now| guard.handle_stop(now));
+
+        if self.hosts[region].is_shutting_down {
+            self.give_to_guard(region, Guard::handle_shutdown);
+        } else {
+            self.give_to_guard(region, Guard::handle_stop);
+        }
     }
 
     pub(super) fn kill_guard(&mut self, region: usize) {
         if !self.has(Fault::HostPause(region)) {
-            self.end_guard(region);
+            self.end_guard(region, "the guard was killed");
         }
     }
 
@@ -177,20 +199,15 @@ impl Installation {
     }
 
     /// The input arrives after the current event, because the guard's own outputs can cause it.
-    fn give_to_guard(
-        &mut self,
-        region: usize,
-        input: impl FnOnce(&mut Guard, bool, Mono) + 'static,
-    ) {
+    fn give_to_guard(&mut self, region: usize, input: impl FnOnce(&mut Guard, Mono) + 'static) {
         let Some(running) = &self.hosts[region].guard.running else {
             return;
         };
         let id = running.process.id();
         self.after(Duration::ZERO, move |it| {
             it.in_guard(region, id, move |it| {
-                let has_server = it.cluster.servers[region].is_running();
                 if let Some(Running { guard, process, .. }) = &mut it.hosts[region].guard.running {
-                    input(guard, has_server, process.drift.read(it.now).mono);
+                    input(guard, process.drift.read(it.now).mono);
                 }
             });
         });
@@ -301,17 +318,24 @@ impl Installation {
                 self.check_kill(region);
                 self.kill_server(region);
             }
+            GuardOutput::StartServer => {
+                self.check_restart(region);
+                self.on_host(region, START_REQUEST_TAKES, move |it| {
+                    it.request_start(region)
+                });
+            }
+            GuardOutput::PassOnPermission(until) => unit.permitted_until = Some(until),
             GuardOutput::Exit(result) => {
-                if let Err(why) = result {
+                if let Err(why) = &result {
                     self.note(format_args!(
                         "the guard in {} exits: {why}",
                         REGIONS[region]
                     ));
                     self.announce(Moment::GuardStops);
                 }
-                self.end_guard(region);
+                self.end_guard(region, &result.err().unwrap_or_default());
             }
-            GuardOutput::DelayStop | GuardOutput::RecordRemains(_) => {}
+            GuardOutput::AskPatroni | GuardOutput::DelayStop | GuardOutput::RecordRemains(_) => {}
         }
     }
 
@@ -357,16 +381,22 @@ impl Installation {
                 REGIONS[region]
             ));
             it.reach("the watchdog kills a guard");
-            it.end_guard(region);
+            it.end_guard(region, "the guard did not respond");
         });
     }
 
     /// The process ends, and systemd runs `ExecStopPost=` and `Restart=`.
-    fn end_guard(&mut self, region: usize) {
+    fn end_guard(&mut self, region: usize, cause: &str) {
         let Some(running) = self.hosts[region].guard.running.take() else {
             return;
         };
         if !self.hosts[region].guard.is_disarmed {
+            if self.cluster.servers[region].is_running() {
+                self.hosts[region].guard.last_stop = Some(GuardStop {
+                    at: running.process.drift.read(self.now).wall,
+                    cause: cause.to_owned(),
+                });
+            }
             self.kill_and_stop_server(region);
         }
         if self.hosts[region].is_shutting_down {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use pointsman_base::Mono;
+use pointsman_guard::{ServerActivity, ServerEnding};
 
 use super::agents::Sessions;
 use super::guards::GuardUnit;
@@ -30,6 +31,8 @@ pub(super) struct Host {
     /// Counts the changes of the server's unit. A timer of an earlier state does nothing.
     server_changes: u64,
     is_in_crash_loop: bool,
+    /// How the server has last ended; `None` if it has not since the boot.
+    ending: Option<ServerEnding>,
     pub guard: GuardUnit,
     pub sessions: Sessions,
     /// What has happened while the host was paused.
@@ -49,6 +52,25 @@ enum Unit {
     Running,
     /// It was killed, and still accepts commits.
     Stopping,
+}
+
+impl Host {
+    pub fn activity(&self) -> ServerActivity {
+        match self.server {
+            Unit::Running | Unit::Stopping => ServerActivity::Running,
+            Unit::Starting => ServerActivity::Starting,
+            Unit::Stopped if self.wants_server => ServerActivity::Starting,
+            Unit::Stopped => ServerActivity::Down(self.ending.unwrap_or(ServerEnding::Deliberate)),
+        }
+    }
+
+    pub fn has_no_process(&self) -> bool {
+        self.server == Unit::Stopped
+    }
+
+    pub fn was_stopped_on_purpose(&self) -> bool {
+        self.activity() == ServerActivity::Down(ServerEnding::Deliberate)
+    }
 }
 
 impl Installation {
@@ -115,7 +137,7 @@ impl Installation {
         }
 
         if self.has(Fault::ServerCrash(region)) {
-            self.end_server(region);
+            self.end_server(region, ServerEnding::Crash);
         } else if self.has(Fault::ServerStop(region)) {
             self.stop_server_cleanly(region);
         }
@@ -139,6 +161,7 @@ impl Installation {
     pub(super) fn request_start(&mut self, region: usize) {
         self.hosts[region].wants_server = self.hosts[region].is_on;
         self.continue_start(region);
+        self.report_placement(region);
     }
 
     /// Begins a start job that no longer has to wait.
@@ -159,15 +182,19 @@ impl Installation {
             Unit::Starting,
             self.conditions.server_starts_in,
             move |it| {
+                if it.has(Fault::ServerStop(region)) {
+                    return it.end_server(region, ServerEnding::Deliberate);
+                }
+
                 let cannot_run = it.has(Fault::ServerCrash(region))
-                    || it.has(Fault::ServerStop(region))
                     || it.hosts[region].is_in_crash_loop
                     || it.cloud.keeps_down(region);
                 if cannot_run {
-                    it.hosts[region].server = Unit::Stopped;
-                    return;
+                    return it.end_server(region, ServerEnding::Failure);
                 }
 
+                // A start job that comes meanwhile is merged with this one.
+                it.hosts[region].wants_server = false;
                 it.hosts[region].server = Unit::Running;
                 it.cluster.start(region);
                 it.note(format_args!(
@@ -177,6 +204,7 @@ impl Installation {
                 it.report_placement(region);
             },
         );
+        self.report_placement(region);
     }
 
     /// Sets the state of the server's unit, and plans its next change.
@@ -214,10 +242,10 @@ impl Installation {
                     region,
                     Unit::Stopping,
                     self.conditions.server_stops_in,
-                    move |it| it.end_server(region),
+                    move |it| it.end_server(region, ServerEnding::Deliberate),
                 );
             }
-            Unit::Starting => self.end_server(region),
+            Unit::Starting => self.end_server(region, ServerEnding::Deliberate),
             Unit::Stopping | Unit::Stopped => {}
         }
     }
@@ -228,14 +256,32 @@ impl Installation {
         if self.hosts[region].server == Unit::Running {
             self.flush_log(region);
         }
-        self.end_server(region);
+        self.end_server(region, ServerEnding::Deliberate);
+    }
+
+    /// `systemctl restart`.
+    pub(super) fn restart_server(&mut self, region: usize) {
+        if !self.has(Fault::HostPause(region)) {
+            self.stop_server_cleanly(region);
+            self.request_start(region);
+        }
+    }
+
+    /// The server's process dies once, and could start again.
+    pub(super) fn crash_server(&mut self, region: usize) {
+        if !self.has(Fault::HostPause(region)) {
+            self.end_server(region, ServerEnding::Crash);
+        }
     }
 
     /// The server's process ends now.
-    pub(super) fn end_server(&mut self, region: usize) {
+    pub(super) fn end_server(&mut self, region: usize, ending: ServerEnding) {
         let host = &mut self.hosts[region];
         let before = std::mem::replace(&mut host.server, Unit::Stopped);
         host.server_changes += 1;
+        if before != Unit::Stopped {
+            host.ending = Some(ending);
+        }
 
         if matches!(before, Unit::Running | Unit::Stopping) {
             self.cluster.servers[region].stop(Power::Stopped);
@@ -245,9 +291,9 @@ impl Installation {
             ));
             self.note_server_end(region);
             self.end_sessions(region);
-            self.report_placement(region);
         }
         if before != Unit::Stopped {
+            self.report_placement(region);
             self.continue_start(region);
         }
     }
@@ -260,7 +306,7 @@ impl Installation {
         }
 
         self.hosts[region].is_in_crash_loop = true;
-        self.end_server(region);
+        self.end_server(region, ServerEnding::Crash);
         self.after(LOOP_DOWN, move |it| {
             it.hosts[region].is_in_crash_loop = false;
             it.request_start(region);
@@ -295,7 +341,7 @@ impl Installation {
             "OPERATOR rebuilds the server in {} as a standby",
             REGIONS[region]
         ));
-        self.end_server(region);
+        self.end_server(region, ServerEnding::Deliberate);
 
         let log = self.cluster.servers[1 - region].log.clone();
         let server = &mut self.cluster.servers[region];

@@ -101,6 +101,8 @@ pub struct Conditions {
     pub layout: Layout,
     /// Each database server has a guard.
     pub has_guards: bool,
+    /// The guards run in the units of an earlier release, so they report and restart nothing.
+    pub has_released_units: bool,
     /// The guards ask the sites whether etcd is lost.
     pub guards_ask_sites: bool,
     /// The health endpoints reply with an error while no server commits.
@@ -133,6 +135,7 @@ impl Conditions {
             seed: 1,
             layout,
             has_guards,
+            has_released_units: false,
             guards_ask_sites: true,
             web_needs_writer: false,
             round_trip: Duration::from_millis(80),
@@ -173,6 +176,7 @@ impl Conditions {
             seed: rng.u64(..),
             layout,
             has_guards: layout != Layout::OneSite && rng.u8(..4) > 0,
+            has_released_units: false,
             guards_ask_sites: rng.u8(..4) > 0,
             web_needs_writer: rng.bool(),
             host_clock_rates: [(); 2].map(|()| pick(rng, [0.9, 0.9, 1.0, 1.0, 1.02])),

@@ -440,6 +440,20 @@ impl Installation {
         }
     }
 
+    /// Checks a guard's decision to restart its server.
+    pub(super) fn check_restart(&mut self, region: usize) {
+        self.note(format_args!(
+            "the guard in {} restarts its server",
+            REGIONS[region]
+        ));
+        self.reach("a guard restarts a crashed server");
+
+        if self.hosts[region].was_stopped_on_purpose() {
+            let what = format!("the guard in {} undoes an operator's stop", REGIONS[region]);
+            self.violate(Rule::OneWriter, what);
+        }
+    }
+
     /// Checks a guard's decision to kill its server.
     pub(super) fn check_kill(&mut self, region: usize) {
         if !self.is_open(region) {

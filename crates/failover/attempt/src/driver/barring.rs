@@ -1,0 +1,83 @@
+//! Has the guards stop a writer that does not answer, unless that writer is coming back.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::future::{Either, select};
+use pointsman_promotion::{ServerId, Step};
+
+use super::Attempt;
+use crate::guards::{Closure, ClusterGuards, SeenReports};
+use crate::outcome::CallResult;
+use crate::server::ServerSession;
+
+/// How often a changed report may keep one attempt from barring a region. A server that crashes
+/// again and again would otherwise never be replaced.
+const REFUSALS_MAX: usize = 2;
+/// How long an attempt waits for a server that has begun to start just before its bar.
+const STARTS_WITHIN: Duration = Duration::from_secs(10);
+
+/// What an attempt knows about the reports of the old writer's guards.
+#[derive(Debug, Default)]
+pub(super) struct Barring {
+    seen: SeenReports,
+    refusals: usize,
+    is_refused: bool,
+}
+
+impl Barring {
+    /// Whether the last step has not set its bar, so that the attempt must plan again.
+    pub(super) fn take_refusal(&mut self) -> bool {
+        std::mem::take(&mut self.is_refused)
+    }
+}
+
+impl<S: ServerSession> Attempt<'_, S> {
+    /// Tries the absent servers once more before a step that bars a region, and returns whether one
+    /// of them answers.
+    ///
+    /// A server may finish its start between that try and the bar. Its guard reports that, so the
+    /// reports are read first, and the bar's transaction compares them.
+    pub(super) async fn find_returned(&mut self, step: &Step) -> bool {
+        let op = self.task.op;
+        if let Step::StopByGuard(id) = step
+            && self.barring.refusals < REFUSALS_MAX
+        {
+            let guards = ClusterGuards::new(self.task.agents, &op.cluster);
+            self.barring.seen = guards.reports(&op.nodes[*id].region).await;
+        }
+
+        self.survey.find_returned().await
+    }
+
+    pub(super) async fn stop_by_guard(&mut self, id: ServerId) -> CallResult<()> {
+        let task = self.task;
+        let guards = ClusterGuards::new(task.agents, &task.op.cluster);
+        let region = task.op.nodes[id].region.as_str();
+        let seen = std::mem::take(&mut self.barring.seen);
+
+        // The bar may take effect even if this future is dropped.
+        let was_barred = self.report.has_barred(region);
+        self.report.barred(region, true);
+
+        // A writer that starts just after the bar commits until its guard has read the bar. The
+        // second check then finds it stopped, and must still know what it has committed.
+        let closed = pin!(guards.close(region, &self.key, seen, task.before_promotion()));
+        let closure = match select(closed, Box::pin(self.survey.watch_barred(region))).await {
+            Either::Left((closure, _)) => closure?,
+            Either::Right((never, _)) => match never {},
+        };
+
+        if closure == Closure::ReportChanged {
+            if !was_barred {
+                self.report.forget_bar(region);
+            }
+            self.barring.refusals += 1;
+            self.barring.is_refused = true;
+
+            let until = task.before_promotion().within(STARTS_WITHIN);
+            guards.await_starts(region, until).await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,82 @@
+//! How long a failover waits for a writer that is being restarted.
+
+use std::fmt;
+use std::time::Duration;
+
+use pointsman_base::{Mono, show_span};
+
+/// A writer that is down, and that may be back soon without a failover.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct WriterRecovery<'a> {
+    /// The name of the database.
+    pub database: &'a str,
+    /// What is happening to the writer.
+    pub kind: RecoveryKind,
+    /// Since when the writer is known to be down.
+    pub since: Mono,
+    /// The database's `time_to_truth`.
+    pub time_to_truth: Duration,
+}
+
+/// What is happening to a writer that is down.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RecoveryKind {
+    /// Its guard reports that it is starting.
+    Starting,
+    /// Its guard reports that somebody has stopped it.
+    Stopped,
+    /// It has started read-only, and Pointsman is making it writable again.
+    Reopening,
+}
+
+impl WriterRecovery<'_> {
+    /// How long the writer may be down without being replaced.
+    fn grace(&self) -> Duration {
+        self.time_to_truth * 5 / 2
+    }
+
+    /// Whether a failover still waits for this writer. `overdue_for`: how long ago the trigger's
+    /// hold-down has ended.
+    ///
+    /// A server that starts and stops again and again gets a new grace each time, so the delay of
+    /// the failover has its own limit.
+    pub(crate) fn is_awaited(&self, overdue_for: Duration, now: Mono) -> bool {
+        now.since(self.since) < self.grace() && overdue_for < self.grace()
+    }
+}
+
+impl fmt::Display for WriterRecovery<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let state = match self.kind {
+            RecoveryKind::Starting => "is starting",
+            RecoveryKind::Stopped => "was stopped on purpose",
+            RecoveryKind::Reopening => "is being reopened after a restart",
+        };
+        write!(
+            f,
+            "the writer of `{}` {state}, and has {} in total to come back",
+            self.database,
+            show_span(self.grace())
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_grace_is_bounded_for_each_restart_and_for_the_whole_outage() {
+        let seconds = Duration::from_secs;
+        let recovery = WriterRecovery {
+            database: "db",
+            kind: RecoveryKind::Starting,
+            since: Mono(seconds(100)),
+            time_to_truth: seconds(10),
+        };
+
+        assert!(recovery.is_awaited(seconds(24), Mono(seconds(124))));
+        assert!(!recovery.is_awaited(seconds(0), Mono(seconds(125))));
+        assert!(!recovery.is_awaited(seconds(25), Mono(seconds(101))));
+    }
+}
