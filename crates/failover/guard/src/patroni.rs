@@ -13,6 +13,9 @@ use super::role::GuardedRole;
 /// Patroni marks a former leader as a standby just before it starts it. The guard may notice the
 /// process before the mark, by up to this time.
 const MARK_SHOWS_WITHIN: Duration = Duration::from_millis(600);
+/// Each question costs more than a second of CPU time, and a bar can last for months. After this
+/// many questions, the guard asks a quarter as often.
+const QUICK_QUESTIONS: u32 = 12;
 
 /// What Patroni's store has answered since the guard's last renewal.
 #[derive(Debug, Default)]
@@ -21,6 +24,7 @@ pub(super) struct PatroniCluster {
     /// Since when the server has had a process, and has looked like a primary.
     primary_since: Option<Mono>,
     ask_at: Mono,
+    questions: u32,
 }
 
 /// The facts on which the role of Patroni's server depends.
@@ -36,7 +40,13 @@ impl PatroniCluster {
     pub fn take_question(&mut self, every: Duration, now: Mono) -> bool {
         let is_due = self.is_standby_cluster != Some(true) && now >= self.ask_at;
         if is_due {
-            self.ask_at = now + every;
+            self.questions = self.questions.saturating_add(1);
+            let factor = if self.questions < QUICK_QUESTIONS {
+                1
+            } else {
+                4
+            };
+            self.ask_at = now + every * factor;
         }
         is_due
     }
