@@ -10,6 +10,9 @@
 //! Patroni never reinitialises a leader, and takes equal timeline numbers for equal histories, so
 //! the agent makes that copy itself. Other members, and those of a cluster that spans regions, are
 //! reinitialised by Patroni.
+//!
+//! A region whose Patroni is stopped, as under guards, enters `Detached` before its members start
+//! ([`while_stopped`]). Any member may then become the leader, so [`coverage`] corrects that choice.
 
 use serde::{Deserialize, Serialize};
 
@@ -157,6 +160,88 @@ pub enum LeaderStep {
     Copy(Replacement),
 }
 
+/// What is known about a region while the agent's Patroni refuses connections.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct StoppedRegion {
+    /// One cluster spans the regions.
+    pub spans_regions: bool,
+    /// The result of [`rejoin::source`] is a member.
+    pub has_writer: bool,
+    /// A member answers, and is not in recovery.
+    pub has_primary: bool,
+}
+
+impl StoppedRegion {
+    /// Whether the agent may read and change the configuration without Patroni. A running primary is
+    /// demoted only after its commits were counted, and that needs Patroni's API.
+    pub fn may_be_configured(self) -> bool {
+        !self.spans_regions && !self.has_writer && !self.has_primary
+    }
+}
+
+/// What to do about a [`StoppedRegion`] that may be configured.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StoppedStep {
+    /// Enter [`Phase::Detached`], so that Patroni can start without promoting or rewinding a member.
+    Detach,
+    /// Wait until a guard or an operator starts Patroni.
+    AwaitStart,
+    /// Wait until an operator ends the pause.
+    AwaitResumption,
+}
+
+/// The step for a stopped Patroni with this stored configuration.
+pub fn while_stopped(stored: Patroni) -> StoppedStep {
+    if stored.is_standby_cluster {
+        StoppedStep::AwaitStart
+    } else if stored.is_paused {
+        StoppedStep::AwaitResumption
+    } else {
+        StoppedStep::Detach
+    }
+}
+
+/// A member with log that neither its leader nor the writer has.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct UncountedLog {
+    /// The member.
+    pub member: ServerId,
+    /// The position at which its log ends.
+    pub end: u64,
+    /// This member or the writer has all of the leader's log.
+    pub covers_leader: bool,
+}
+
+/// Whether counting and saving the leader covers the commits of all members.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Coverage {
+    /// It does.
+    Complete,
+    /// Make this member the standby leader first.
+    HandOver(ServerId),
+    /// This member and the leader may each have commits that the other lacks. An operator decides.
+    Diverged(ServerId),
+}
+
+/// Decides whether the leader of a detached region can represent its members.
+///
+/// Suppose that all members start at once as a standby cluster. The former primary needs crash
+/// recovery, so a former standby takes the leader key although it has less log. Patroni never
+/// revises that choice, and would rewind the former primary as soon as `standby_cluster` names a
+/// host. Only the leader is counted and saved, so the member that is ahead must become the leader.
+/// The leader that it replaces has no log of its own, so the key never moves back.
+pub fn coverage(uncounted: &[UncountedLog]) -> Coverage {
+    let furthest = uncounted
+        .iter()
+        .filter(|log| log.covers_leader)
+        .max_by_key(|log| log.end);
+    match (furthest, uncounted.first()) {
+        (Some(log), _) => Coverage::HandOver(log.member),
+        (None, Some(log)) => Coverage::Diverged(log.member),
+        (None, None) => Coverage::Complete,
+    }
+}
+
 /// Whether a server seems to follow the writer. Only a comparison of the logs proves it.
 pub fn seems_to_follow(own: &ReportedState, writer: &ReportedState) -> bool {
     own.stream.is_some()
@@ -180,6 +265,14 @@ impl Situation {
             Some(Phase::Attached) => !self.patroni.names_writer,
             Some(Phase::Gathered | Phase::Copying { .. }) => false,
         }
+    }
+
+    /// Whether the examination of the leader must begin with [`coverage`]. Before the leader is
+    /// detached, the logs may still grow. After [`Phase::Gathered`], the other members are not needed.
+    pub fn compares_members(&self, has_no_source: bool) -> bool {
+        has_no_source
+            && self.patroni.is_standby_cluster
+            && matches!(self.patroni.phase, Some(Phase::Detached { .. }))
     }
 
     /// The next step, as far as it does not depend on a comparison.
@@ -370,6 +463,38 @@ mod tests {
     }
 
     #[test]
+    fn a_stopped_patroni_is_detached_unless_it_is_a_standby_cluster_or_paused() {
+        for Situation { patroni, .. } in situations() {
+            let expected = match (patroni.is_standby_cluster, patroni.is_paused) {
+                // The pause of an interrupted copy must not keep Patroni from starting.
+                (true, _) => StoppedStep::AwaitStart,
+                (false, true) => StoppedStep::AwaitResumption,
+                (false, false) => StoppedStep::Detach,
+            };
+            assert_eq!(while_stopped(patroni), expected);
+        }
+    }
+
+    #[test]
+    fn the_member_that_is_furthest_ahead_replaces_a_leader_without_log_of_its_own() {
+        let log = |member, end, covers_leader| UncountedLog {
+            member,
+            end,
+            covers_leader,
+        };
+        assert_eq!(coverage(&[]), Coverage::Complete);
+        assert_eq!(
+            coverage(&[log(0, 10, true), log(1, 20, true)]),
+            Coverage::HandOver(1)
+        );
+        assert_eq!(
+            coverage(&[log(0, 10, true), log(1, 20, false)]),
+            Coverage::HandOver(0)
+        );
+        assert_eq!(coverage(&[log(1, 20, false)]), Coverage::Diverged(1));
+    }
+
+    #[test]
     fn members_are_overwritten_only_from_a_leader_that_has_the_writers_data() {
         for it in situations() {
             let Patroni {
@@ -445,6 +570,14 @@ mod tests {
                         Some(Phase::Detached { .. } | Phase::Gathered)
                     );
                 let method = plan.map_or(rejoin::Next::Repoint, rejoin::Next::Replace);
+
+                // No data is replaced unless the members were compared, now or before `Gathered`.
+                let is_gathered = it.patroni.phase == Some(Phase::Gathered);
+                assert_eq!(
+                    it.compares_members(has_no_source),
+                    is_frozen && !is_gathered
+                );
+
                 let holds = match for_leader(&it, leader, method, has_no_source) {
                     LeaderStep::Attach(own) => is_frozen && own == plan && plan != Some(copy),
                     LeaderStep::Copy(own) => is_frozen && Some(own) == plan && leader == it.local,
