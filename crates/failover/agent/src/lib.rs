@@ -18,6 +18,7 @@ mod executable;
 mod guard;
 mod http;
 mod notify;
+mod patronictl;
 mod pooler;
 mod ready;
 mod remote;
@@ -32,6 +33,7 @@ pub use guard::{
     GuardSettings, GuardedServer, Guards, Reach, Registration, ServerProcess, ServerProgram,
     Supervisor, UnitExit, UnitJob, UnitPhase, UnitStatus, forget,
 };
+pub use patronictl::Patronictl;
 pub use pointsman_attempt::{HostAnswer, HostOrder};
 pub use pooler::{Pooler, PoolerAnswer, PoolerOrder};
 pub use remote::RemoteCall;

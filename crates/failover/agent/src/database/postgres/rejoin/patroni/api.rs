@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use hyper::{Method, StatusCode};
 use pointsman_config::{HostPort, PatroniRest};
+use pointsman_io::FailureClass;
 use pointsman_promotion::patroni_rejoin::{Patroni, Phase};
 use pointsman_promotion::{ServerId, is_true_in_python};
 use pointsman_workflow::RetryAdvice;
@@ -12,6 +13,7 @@ use serde_json::{Map, Value, json};
 
 use crate::database::patroni::{self, REJOIN_KEY};
 use crate::database::task::Task;
+use crate::patronictl::is_standby_cluster;
 use crate::{CallResult, not_applied};
 
 /// A `restore_command` that finds no file. With it alone, `standby_cluster` has no source, and
@@ -27,7 +29,7 @@ pub(super) struct Api<'a> {
 }
 
 /// The configuration and the members of a cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Cluster {
     configuration: Value,
     phase: Option<Phase>,
@@ -50,6 +52,21 @@ struct Listing {
 }
 
 impl Cluster {
+    /// A cluster with this dynamic configuration, whose members are not known.
+    pub fn stored(configuration: Value) -> CallResult<Self> {
+        let phase = Option::<Phase>::deserialize(&configuration[REJOIN_KEY]).map_err(|why| {
+            not_applied(
+                format!("`{REJOIN_KEY}` in Patroni's configuration is invalid: {why}"),
+                RetryAdvice::Backoff,
+            )
+        })?;
+        Ok(Self {
+            configuration,
+            phase,
+            members: Vec::new(),
+        })
+    }
+
     pub fn report(&self, writer: &HostPort) -> Patroni {
         let source = &self.configuration["standby_cluster"];
         let leads = |member: &Member| matches!(member.role.as_str(), "leader" | "standby_leader");
@@ -60,9 +77,7 @@ impl Cluster {
                 .find(|(_, member)| leads(member))
                 .map(|(id, _)| *id),
             is_paused: is_true_in_python(&self.configuration["pause"]),
-            is_standby_cluster: ["host", "port", "restore_command"]
-                .iter()
-                .any(|key| is_true_in_python(&source[key])),
+            is_standby_cluster: is_standby_cluster(&self.configuration),
             names_writer: source["host"]
                 .as_str()
                 .and_then(|hosts| hosts.split(',').next())
@@ -173,12 +188,7 @@ impl Api<'_> {
             |why: String| not_applied(format!("Patroni at {name}: {why}"), RetryAdvice::Backoff);
 
         // `GET /config` may answer from a cache.
-        let configuration = self.change(&json!({"pointsman": null})).await?;
-        let phase = Option::<Phase>::deserialize(&configuration[REJOIN_KEY]).map_err(|why| {
-            refuse(format!(
-                "`{REJOIN_KEY}` in its configuration is invalid: {why}"
-            ))
-        })?;
+        let stored = Cluster::stored(self.change(&json!({"pointsman": null})).await?)?;
         let listing = patroni::ask(
             self.task,
             self.rest,
@@ -215,11 +225,15 @@ impl Api<'_> {
             }
         }
 
-        Ok(Cluster {
-            configuration,
-            phase,
-            members,
-        })
+        Ok(Cluster { members, ..stored })
+    }
+
+    /// Whether the agent's Patroni refuses connections.
+    pub async fn is_stopped(self) -> bool {
+        let node = &self.task.op.nodes[self.local];
+        patroni::ask(self.task, self.rest, node, Method::GET, "/patroni", "")
+            .await
+            .is_err_and(|failure| failure.class == FailureClass::Refused)
     }
 
     /// Changes the dynamic configuration, and returns it. The next attempt finds out whether a
@@ -260,12 +274,11 @@ impl Api<'_> {
         let _ = self.post(self.local, "/restart", &json!({})).await;
     }
 
-    /// Gives the agent's server the leader key. As for [`Self::start`], an error does not prove a
-    /// failure.
-    pub async fn lead(self, cluster: &Cluster) -> Result<(), String> {
-        let own = cluster.members.iter().find(|(id, _)| *id == self.local);
-        let (_, own) = own.ok_or("Patroni does not list it")?;
-        self.post(self.local, "/failover", &json!({"candidate": own.name}))
+    /// Gives a member the leader key. As for [`Self::start`], an error does not prove a failure.
+    pub async fn lead(self, candidate: ServerId, cluster: &Cluster) -> Result<(), String> {
+        let listed = cluster.members.iter().find(|(id, _)| *id == candidate);
+        let (_, member) = listed.ok_or("Patroni does not list it")?;
+        self.post(self.local, "/failover", &json!({"candidate": member.name}))
             .await
     }
 
@@ -313,12 +326,7 @@ mod tests {
     use super::*;
 
     fn cluster(configuration: Value) -> Cluster {
-        let phase = Option::deserialize(&configuration[REJOIN_KEY]).unwrap();
-        Cluster {
-            configuration,
-            phase,
-            members: Vec::new(),
-        }
+        Cluster::stored(configuration).unwrap()
     }
 
     #[test]

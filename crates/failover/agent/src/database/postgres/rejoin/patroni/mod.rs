@@ -4,6 +4,7 @@
 mod api;
 mod data;
 mod steps;
+mod stopped;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,6 +17,7 @@ use pointsman_promotion::patroni_rejoin::{
 use pointsman_promotion::rejoin::{Course, Installation, Lineage, STARTED_WITHIN};
 use pointsman_promotion::{Kinship, Log, ReportedState, ServerId, Unique};
 use pointsman_workflow::{DatabaseOp, DatabaseProduct, Outcome, ReadinessFinding, RetryAdvice};
+use serde_json::Value;
 
 use self::api::{Api, Cluster};
 use self::data::LogOf;
@@ -26,7 +28,7 @@ use crate::database::host::{Summary, failed, log};
 use crate::database::postgres::node::Node;
 use crate::database::rejoin::{Procedure, Terms, drive};
 use crate::database::task::Task;
-use crate::{CallResult, not_applied};
+use crate::{CallResult, Patronictl, not_applied};
 use pointsman_attempt::Depth;
 use pointsman_attempt::Survey;
 
@@ -69,6 +71,7 @@ pub(super) async fn perform(
         goal: None,
         caught_up: BTreeSet::new(),
         has_asked_to_lead: false,
+        awaits_start: false,
         method: None,
         inventory: Vec::new(),
         wait: (0, Duration::ZERO),
@@ -111,12 +114,21 @@ pub(super) async fn ready(
     }
 }
 
-/// What the rules have chosen, and the observation that they have chosen it from.
 #[derive(Clone)]
-struct Step {
-    next: Next,
-    situation: Situation,
-    cluster: Cluster,
+enum Step {
+    /// What the rules have chosen while Patroni runs, and the observation that they have chosen it
+    /// from.
+    Running {
+        next: Next,
+        situation: Situation,
+        cluster: Cluster,
+    },
+    /// Make this change to the configuration of a Patroni that is stopped.
+    DetachStopped {
+        patronictl: Patronictl,
+        change: Value,
+        writer: ServerId,
+    },
 }
 
 struct Attempt<'a> {
@@ -133,6 +145,8 @@ struct Attempt<'a> {
     goal: Option<u64>,
     caught_up: BTreeSet<ServerId>,
     has_asked_to_lead: bool,
+    /// Patroni is stopped, and `patronictl` has shown a standby cluster, so it is not run again.
+    awaits_start: bool,
     /// The output `method`.
     method: Option<&'static str>,
     /// What the last examination has found besides commits.
@@ -334,7 +348,18 @@ impl Procedure for Attempt<'_> {
 
     async fn decide(&mut self, course: &Course<Step>, now: Mono) -> CallResult<Turn> {
         let writer = self.writer()?;
-        let cluster = self.api.cluster().await?;
+        let cluster = match self.api.cluster().await {
+            Ok(cluster) => cluster,
+            Err(failure) if !self.may_configure_stopped(writer) => return Err(failure),
+            Err(_) if self.api.is_stopped().await => {
+                return self.decide_while_stopped(writer).await;
+            }
+            // Patroni has started between the two requests.
+            Err(_) if self.awaits_start => self.api.cluster().await?,
+            Err(failure) => return Err(failure),
+        };
+        self.awaits_start = false;
+
         let pending = self
             .members
             .iter()
@@ -354,7 +379,7 @@ impl Procedure for Attempt<'_> {
         Ok(match situation.next() {
             Next::Done => Turn::Done,
             Next::Wait(awaited) => self.awaiting(awaited),
-            next => Turn::step(Step {
+            next => Turn::step(Step::Running {
                 next,
                 situation,
                 cluster,
@@ -362,21 +387,29 @@ impl Procedure for Attempt<'_> {
         })
     }
 
-    async fn perform(
-        &mut self,
-        Step {
-            next,
-            situation,
-            cluster,
-        }: Step,
-        _: &[Step],
-    ) -> CallResult<Option<Turn>> {
+    async fn perform(&mut self, step: Step, _: &[Step]) -> CallResult<Option<Turn>> {
+        let (next, situation, cluster) = match step {
+            Step::Running {
+                next,
+                situation,
+                cluster,
+            } => (next, situation, cluster),
+            Step::DetachStopped {
+                patronictl,
+                change,
+                writer,
+            } => {
+                self.detach_stopped(&patronictl, &change, writer).await?;
+                return Ok(None);
+            }
+        };
+
         match next {
             Next::ExamineLeader(leader) => {
                 return self.examine_leader(leader, &situation, &cluster).await;
             }
             Next::ExamineMember(id) => return self.examine_member(id, &situation).await,
-            Next::Lead => return Ok(self.lead(&cluster).await),
+            Next::Lead => return Ok(self.lead(self.local, &cluster).await),
             Next::Start => {
                 self.api.start().await;
                 tokio::time::sleep(OBSERVE_EVERY).await;

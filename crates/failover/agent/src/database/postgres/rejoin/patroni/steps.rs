@@ -1,6 +1,8 @@
 //! The steps that change a Patroni cluster, each with the checks that precede it.
 
-use pointsman_promotion::patroni_rejoin::{Awaited, LeaderStep, Phase, Situation, for_leader};
+use pointsman_promotion::patroni_rejoin::{
+    Awaited, Coverage, LeaderStep, Phase, Situation, UncountedLog, coverage, for_leader,
+};
 use pointsman_promotion::rejoin::{self, Comparison, Method, Replacement};
 use pointsman_promotion::{CopyNote, ServerId};
 use pointsman_workflow::RetryAdvice;
@@ -114,6 +116,28 @@ impl Attempt<'_> {
 
         let writer = situation.writer;
         let has_no_source = self.has_no_source(leader).await?;
+
+        // This precedes the count, so that an operator is asked once, about all commits.
+        if situation.compares_members(has_no_source) {
+            match coverage(&self.uncounted_logs(leader, writer).await?) {
+                Coverage::Complete => {}
+                Coverage::HandOver(id) => {
+                    self.recheck(situation, &[]).await?;
+                    return Ok(self.lead(id, cluster).await);
+                }
+                Coverage::Diverged(id) => {
+                    return Ok(Some(self.waiting(format!(
+                        "{} may have commits that its leader lacks: save what you need, and run \
+                         `patronictl reinit` for it",
+                        self.name(id)
+                    ))));
+                }
+            }
+
+            // An earlier request for a new leader has had its effect.
+            self.has_asked_to_lead = false;
+        }
+
         let method = self
             .method(
                 leader,
@@ -121,15 +145,7 @@ impl Attempt<'_> {
                 situation.may_rewind() && cluster.uses_rewind(),
             )
             .await?;
-        let step = for_leader(situation, leader, method, has_no_source);
-        if !matches!(step, LeaderStep::Wait(_) | LeaderStep::Detach(_))
-            && situation.patroni.phase != Some(Phase::Gathered)
-            && let Some(turn) = self.find_uncounted(leader, writer).await?
-        {
-            return Ok(Some(turn));
-        }
-
-        match step {
+        match for_leader(situation, leader, method, has_no_source) {
             LeaderStep::Wait(awaited) => return Ok(Some(self.awaiting(awaited))),
             LeaderStep::Gather => {
                 if !self
@@ -234,29 +250,33 @@ impl Attempt<'_> {
         }
     }
 
-    /// Finds a member with log that neither the leader nor the writer has. Only the leader is
-    /// counted and saved.
-    async fn find_uncounted(
+    /// Finds the members with log that neither the leader nor the writer has.
+    async fn uncounted_logs(
         &mut self,
         leader: ServerId,
         writer: ServerId,
-    ) -> CallResult<Option<Turn>> {
+    ) -> CallResult<Vec<UncountedLog>> {
         let leaders = self.log(leader).await?;
         let writers = self.log(writer).await?;
-        for id in self.members.clone().into_iter().filter(|id| *id != leader) {
-            let own = self.log(id).await?;
-            if !own.is_within(leaders).await.map_err(failed)?
-                && !own.is_within(writers).await.map_err(failed)?
+        let mut uncounted = Vec::new();
+        for member in self.members.clone().into_iter().filter(|id| *id != leader) {
+            let own = self.log(member).await?;
+            if own.is_within(leaders).await.map_err(failed)?
+                || own.is_within(writers).await.map_err(failed)?
             {
-                return Ok(Some(self.waiting(format!(
-                    "{} may have commits that its leader lacks: save what you need, and run \
-                     `patronictl reinit` for it",
-                    self.name(id)
-                ))));
+                continue;
             }
+
+            let covers_leader = leaders.is_within(own).await.map_err(failed)?
+                || leaders.is_within(writers).await.map_err(failed)?;
+            uncounted.push(UncountedLog {
+                member,
+                end: own.end,
+                covers_leader,
+            });
         }
 
-        Ok(None)
+        Ok(uncounted)
     }
 
     /// Tests what would stop the rejoin of a region halfway.
@@ -387,7 +407,7 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    async fn recheck_writer(&mut self, writer: ServerId) -> CallResult<()> {
+    pub(super) async fn recheck_writer(&mut self, writer: ServerId) -> CallResult<()> {
         self.terms
             .recheck(&mut self.survey, &self.members, writer)
             .await
@@ -416,15 +436,13 @@ impl Attempt<'_> {
             .map(drop)
     }
 
-    pub(super) async fn lead(&mut self, cluster: &Cluster) -> Option<Turn> {
-        let why = format!(
-            "{} has not become the standby leader",
-            self.name(self.local)
-        );
+    /// Asks Patroni to make a member the standby leader.
+    pub(super) async fn lead(&mut self, id: ServerId, cluster: &Cluster) -> Option<Turn> {
+        let why = format!("{} has not become the standby leader", self.name(id));
         if self.has_asked_to_lead {
             return Some(self.waiting(format!("{why}: see Patroni's log")));
         }
-        match self.api.lead(cluster).await {
+        match self.api.lead(id, cluster).await {
             Ok(()) => self.has_asked_to_lead = true,
             Err(refusal) => return Some(self.waiting(format!("{why}: {refusal}"))),
         }
