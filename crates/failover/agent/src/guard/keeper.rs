@@ -125,7 +125,7 @@ impl Keeper {
                 self.guard.handle_sighting(sight.into_sighting(), now());
             }
             Input::Patroni(is_standby_cluster) => {
-                self.guard.handle_patroni(is_standby_cluster, now())
+                self.guard.handle_patroni(is_standby_cluster, now());
             }
             Input::Response(id, response) => self.guard.handle_response(id, response, now()),
             Input::SitesAlone(asked_at) => self.guard.handle_sites_alone(asked_at, now()),
@@ -177,7 +177,7 @@ impl Keeper {
                 "the server has crashed, and is restarted"
             ),
             Err(why) => {
-                pointsman_log::error!(%why, "the server has crashed, and cannot be restarted")
+                pointsman_log::error!(%why, "the server has crashed, and cannot be restarted");
             }
         }
     }
