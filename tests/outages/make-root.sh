@@ -32,9 +32,11 @@ make_root() {
     printf '#!/bin/sh\nexit 101\n' | install /dev/stdin "$root/usr/sbin/policy-rc.d"
     in_root apt-get update
     in_root apt-get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io \
-        systemd-sysv dbus polkitd procps iproute2 openssl postgresql-15 unbound nsd prometheus etcd-server \
+        systemd-sysv dbus polkitd procps iproute2 openssl postgresql-15 unbound nsd prometheus etcd-server etcd-client \
         patroni python3-etcd haproxy nginx pgbouncer socat \
         mariadb-server mariadb-backup openssh-server redis-server redis-sentinel
+    # The hosts reach no mirror, so they install these packages again to imitate an upgrade.
+    in_root sh -ec 'mkdir /var/cache/upgrades; cd /var/cache/upgrades; apt-get download postgresql-15 mariadb-server'
 
     # Guards need a later etcd than Debian 12 has. Debian 13's program runs with Debian 12's libraries.
     echo "deb ${mirror%/} trixie main" >"$root/etc/apt/sources.list"
