@@ -117,6 +117,19 @@ class ProxyClient:
 
 
 @dataclass(frozen=True)
+class Restart:
+    """A period in which the writer was restarted in place."""
+
+    name: str
+    began: float
+    ended: float
+    # The seconds that the server needed to stop and to start, or for which the fault kept it down.
+    unavoidable: float
+    # The seconds that the customer may have to wait beyond that.
+    allowance: float
+
+
+@dataclass(frozen=True)
 class Evidence:
     ledger: list[Commit]
     # The orders that the writer has at the end; None if there is no writer.
@@ -138,6 +151,9 @@ class Evidence:
     pool: Pool | None = None
     # False for a database system that keeps no log of transactions.
     is_loss_countable: bool = True
+    restarts: tuple[Restart, ...] = ()
+    # True if servers were only shut down cleanly. No commit may then be lost, and no question asked, at any time.
+    is_clean: bool = False
 
 
 @dataclass(frozen=True)

@@ -37,6 +37,8 @@ WARNING = re.compile(r"asking: (The old writer is alive|Clients may be unaffecte
 class Outcome(StrEnum):
     STAY = "stay"
     MOVE = "move"
+    # Only a right outcome: the writer's return races with the failover, and either may win.
+    STAY_OR_MOVE = "stay-or-move"
     ASK = "ask"
     # The database system has promoted another server in the writer's region, and Pointsman has moved nothing.
     ELECTION = "election"
@@ -108,6 +110,8 @@ def judge(evidence: Evidence, right: Outcome, cause: str | None) -> Verdict:
         ((Flag.FAILED_COMMAND, error) for error in evidence.failed_commands),
         check_outcome(evidence, right),
         check_time(evidence, right),
+        check_restarts(evidence),
+        check_clean_shutdown(evidence),
         check_prediction(evidence),
         check_loss(evidence),
         check_writers(evidence),
@@ -150,6 +154,13 @@ def pauses(evidence: Evidence, start: float, end: float) -> list[float]:
 
 def longest_pause(evidence: Evidence, start: float, end: float) -> float:
     return max(pauses(evidence, start, end))
+
+
+def longest_pause_between_restarts(evidence: Evidence, start: float) -> float:
+    """Until the repair. `check_restarts` judges the pauses during the restarts."""
+    starts = [start, *(restart.ended for restart in evidence.restarts)]
+    ends = [*(restart.began for restart in evidence.restarts), evidence.repair]
+    return max(longest_pause(evidence, *period) for period in zip(starts, ends, strict=True))
 
 
 def is_down(evidence: Evidence, time: float) -> bool:
@@ -199,12 +210,13 @@ def outcome(evidence: Evidence) -> Outcome:
 
 def check_outcome(evidence: Evidence, right: Outcome) -> Findings:
     actual = outcome(evidence)
+    accepted = (Outcome.STAY, Outcome.MOVE) if right is Outcome.STAY_OR_MOVE else (right,)
     if actual is Outcome.DOWN:
         yield (
             Flag.NO_RECOVERY,
             f"the customer could not commit {evidence.repair - evidence.fault:.0f} s after the fault",
         )
-    elif actual is not right:
+    elif actual not in accepted:
         yield Flag.WRONG_OUTCOME, f"the outcome was `{actual}` instead of `{right}`"
     if is_down(evidence, evidence.end):
         yield Flag.NO_RECOVERY, "the customer could not commit after the repair"
@@ -231,10 +243,27 @@ def check_time(evidence: Evidence, right: Outcome) -> Findings:
         start = first.time
     if outcome(evidence) is Outcome.DOWN:
         return
-    if (pause := longest_pause(evidence, start, evidence.repair)) > limit:
+    if (pause := longest_pause_between_restarts(evidence, start)) > limit:
         yield Flag.SLOW, f"the customer waited {pause:.1f} s for the automation; the limit is {limit:g} s"
     elif (pause := longest_pause(evidence, evidence.repair, evidence.end)) > HARMLESS_PAUSE:
         yield Flag.SLOW, f"the customer could not commit for {pause:.1f} s after the repair"
+
+
+def check_restarts(evidence: Evidence) -> Findings:
+    for restart in evidence.restarts:
+        pause = longest_pause(evidence, restart.began, restart.ended)
+        if pause > restart.unavoidable + restart.allowance:
+            limit = f"{restart.unavoidable:.1f} s for the server + {restart.allowance:g} s"
+            yield Flag.SLOW, f"the customer waited {pause:.1f} s after {restart.name}; the limit is {limit}"
+
+
+def check_clean_shutdown(evidence: Evidence) -> Findings:
+    if not evidence.is_clean:
+        return
+    if lost := lost_commits(evidence):
+        yield Flag.LOST_COMMITS, f"{len(lost)} commits are lost without a crash, such as {lost[0].order}"
+    if any(page.is_question and page.time < evidence.fault for page in evidence.pages):
+        yield Flag.WRONG_OUTCOME, "a question was asked during the planned work of the history"
 
 
 def check_prediction(evidence: Evidence) -> Findings:

@@ -13,6 +13,7 @@ from evidence import (
     Prediction,
     ProxyClient,
     Request,
+    Restart,
     Role,
     printed_bound,
 )
@@ -77,6 +78,12 @@ def with_pool(base: Evidence, *second_connection: list[Commit]) -> Evidence:
 def interrupted(*pages: Page, until: int = 135, then: Place = Place.EU_WEST) -> Evidence:
     """The fault itself lasts until 135."""
     return replace(evidence(commits(Place.EU_WEST, 0, FAULT) + commits(then, until, END), *pages), interruption=35)
+
+
+def restarted(*pauses: range) -> Evidence:
+    """The server itself needs 6 s, in a restart from 110 to 130."""
+    ledger = [it for it in commits(Place.EU_WEST, 0, END) if not any(it.order in pause for pause in pauses)]
+    return replace(evidence(ledger), restarts=(Restart("a restart", 110, 130, unavoidable=6, allowance=3),))
 
 
 def following(page: Page, base: Evidence) -> Evidence:
@@ -168,6 +175,32 @@ class JudgeTest(unittest.TestCase):
         self.expect(interrupted(until=141), Outcome.STAY, Flag.SLOW)
         self.expect(replace(interrupted(), interruption=0), Outcome.STAY, Flag.SLOW)
         self.expect(interrupted(then=Place.US_EAST), Outcome.STAY, Flag.WRONG_OUTCOME)
+
+    def test_a_restart_may_cost_only_its_allowance_beyond_the_servers_own_time(self) -> None:
+        self.expect(restarted(range(110, 118)), Outcome.STAY)
+        self.expect(restarted(range(110, 120)), Outcome.STAY, Flag.SLOW)
+
+    def test_a_restart_excuses_no_other_pause_and_no_question(self) -> None:
+        for other in [range(101, 108), range(140, 147)]:
+            self.expect(restarted(range(110, 118), other), Outcome.STAY, Flag.SLOW)
+        asked = replace(restarted(range(110, 118)), pages=[replace(QUESTION, time=117)])
+        self.expect(asked, Outcome.STAY, Flag.WRONG_OUTCOME)
+
+    def test_a_reboot_may_end_either_way_within_the_bound_but_without_a_question(self) -> None:
+        def returned(*pages: Page, at: int) -> Evidence:
+            return replace(interrupted(*pages, until=at), interruption=0)
+
+        self.expect(moved(), Outcome.STAY_OR_MOVE)
+        self.expect(returned(at=130), Outcome.STAY_OR_MOVE)
+        self.expect(returned(at=161), Outcome.STAY_OR_MOVE, Flag.SLOW)
+        self.expect(returned(QUESTION, at=135), Outcome.STAY_OR_MOVE, Flag.WRONG_OUTCOME)
+        self.expect(following(QUESTION, moved()), Outcome.STAY_OR_MOVE, Flag.WRONG_OUTCOME)
+
+    def test_a_clean_shutdown_allows_no_loss_and_no_question_in_the_history(self) -> None:
+        count = Page(220, "1 transaction of `db` is lost: it exists only in eu-west")
+        self.expect(replace(moved(), is_clean=True), Outcome.MOVE)
+        self.expect(replace(losing(moved(count), 99), is_clean=True), Outcome.MOVE, Flag.LOST_COMMITS)
+        self.expect(replace(stayed(replace(QUESTION, time=50)), is_clean=True), Outcome.STAY, Flag.WRONG_OUTCOME)
 
     def test_a_brief_fault_justifies_pages_only_while_it_lasts(self) -> None:
         self.expect(interrupted(CAUSE, QUESTION), Outcome.STAY)
