@@ -14,6 +14,7 @@ from infrastructure import HOST_TTL
 from installation import CONFIGURATION
 from lab import Lab
 from layouts import DATABASES, NETWORK, RESOLVER, STANDBY, WRITER, Place
+from servers import unable_to_start
 
 Fault = Callable[[Lab], AbstractContextManager[None]]
 # A place, or a function that finds it when the fault begins.
@@ -44,8 +45,10 @@ def signal_writer(lab: Lab, name: str) -> None:
 
 @contextmanager
 def writer_killed(lab: Lab) -> Iterator[None]:
-    signal_writer(lab, "KILL")
-    yield
+    """The server stays down. A guard would restart it, so with guards it also cannot start."""
+    with unable_to_start(lab) if lab.guards else nullcontext():
+        signal_writer(lab, "KILL")
+        yield
     lab.hosts[WRITER].shell(lab.start_server_command)
 
 

@@ -20,6 +20,7 @@ from installation import UNITS, guard_options, install_guard
 from lab import Lab
 from layouts import WRITER
 from postgresql import POSTGRESQL_UNIT, PSQL
+from servers import accepts_connections, server_process
 
 GUARD = "pointsman-guard-db"
 RELEASED = Path(__file__).parents[1] / "released/guard"
@@ -33,11 +34,6 @@ PHASES = {
 }
 
 
-def postmaster(lab: Lab) -> str:
-    """The writer's oldest process; empty if none is left."""
-    return lab.hosts[WRITER].shell("pgrep --oldest --exact postgres || true").strip()
-
-
 def keys_in_etcd(lab: Lab) -> set[str]:
     """The kinds of keys about the writer's guard, such as `guard` and `lease`."""
     site, prefix = lab.sites[0].node, f"guards/db/{WRITER.place.value}/"
@@ -48,9 +44,7 @@ def keys_in_etcd(lab: Lab) -> set[str]:
 
 
 def until_guarded(lab: Lab) -> None:
-    until(
-        "the guarded writer", lambda: {"guard", "lease"} <= keys_in_etcd(lab) and lab.hosts[WRITER].shell("pg_isready")
-    )
+    until("the guarded writer", lambda: {"guard", "lease"} <= keys_in_etcd(lab) and accepts_connections(lab))
 
 
 def until_reported(lab: Lab, command: str, text: str) -> None:
@@ -68,11 +62,12 @@ def without_automation(lab: Lab) -> Iterator[None]:
 def uninstall(lab: Lab) -> None:
     lab.hosts[WRITER].shell(manual.code_block(lab.hosts[WRITER], "guard-a-database", "--uninstall"))
     expect("etcd to have no record of a removed guard", "guard" not in keys_in_etcd(lab))
+    expect("no unit of a removed guard to be left", not list(lab.hosts[WRITER].path(UNITS).glob(f"{GUARD}*")))
 
 
 @contextmanager
 def maintained(lab: Lab) -> Iterator[None]:
-    host, before = lab.hosts[WRITER], postmaster(lab)
+    host, before = lab.hosts[WRITER], server_process(lab)
     uninstall(lab)
     refused = f"systemctl enable pointsman; pointsman guard db eu-west --install {guard_options(lab)} 2>&1"
     expect("a second site to be prevented", "would run as a site" in host.shell(refused, check=False))
@@ -85,7 +80,7 @@ def maintained(lab: Lab) -> Iterator[None]:
         install_guard(lab, host)
     host.shell(f"systemctl restart {GUARD}")
     until_guarded(lab)
-    expect("the writer to keep running", postmaster(lab) == before)
+    expect("the writer to keep running", server_process(lab) == before)
     yield
 
 
@@ -101,8 +96,8 @@ def restarted_without_etcd(lab: Lab, _: random.Random) -> None:
     with without_automation(lab):
         with writer_cut_off(lab):
             lab.hosts[WRITER].shell(f"systemctl restart --no-block {GUARD}; sleep 5")
-            expect("the guard to wait for etcd", postmaster(lab))
-            until("the writer to be stopped", lambda: not postmaster(lab), seconds=10)
+            expect("the guard to wait for etcd", server_process(lab))
+            until("the writer to be stopped", lambda: not server_process(lab), seconds=10)
             time.sleep(3)
         until_guarded(lab)
 
@@ -122,11 +117,11 @@ def released_units(lab: Lab, _: random.Random) -> None:
 
 
 def released_units_replaced(lab: Lab, _: random.Random) -> None:
-    host, before = lab.hosts[WRITER], postmaster(lab)
+    host, before = lab.hosts[WRITER], server_process(lab)
     with without_automation(lab):
         host.shell(f"rm {DROP_INS}/override.conf; {manual.code_block(host, 'guard-a-database', 'disable --now')}")
         install_guard(lab, host)
-    expect("the writer to keep running", postmaster(lab) == before)
+    expect("the writer to keep running", server_process(lab) == before)
 
 
 def server_outside_its_unit(lab: Lab, _: random.Random) -> None:
@@ -142,17 +137,17 @@ def signal_command(signal: str) -> str:
 def interrupt(lab: Lab, phase: str, signal: str, is_cut: bool) -> None:
     """A promotion relies on a record without a lease, so the writer must be gone before etcd shows that."""
     logging.info("SIG%s in the phase `%s`, %s a partition", signal, phase, "with" if is_cut else "without")
-    host, before = lab.hosts[WRITER], postmaster(lab)
+    host, before = lab.hosts[WRITER], server_process(lab)
     # A guard that is cut off cannot finish a restart.
     first, then = (PHASES[phase], ":") if phase in {"starting", "registering"} else (":", PHASES[phase])
     host.shell(first)
     with writer_cut_off(lab) if is_cut else nullcontext():
         host.shell(f"{then}; {signal_command(signal)} || true")
         time.sleep(1)
-        while "guard" in (keys := keys_in_etcd(lab)) and postmaster(lab) == before:
+        while "guard" in (keys := keys_in_etcd(lab)) and server_process(lab) == before:
             expect("the writer to stop before its lease ends", "lease" in keys)
             time.sleep(0.5)
-        expect("the writer to outlive a guard without a record", phase != "starting" or postmaster(lab) == before)
+        expect("the writer to outlive a guard without a record", phase != "starting" or server_process(lab) == before)
     host.shell(signal_command("CONT"), check=False)
     until("the units to start", lambda: host.shell(f"systemctl start {GUARD} {POSTGRESQL_UNIT}; echo started"))
     until_guarded(lab)

@@ -71,6 +71,14 @@ class Host:
         network.detach(self.node)
         remove_cgroup(self._group)
 
+    def shut_down(self, command: str = "systemctl poweroff") -> None:
+        """Also after `systemctl reboot`, the host stays off until `boot`, because systemd-nspawn exits."""
+        # The shutdown may end the shell before that has returned.
+        self.shell(command, check=False)
+        events = self._group / "cgroup.events"
+        until(f"{self.node.name} to shut down", lambda: "populated 0" in events.read_text(), interval=0.2)
+        self.power_off()
+
     def set_paused(self, paused: bool) -> None:
         """Stops all processes, including systemd. The clocks continue."""
         (self._group / "cgroup.freeze").write_text(str(int(paused)))

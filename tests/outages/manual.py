@@ -9,7 +9,12 @@ from hosts import Host
 DOCUMENTS = "/usr/share/doc/pointsman"
 EXAMPLES = f"{DOCUMENTS}/examples"
 # What differs between the manual's examples and the suite's installation.
-LOCAL_NAMES = {"shop-db": "db", "postgresql@16": "postgresql@15", "postgresql/16": "postgresql/15"}
+LOCAL_NAMES = {
+    "shop-db": "db",
+    "postgresql@16": "postgresql@15",
+    "postgresql/16": "postgresql/15",
+    "postgresql-16": "postgresql-15",
+}
 
 
 def localised(text: str) -> str:
@@ -35,6 +40,6 @@ def code_block(host: Host, guide: str, containing: str) -> str:
     """The first fenced or indented block of a how-to guide that contains a string."""
     page = host.read(f"{DOCUMENTS}/docs/how-to/{guide}.md")
     for fenced, indented in re.findall(r"```\w*\n((?s:.*?))```|\n\n((?: {4}.*\n)+)", page):
-        if containing in (block := fenced or indented):
-            return localised(textwrap.dedent(block))
+        if containing in (block := localised(fenced or indented)):
+            return textwrap.dedent(block)
     raise StepError(f"docs/how-to/{guide}.md has no code block with `{containing}`")

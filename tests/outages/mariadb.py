@@ -9,7 +9,7 @@ from evidence import Role
 from hosts import Host
 from layouts import STANDBY, WRITER, Node
 from protocols import PASSWORD, MariadbSession
-from systems import IMPATIENTLY, System
+from systems import IMPATIENTLY, Service, System
 
 HOME = "/var/lib/mysql"
 SETTINGS = "/etc/mysql/mariadb.conf.d"
@@ -30,6 +30,18 @@ SCHEMA = f"""
 class Mariadb(System):
     name = "mariadb"
     session = MariadbSession
+    service = Service(
+        package="mariadb-server",
+        unit="mariadb",
+        process="mariadbd",
+        extra_settings=f"{SETTINGS}/99-extra.cnf",
+        settings_header="[mysqld]\n",
+        idle_statement="DO 0",
+        own_stops=("mariadb-admin shutdown",),
+        reopening="mariadb -e 'SET GLOBAL read_only = OFF'",
+        # The unit waits 5 s before it restarts a crashed server.
+        restart_allowance=10,
+    )
 
     def start(self) -> None:
         self._allow_backups()
@@ -85,7 +97,7 @@ class Mariadb(System):
         return manual.edited(command, {" -p ": f" -p{PASSWORD} "})
 
     def apply_settings(self, settings: str) -> None:
-        """The settings take effect at the next start. A restart now would leave the writer read-only."""
+        """The settings take effect at the next start. No site runs yet that would reopen a restarted writer."""
         for host in self.server_hosts:
             host.write(f"{SETTINGS}/90-failover.cnf", f"[mysqld]\n{settings}")
 

@@ -8,10 +8,10 @@ from contextlib import AbstractContextManager, contextmanager
 
 import network
 from commands import expect
-from guards import postmaster
 from lab import Lab
 from layouts import OFFICE, SERVICE_NAME, WEB_SERVERS, WRITER, Node, Place
 from protocols import resolve
+from servers import server_process
 
 # The longest partition that a guard with the default lease must survive.
 SHORT_PARTITION = 9
@@ -64,10 +64,10 @@ def writer_region_isolated(lab: Lab) -> Iterator[None]:
 
 @contextmanager
 def short_partitions(lab: Lab) -> Iterator[None]:
-    before = postmaster(lab)
+    before = server_process(lab)
     for pause in PAUSES:
         with backbone_cut():
             time.sleep(SHORT_PARTITION)
         time.sleep(pause)
-        expect("the writer to keep running", postmaster(lab) == before)
+        expect("the writer to keep running", server_process(lab) == before)
     yield

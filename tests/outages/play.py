@@ -18,6 +18,7 @@ from pathlib import Path
 
 import history
 import infrastructure
+import maintenance
 import network
 import patroni
 import proxies
@@ -45,7 +46,7 @@ from layouts import DATABASES, OFFICE, SERVICE_NAME, STANDBY, WEB_SERVERS, WRITE
 from on_call import Operator
 from pager import Pager
 from protocols import resolve_with_ttl
-from scenarios import WRITER_IS_SILENT, WRITER_REFUSES, WRITER_REGION_IS_LOST
+from scenarios import WRITER_IS_DOWN, WRITER_IS_SILENT, WRITER_REFUSES, WRITER_REGION_IS_LOST
 from trials import Trial, select
 
 VERDICT_FILE = "verdict.pickle"
@@ -57,6 +58,8 @@ ACTIONS_MAX = 3
 LOSS_REPORT_TIME = 90
 # The time for the last standbys to follow, once the writer is back in its region.
 ROLES_TIME = 90
+# The events that move the writer to the other region and back.
+ROUND_TRIPS = (history.failback, maintenance.upgraded_and_rebooted)
 
 
 def errors_of(site: Host, commands: tuple[str, ...]) -> Iterator[str]:
@@ -119,7 +122,7 @@ class Play:
     def predict(self) -> Prediction | None:
         """None for a fault that is not rehearsed."""
         cause = self.trial.scenario.cause
-        is_rehearsed = cause in (WRITER_REFUSES, WRITER_IS_SILENT, WRITER_REGION_IS_LOST)
+        is_rehearsed = cause in (WRITER_REFUSES, WRITER_IS_SILENT, WRITER_IS_DOWN, WRITER_REGION_IS_LOST)
         if not is_rehearsed and self.trial.right is not Outcome.ELECTION:
             return None
         # Each site tests when it is asked, so the last one has new results of all.
@@ -169,7 +172,7 @@ class Play:
             pages=list(self.pager.pages),
             actions=self.operator.actions,
             printed_bound=bound,
-            planned_moves=2 * self.trial.events.count(history.failback),
+            planned_moves=2 * sum(event in ROUND_TRIPS for event in self.trial.events),
             fault=fault,
             repair=repair,
             end=end,
@@ -178,6 +181,8 @@ class Play:
             prediction=prediction,
             pool=self.pool,
             is_loss_countable=self.system.logs_transactions,
+            restarts=tuple(self.lab.restarts),
+            is_clean=scenario.is_clean,
         )
 
     def play_failback(self, evidence: Evidence) -> Failback:

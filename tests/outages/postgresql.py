@@ -7,10 +7,11 @@ from evidence import Role
 from hosts import Host
 from layouts import DATABASES, NETWORK, SECOND_SERVERS, STANDBY, WRITER, Node
 from protocols import PASSWORD, PostgresqlSession
-from systems import IMPATIENTLY, System
+from systems import IMPATIENTLY, Service, System
 
 POSTGRESQL_UNIT = "postgresql@15-main"
 PSQL = "runuser -u postgres -- /usr/lib/postgresql/15/bin/psql -qAt -v ON_ERROR_STOP=1"
+PG_CTL = "runuser -u postgres -- /usr/lib/postgresql/15/bin/pg_ctl -D /var/lib/postgresql/15/main"
 SETTINGS = "/etc/postgresql/15/main/conf.d"
 ACCESS_RULES = [
     f"host all app {NETWORK} trust",
@@ -34,6 +35,18 @@ ROLE_QUERY = """
 class Postgresql(System):
     name = "postgresql"
     session = PostgresqlSession
+    service = Service(
+        package="postgresql-15",
+        unit=POSTGRESQL_UNIT,
+        process="postgres",
+        extra_settings=f"{SETTINGS}/extra.conf",
+        settings_header="",
+        idle_statement="RESET ALL",
+        # The mode `smart` would wait for ever for the clients' sessions.
+        own_stops=(f"{PG_CTL} stop -m fast", f"{PG_CTL} stop -m immediate"),
+        reopening="true",
+        restart_allowance=3,
+    )
     durability_settings: tuple[str, ...] = ("fsync", "synchronous_commit", "synchronous_standby_names")
 
     def start(self) -> None:

@@ -8,10 +8,12 @@ import disks
 import faults
 import guards
 import history
+import maintenance
 import partitions
 import units
 from application import Health
 from faults import Fault, briefly, cut_off, follower_site, link_cut, outer_site, powered_off
+from guard_steps import Interruption
 from judge import Flag, Outcome
 from lab import Lab
 from layouts import Layout, Place
@@ -62,6 +64,10 @@ class Scenario:
     system: type[System] = Postgresql
     # Adds a client that keeps a pool of connections to the database.
     pool: bool = False
+    # True if the servers are only shut down cleanly, so that no commit may be lost.
+    is_clean: bool = False
+    # The default run plays one of the scenario's trials with every seed. It only samples the other scenarios.
+    in_every_run: bool = False
     known: tuple[KnownFailure, ...] = ()
 
 
@@ -70,8 +76,10 @@ STAY = (Outcome.STAY, Outcome.STAY)
 SEVERAL_SITES = (Layout.THREE_SITES, Layout.TWO_DATA_CENTRES)
 
 SILENT = r"[^,;\n]*(does not answer|silent|no (answer|connection)[^,;\n]* within)"
-WRITER_REFUSES = r"(eu-west|db1)[^,;\n]*(refuses connections|[Cc]onnection refused)"
+WRITER_REFUSES = r"(eu-west|db1)[^,;\n]*(refuses connections|[Cc]onnection refused|cannot start)"
 WRITER_IS_SILENT = rf"(eu-west|db1){SILENT}"
+WRITER_IS_DOWN = rf"{WRITER_REFUSES}|{WRITER_IS_SILENT}|(eu-west|db1)[^,;\n]*(stopped|shut down)"
+GUARD_HAS_STOPPED = "The guard in eu-west has stopped"
 WRITER_REGION_IS_LOST = rf"{WRITER_IS_SILENT}|eu-west[^,;\n]*unreachable"
 STANDBY_REGION_IS_LOST = rf"(us-east|db2){SILENT}|us-east[^,;\n]*unreachable"
 WRITER_CANNOT_COMMIT = "cannot commit"
@@ -98,8 +106,54 @@ def with_system(system: type[System], scenario: Scenario) -> Scenario:
         health=(Health.WEB,),
         pool=True,
         fails_back=True,
+        in_every_run=True,
     )
 
+
+def with_mariadb(scenario: Scenario) -> Scenario:
+    return replace(scenario, name=f"{Mariadb.name}-{scenario.name}", system=Mariadb, health=(Health.WEB,))
+
+
+def guard_interrupted(signal: str, is_cut: bool) -> Scenario:
+    interruption = Interruption(signal, is_cut)
+    return Scenario(
+        f"guard-steps-{'killed' if signal == 'KILL' else 'frozen'}{'-cut-off' if is_cut else ''}",
+        interruption.during_confirmation,
+        (Outcome.MOVE, None),
+        f"{WRITER_IS_SILENT}|{GUARD_HAS_STOPPED}",
+        layouts=(Layout.ONE_SITE,),
+        after=(interruption.during_restart, interruption.during_shutdown),
+    )
+
+
+WRITER_KILLED = Scenario("writer-killed", faults.writer_killed, FAIL_OVER, WRITER_REFUSES)
+# Without a guard, nothing restarts PostgreSQL. MariaDB's unit restarts its server.
+WRITER_CRASHED = Scenario("writer-crashed", maintenance.writer_crashed, (Outcome.STAY, None))
+# These are played with PostgreSQL and with MariaDB.
+ROUTINE_EVENTS = [
+    Scenario("writer-restarted", maintenance.writer_restarted, STAY),
+    Scenario(
+        "writer-stopped",
+        maintenance.writer_stopped,
+        (Outcome.MOVE, None),
+        # The stops of the history may add up to a crash loop.
+        f"{WRITER_IS_DOWN}|keeps crashing",
+        after=(maintenance.stopped_and_started,),
+    ),
+    Scenario("writer-rebooted", maintenance.writer_rebooted, (Outcome.STAY_OR_MOVE, None), is_clean=True),
+    Scenario("writer-shut-down", maintenance.writer_shut_down, (Outcome.MOVE, None), WRITER_IS_DOWN, is_clean=True),
+    Scenario("long-partition", maintenance.long_partition, (Outcome.STAY, None), GUARD_HAS_STOPPED),
+    Scenario(
+        "planned-maintenance",
+        maintenance.sites_maintained,
+        (Outcome.STAY, None),
+        layouts=SEVERAL_SITES,
+        after=(maintenance.upgraded_and_rebooted,),
+        is_clean=True,
+    ),
+    guard_interrupted("KILL", is_cut=True),
+    guard_interrupted("STOP", is_cut=False),
+]
 
 SCENARIOS = [
     Scenario(
@@ -108,7 +162,11 @@ SCENARIOS = [
         (Outcome.STAY, None),
         commands=("pointsman doctor", "pointsman workflow ready"),
     ),
-    Scenario("writer-killed", faults.writer_killed, FAIL_OVER, WRITER_REFUSES),
+    WRITER_KILLED,
+    WRITER_CRASHED,
+    *ROUTINE_EVENTS,
+    guard_interrupted("KILL", is_cut=False),
+    guard_interrupted("STOP", is_cut=True),
     Scenario(
         "writer-power-cut",
         faults.writer_powered_off,
@@ -291,19 +349,15 @@ SCENARIOS = [
         host_power_cut(Mariadb, (Outcome.MOVE, None)),
         name="mariadb-socket-activated",
         during=faults.mariadb_socket_enabled,
-        known=(
-            KnownFailure(
-                "systemd accepts connections for the server that its guard keeps stopped, so no rejoin starts",
-                {Flag.ERROR, Flag.UNREPORTED_LOSS},
-            ),
-        ),
     ),
+    with_mariadb(replace(WRITER_KILLED, right=(Outcome.MOVE, None))),
+    with_mariadb(replace(WRITER_CRASHED, right=STAY)),
+    *map(with_mariadb, ROUTINE_EVENTS),
     # Redis has no guards.
     host_power_cut(RedisSentinel, (None, Outcome.ELECTION)),
     region_power_cut(RedisSentinel, (None, Outcome.ASK)),
-    # A guard keeps the old region's Patroni stopped, and the rejoin needs Patroni. So these run only without guards.
-    host_power_cut(PatroniClusters, (None, Outcome.ELECTION)),
-    region_power_cut(PatroniClusters, (None, Outcome.ASK)),
+    host_power_cut(PatroniClusters, (Outcome.ELECTION, Outcome.ELECTION)),
+    region_power_cut(PatroniClusters, FAIL_OVER),
 ]
 SYSTEMS = list(dict.fromkeys(scenario.system.name for scenario in SCENARIOS))
 

@@ -2,6 +2,7 @@
 
 from abc import ABC, abstractmethod
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import ClassVar
 
 from commands import StepError
@@ -14,11 +15,33 @@ from protocols import Session
 IMPATIENTLY = "timeout 15"
 
 
+@dataclass(frozen=True)
+class Service:
+    """How Debian's package runs a server."""
+
+    package: str
+    unit: str
+    process: str
+    # A further file of settings that the server reads when it starts, and what such a file must begin with.
+    extra_settings: str
+    settings_header: str
+    # A statement that returns no rows, and that a read-only server accepts.
+    idle_statement: str
+    # Commands that stop the server without systemd. The last one is the most similar to a crash.
+    own_stops: tuple[str, ...]
+    # The command that makes a restarted writer writable while automation is off.
+    reopening: str
+    # How many seconds a restart may cost the customer, beyond the server's own stop and start.
+    restart_allowance: float
+
+
 class System(ABC):
     """The servers as a customer runs them before Pointsman is installed. `WRITER` is the first writer."""
 
     name: ClassVar[str]
     session: ClassVar[type[Session]]
+    # Only the systems whose scenarios stop or restart a server have this.
+    service: ClassVar[Service]
     servers: ClassVar[tuple[Node, ...]] = tuple(DATABASES.values())
     # Further hosts, for the votes of a system that elects its writer.
     voters: ClassVar[tuple[Node, ...]] = ()

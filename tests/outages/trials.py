@@ -11,7 +11,7 @@ from layouts import Layout
 from postgresql import Postgresql
 from scenarios import COMPARED, SCENARIOS, KnownFailure, Scenario
 
-# How many trials of PostgreSQL with one server in each region fit into an hour, besides those of the other systems.
+# How many trials fit into an hour, besides those of the scenarios that are in every run.
 SAMPLED_TRIALS = 28
 
 
@@ -37,9 +37,11 @@ class Trial:
 
     @property
     def events(self) -> list[history.Event]:
-        # The events concern the sites, so other database systems would show nothing new.
-        if self.peer or self.scenario.proxies or self.scenario.system is not Postgresql:
+        if self.peer or self.scenario.proxies:
             return []
+        # The seeded events concern the sites, so other database systems would show nothing new.
+        if self.scenario.system is not Postgresql:
+            return list(self.scenario.after)
         return [*history.choose(self.layout, self.choices("history")), *self.scenario.after]
 
     @property
@@ -57,13 +59,13 @@ def select(seed: int, patterns: list[str], layout: Layout | None, peer: str | No
 
 
 def sample(trials: list[Trial], seed: int) -> list[Trial]:
-    """The default run: a part of the basic trials, and one trial of each scenario of the other systems."""
-    basic = [it for it in trials if it.scenario.system is Postgresql]
+    """The default run: a part of the basic trials, and one trial of each power cut of the other systems."""
+    basic = [it for it in trials if not it.scenario.in_every_run]
     # Similar scenarios are listed together. This order mixes them, and is the same for every seed.
     random.Random(0).shuffle(basic)
     chosen = in_turn(basic, SAMPLED_TRIALS, seed)
 
-    others = [it for it in SCENARIOS if it.system is not Postgresql]
+    others = [it for it in SCENARIOS if it.in_every_run]
     for number, scenario in enumerate(others):
         # The offset gives a system one trial with guards and one without.
         chosen += in_turn([it for it in trials if it.scenario is scenario], 1, seed + number)
