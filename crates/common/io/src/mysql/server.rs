@@ -43,7 +43,7 @@ pub struct ServerState {
     pub host: String,
     /// Only administrators may write.
     pub read_only: bool,
-    /// Nobody may write. MariaDB has no such state.
+    /// Nobody may write. Since MariaDB 12, `read_only = NO_LOCK_NO_ADMIN` has this effect.
     pub super_read_only: bool,
     /// The transactions that the server has applied or committed.
     pub executed: GtidSet,
@@ -208,7 +208,7 @@ fn state(product: Product, variables: &NamedRow, replication: &[NamedRow]) -> Op
         id: text("id")?.to_owned(),
         host: format!("{}:{}", text("host")?, text("port")?),
         read_only: is_on("read_only"),
-        super_read_only: is_on("super_read_only"),
+        super_read_only: is_on("super_read_only") || text("read_only") == Some("NO_LOCK_NO_ADMIN"),
         executed,
         received,
         source: replication.first().and_then(source),
@@ -296,6 +296,26 @@ mod tests {
             source.trouble().unwrap(),
             "its applier thread is stopped: Duplicate entry '7' for key 'PRIMARY'"
         );
+    }
+
+    #[test]
+    fn reads_the_values_of_read_only_in_mariadb_12() {
+        for (value, expected) in [
+            ("OFF", (false, false)),
+            ("ON", (true, false)),
+            ("NO_LOCK", (true, false)),
+            ("NO_LOCK_NO_ADMIN", (true, true)),
+        ] {
+            let variables = named(&format!(
+                "id=1|host=db1|port=3306|read_only={value}|super_read_only=0|executed=|applied="
+            ));
+            let state = state(Product::Mariadb, &variables, &[]).unwrap();
+            assert_eq!(
+                (state.read_only, state.super_read_only),
+                expected,
+                "{value}"
+            );
+        }
     }
 
     #[test]

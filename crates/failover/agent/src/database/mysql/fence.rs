@@ -25,6 +25,8 @@ use pointsman_attempt::{Fencing, ProvenFence, WriterEntry};
 
 /// How long `read_only` may wait for statements that hold locks, before their sessions are ended.
 const COMMITS_END_WITHIN: &str = "SET SESSION lock_wait_timeout = 1";
+/// The first version of MariaDB with `read_only = NO_LOCK_NO_ADMIN`.
+const NO_ADMIN_SINCE: (u32, u32, u32) = (12, 0, 0);
 /// Lock wait timeout.
 const LOCKED: u16 = 1205;
 /// How long it may take in all until the server refuses writes.
@@ -81,8 +83,12 @@ pub(super) async fn fence(
     let comes_back = starts_read_only(node, task)
         .await
         .is_ok_and(|known| known == Some(false));
-    if recorded {
+
+    // The fence sets `read_only = ON`, which would lower a stricter value of MariaDB for good.
+    if recorded || node.state.product == Product::Mariadb {
         unseal(node, task).await?;
+    }
+    if recorded {
         record::write(node, task, RejoinStage::Fencing, &entry).await?;
     }
 
@@ -140,28 +146,36 @@ pub(super) async fn fence(
 
 /// Lets administrators write again, which is needed to write the fence record.
 pub(super) async fn unseal(node: &mut Node, task: Task<'_>) -> CallResult<()> {
-    if node.state.product != Product::Mysql {
-        return Ok(());
-    }
-    node.change(
-        task,
-        "cannot let administrators write",
-        "SET GLOBAL super_read_only = OFF",
-    )
-    .await
+    let statement = match node.state.product {
+        Product::Mysql => "SET GLOBAL super_read_only = OFF",
+        Product::Mariadb => {
+            if node.version() < NO_ADMIN_SINCE || !node.current(task).await?.super_read_only {
+                return Ok(());
+            }
+            node.has_lowered_read_only = true;
+            "SET GLOBAL read_only = ON"
+        }
+    };
+    node.change(task, "cannot let administrators write", statement)
+        .await
 }
 
-/// Shuts out administrators as well, now and after every restart.
+/// Shuts out administrators as well: on MySQL now and after every restart, and on MariaDB if they
+/// were shut out before [`unseal`].
 pub(super) async fn seal(node: &mut Node, task: Task<'_>) -> CallResult<()> {
-    if node.state.product != Product::Mysql {
-        return Ok(());
-    }
-    node.change(
-        task,
-        "cannot keep the fence over restarts",
-        "SET PERSIST super_read_only = ON",
-    )
-    .await
+    let (doing, statement) = match node.state.product {
+        Product::Mysql => (
+            "cannot keep the fence over restarts",
+            "SET PERSIST super_read_only = ON",
+        ),
+        Product::Mariadb if node.has_lowered_read_only => (
+            "cannot shut out administrators",
+            "SET GLOBAL read_only = NO_LOCK_NO_ADMIN",
+        ),
+        Product::Mariadb => return Ok(()),
+    };
+    node.has_lowered_read_only = false;
+    node.change(task, doing, statement).await
 }
 
 /// Lets running statements finish. One that changes a table without transactions cannot be rolled

@@ -31,6 +31,8 @@ pub(in crate::database) struct Node {
     pub(super) fenced_at: Option<GtidSet>,
     /// This session has asked the replica to connect.
     pub(super) nudged: bool,
+    /// This session has lowered MariaDB's `read_only = NO_LOCK_NO_ADMIN`, and not set it again.
+    pub(super) has_lowered_read_only: bool,
     /// A statement of this session has failed because of the disk.
     pub(super) disk_fails: bool,
     session: Session,
@@ -91,6 +93,7 @@ impl Node {
             record: None,
             fenced_at: None,
             nudged: false,
+            has_lowered_read_only: false,
             disk_fails: false,
             session,
             phases,

@@ -151,8 +151,16 @@ fn comes_back(origin: &str, value: &str) -> Option<bool> {
         "COMPILED" | "COMPILE-TIME" => Some(false),
         // Set by a statement.
         "" | "DYNAMIC" | "SQL" => None,
-        _ => Some(value == "ON"),
+        _ => Some(means_read_only(value)),
     }
+}
+
+/// Whether a value of `read_only` keeps applications from writing. MariaDB 12 adds the `NO_LOCK`
+/// values.
+pub(super) fn means_read_only(value: &str) -> bool {
+    ["1", "ON", "TRUE", "NO_LOCK", "NO_LOCK_NO_ADMIN"]
+        .iter()
+        .any(|known| known.eq_ignore_ascii_case(value))
 }
 
 #[cfg(test)]
@@ -163,6 +171,8 @@ mod tests {
     fn only_what_was_configured_outlives_a_restart() {
         for (origin, value, expected) in [
             ("CONFIG", "ON", Some(true)),
+            ("CONFIG", "NO_LOCK", Some(true)),
+            ("CONFIG", "NO_LOCK_NO_ADMIN", Some(true)),
             ("CONFIG", "OFF", Some(false)),
             ("COMPILE-TIME", "OFF", Some(false)),
             ("SQL", "OFF", None),

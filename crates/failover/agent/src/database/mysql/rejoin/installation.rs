@@ -14,6 +14,7 @@ use serde_json::Value;
 use super::super::node::Node;
 use crate::database::host::command;
 use crate::database::host::directory::{self, Layout, at, has_process, read_start};
+use crate::database::mysql::settings::means_read_only;
 use crate::database::task::Task;
 
 /// The settings that name a directory with parts of the data.
@@ -324,7 +325,7 @@ fn is_read_only(arguments: &str, persisted: &Value) -> bool {
         let value = sections
             .find_map(|section| section[name]["Value"].as_str())
             .or_else(|| configured(name));
-        value.is_some_and(|value| ["1", "ON", "TRUE"].contains(&&*value.to_ascii_uppercase()))
+        value.is_some_and(means_read_only)
     })
 }
 
@@ -340,6 +341,8 @@ mod tests {
             ("--port=1 --read_only", true),
             ("--read-only=0 --loose-read-only=on", true),
             ("--super-read-only=1 --read-only=0", true),
+            ("--read-only=NO_LOCK", true),
+            ("--read_only=no_lock_no_admin", true),
             ("--read_only=ON --read-only=OFF", false),
             ("--read_only --skip-read-only", false),
             ("--innodb-read-only=1 --transaction_read_only", false),
