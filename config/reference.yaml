@@ -557,6 +557,8 @@ clusters:
       time_to_truth: 10s        # the cluster is lost after this long without a writer; default: 10s
       silent_means: no_quorum   # as with postgres
       crashing_writer: alert    # as with postgres
+      restarted_writer: reopen  # a writer starts read-only: keep_read_only (default) leaves it so
+                                # · reopen lets it accept writes again, if no other server is ahead of it
       unreachable_writer: ask   # as with postgres
       maximum_lag_on_failover: 1000     # how many of its transactions may be lost; default: 1000
       maximum_lag_time_on_failover: 10s # as with postgres

@@ -23,6 +23,7 @@ use crate::log::{self, Log, database_servers, spans_regions};
 use crate::missed::{self, MissedPromotions};
 use crate::model::{DatabaseModel, ModelEvent, Observer};
 use crate::regions::{self, Regions};
+use crate::restart::Restarts;
 use crate::role::region_roles;
 use crate::succession::{self, Succession};
 use crate::topology::Topology;
@@ -143,6 +144,7 @@ impl Databases {
                 database.views = Arc::default();
                 database.probed_at = None;
                 database.last_call = None;
+                database.restarts = Restarts::default();
             }
             database.op = op.map(Arc::new);
             database.is_moved = is_moved.unwrap_or_default();
@@ -317,6 +319,13 @@ impl Databases {
     /// Records that a stage has made a region the writer. It takes effect in [`Self::conclude`].
     pub fn note_promotion(&mut self, cluster: &str, region: &str) {
         self.promoted.push((cluster.to_owned(), region.to_owned()));
+    }
+
+    /// Records that a restarted writer accepts writes again.
+    pub fn note_reopening(&mut self, cluster: &str) {
+        if let Some(database) = self.by_name.get_mut(cluster) {
+            database.restarts.note_reopening();
+        }
     }
 
     /// Records that a call which may have changed roles has ended. No round is trusted until

@@ -11,6 +11,7 @@ use pointsman_workflow::{DatabaseOp, Departures, NodeRole, SeenDatabase};
 use crate::followers::Followers;
 use crate::log::{Log, LogRecord};
 use crate::regions::Regions;
+use crate::restart::{Restarts, WriterRestart};
 use crate::succession::{AcknowledgedWrites, Succession, WriterMove};
 use crate::topology::Topology;
 use crate::writer::WriterLocation;
@@ -37,6 +38,7 @@ pub struct DatabaseModel {
     pub(crate) log: Log,
     pub(crate) followers: Option<Followers>,
     pub(crate) succession: Succession,
+    pub(crate) restarts: Restarts,
 }
 
 /// The state of the site that has probed a database.
@@ -114,6 +116,16 @@ impl DatabaseModel {
     /// Whether a stage has promoted a server, and no round has begun since.
     pub fn was_just_promoted(&self) -> bool {
         self.writer.awaits_probes()
+    }
+
+    /// The last writer, if the newest round shows it read-only and a restart is the proven cause.
+    pub fn writer_restart(&self) -> Option<WriterRestart<'_>> {
+        self.restarts.current(self.topology()?)
+    }
+
+    /// Whether a restarted writer was reopened, and no round has shown that yet.
+    pub fn was_just_reopened(&self) -> bool {
+        self.restarts.awaits_round()
     }
 
     /// The last change of the writer from one server to another, whoever has made it.
@@ -226,6 +238,8 @@ impl DatabaseModel {
             self.changed_at = now.mono;
         }
 
+        self.restarts
+            .record_round(Topology::new(op, &round.views), began, now.mono);
         self.views = round.views.as_slice().into();
         self.probed_at = Some(now);
         events

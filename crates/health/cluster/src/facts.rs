@@ -411,6 +411,9 @@ pub struct DatabaseFacts {
     pub gtids: Option<crate::GtidSet>,
     /// MySQL writer: its semi-synchronous replication, if that could be read.
     pub semi_sync: Option<crate::SemiSync>,
+    /// MySQL primary with `restarted_writer: reopen`: how long it has been running, in whole
+    /// seconds.
+    pub uptime: Option<Duration>,
 }
 
 /// Where the log of a server ended some time ago.

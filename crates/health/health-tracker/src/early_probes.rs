@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use pointsman_base::{CheckId, Mono};
 use pointsman_check::{EarlyProbe, Target};
-use pointsman_cluster::{Judgement, NodeView, Round, Standing};
-use pointsman_config::{Config, Schedule};
+use pointsman_cluster::{Facts, Judgement, NodeView, Round, Standing};
+use pointsman_config::{ClusterKind, Config, RestartedWriter, Schedule};
 use pointsman_region::{ConfirmationRequest, ProbeSource};
 
 use super::HealthTracker;
@@ -15,6 +15,11 @@ use super::cluster_checks::checks_of_group;
 
 /// The time between rounds while the remaining members of a group are about to report its loss.
 const SURVIVORS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The time between rounds while a writer restarts, and for how long. The writer is reopened only
+/// after a round has seen it again, and clients wait meanwhile.
+const RESTART_INTERVAL: Duration = Duration::from_secs(1);
+const RESTART_TIME_MAX: Duration = Duration::from_secs(300);
 
 /// A round at the end of a time span is judged this much later, so that the span is certainly over.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(10);
@@ -109,6 +114,31 @@ impl HealthTracker {
             let start = (round_started + SURVIVORS_INTERVAL).max(now + gap);
             self.early_probes.add_hint(target, start);
         }
+
+        if self.track_restart(config, round, now) {
+            let round_started = now - round.took;
+            let start = (round_started + RESTART_INTERVAL).max(now + gap);
+            self.early_probes.add_hint(target, start);
+        }
+    }
+
+    /// Records since when the writer of a database may be restarting. Returns whether it may soon
+    /// be ready to be reopened.
+    fn track_restart(&mut self, config: &Config, round: &Round, now: Mono) -> bool {
+        let cluster = &config.clusters[config.groups[round.group].cluster];
+        let reopens = matches!(
+            &cluster.kind,
+            ClusterKind::Mysql(options) if options.restarted_writer == RestartedWriter::Reopen
+        );
+
+        let state = &mut self.groups[round.group];
+        if !reopens || round.views.iter().any(is_writer) {
+            state.restarting_since = None;
+            return false;
+        }
+
+        round.views.iter().any(may_be_restarting)
+            && now.since(*state.restarting_since.get_or_insert(now)) < RESTART_TIME_MAX
     }
 
     /// Records since when most members of a group are gone while at least one still answers.
@@ -149,6 +179,19 @@ impl HealthTracker {
 
         let cluster = &config.clusters[config.groups[round.group].cluster];
         judgement.verdict != Standing::NoQuorum && now.since(since) < cluster.time_to_truth * 2
+    }
+}
+
+fn is_writer(view: &NodeView) -> bool {
+    matches!(view, NodeView::Answered(Facts::Database(facts)) if !facts.standby && !facts.fenced)
+}
+
+/// Whether a server refuses connections, or is a read-only primary.
+fn may_be_restarting(view: &NodeView) -> bool {
+    match view {
+        NodeView::Answered(Facts::Database(facts)) => facts.fenced,
+        NodeView::Refused(_) => true,
+        _ => false,
     }
 }
 

@@ -28,6 +28,9 @@ pub struct GroupState {
     unproven_since: Option<Mono>,
     /// Since when most members are silent or refuse connections, while others answer.
     pub(crate) outnumbered_since: Option<Mono>,
+    /// Since when a database with `restarted_writer: reopen` has had a writer that may be
+    /// restarting.
+    pub(crate) restarting_since: Option<Mono>,
     /// How far each region's replica is behind, if the system reports it.
     pub lags: BTreeMap<RegionId, Lag>,
 }

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::Span;
 use crate::model::{
     CanaryMethod, CrashingWriter, ExitCodes, KafkaMechanism, Lag, Level, LostMax, MongodbMechanism,
-    NatsTls, SilentMeans, UnreachableWriter, WithoutStandby,
+    NatsTls, RestartedWriter, SilentMeans, UnreachableWriter, WithoutStandby,
 };
 use crate::read::{Beside, Entries, Placed};
 use crate::yaml::Node;
@@ -315,6 +315,8 @@ pub struct Mysql {
     pub unreachable_writer: UnreachableWriter,
     #[serde(default)]
     pub crashing_writer: CrashingWriter,
+    #[serde(default)]
+    pub restarted_writer: RestartedWriter,
     pub maximum_lag_on_failover: Option<Placed<Lag>>,
     pub maximum_lag_time_on_failover: Option<Span>,
     pub proof: Option<Proof>,

@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use pointsman_cluster::{DatabaseFacts, Facts};
-use pointsman_config::{HostPort, MysqlOptions};
+use pointsman_config::{HostPort, MysqlOptions, RestartedWriter};
 use pointsman_io::mysql::{MysqlFailure, ServerRole, ServerState, Session, Source};
 use pointsman_io::{Contact, Failure, Net};
 
@@ -37,17 +37,25 @@ pub(super) async fn status(
             state.role() == ServerRole::Idle && has_logged_nothing(&mut session, &contact).await?;
         let resumed_at = is_unwritten.then(|| state.received.count());
 
-        // The role is known by now, so a failure of this query must not fail the check.
+        // The role is known by now, so a failure of these queries must not fail the check.
         let semi_sync = match state.role() {
             ServerRole::Writer => session.semi_sync(&contact).await.map(Some),
             _ => Ok(None),
         };
-        if semi_sync.is_ok() {
+        let needs_uptime = options.restarted_writer == RestartedWriter::Reopen
+            && state.role() != ServerRole::Replica;
+        let uptime = if needs_uptime && semi_sync.is_ok() {
+            uptime(&mut session, &contact).await
+        } else {
+            Ok(None)
+        };
+        if semi_sync.is_ok() && uptime.is_ok() {
             session.finish(&contact, net);
         }
 
         Ok::<_, MysqlFailure>(DatabaseFacts {
             semi_sync: semi_sync.unwrap_or_default(),
+            uptime: uptime.unwrap_or_default(),
             resumed_at,
             ..facts(state, last_move.as_ref())
         })
@@ -57,6 +65,20 @@ pub(super) async fn status(
         .await
         .map(Facts::Database)
         .map_err(|error| error.failure)
+}
+
+/// How long a server has been running.
+async fn uptime(
+    session: &mut Session,
+    contact: &Contact,
+) -> Result<Option<Duration>, MysqlFailure> {
+    let rows = session
+        .query(contact, "SHOW GLOBAL STATUS LIKE 'Uptime'")
+        .await?;
+    let seconds = rows
+        .first()
+        .and_then(|row| row.get(1)?.as_ref()?.parse().ok());
+    Ok(seconds.map(Duration::from_secs))
 }
 
 /// Whether a server has written no transaction to its binary log since it started.

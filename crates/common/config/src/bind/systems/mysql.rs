@@ -43,6 +43,7 @@ impl Binder<'_> {
             login: self.mysql_login(own.user, own.password, own.tls),
             unreachable_writer: own.unreachable_writer,
             crashing_writer: own.crashing_writer,
+            restarted_writer: own.restarted_writer,
             heartbeat: own.heartbeat.map(|login| self.heartbeat(login.value)),
             maximum_lag: self.maximum_lag(
                 own.maximum_lag_on_failover.as_ref(),

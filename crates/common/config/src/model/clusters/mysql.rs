@@ -46,6 +46,8 @@ pub struct MysqlOptions {
     pub unreachable_writer: UnreachableWriter,
     /// What happens when the writer keeps crashing.
     pub crashing_writer: CrashingWriter,
+    /// What happens when the writer has restarted, and is therefore read-only.
+    pub restarted_writer: RestartedWriter,
     /// The login with which checks commit on the writer.
     pub heartbeat: Option<Heartbeat>,
     /// How much a promotion may lose without asking an operator, in transactions.
@@ -54,6 +56,17 @@ pub struct MysqlOptions {
     pub proof: Option<MysqlUser>,
     /// The user as which an old writer replicates from the new one.
     pub replication: Option<MysqlUser>,
+}
+
+/// What happens to a writer that is read-only because it has restarted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RestartedWriter {
+    /// It stays read-only, so the database has no writer.
+    #[default]
+    KeepReadOnly,
+    /// It accepts writes again, if it is proven that no other server has taken over or is ahead.
+    Reopen,
 }
 
 /// A user of a MySQL or MariaDB server, and the place of its password.
