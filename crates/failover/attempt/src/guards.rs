@@ -352,7 +352,7 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
         Ok(Some(done.revision()))
     }
 
-    async fn read(&self, region: &str) -> Result<StoredGuards, String> {
+    pub(crate) async fn read(&self, region: &str) -> Result<StoredGuards, String> {
         let prefix = self.prefix_of(region);
         let found = read(self.agents, below(&prefix)).await?;
         Ok(StoredGuards::read(&found.pairs, &prefix))

@@ -30,6 +30,7 @@ mod memory;
 mod outcome;
 mod platform;
 mod pulse;
+mod reopen;
 mod report;
 mod server;
 mod survey;
@@ -46,5 +47,6 @@ pub use platform::{
     Task, inspection, pause,
 };
 pub use pulse::Pulse;
+pub use reopen::reopen;
 pub use server::{Fencing, NoAnswer, ProvenFence, ServerSession, WriterEntry};
 pub use survey::Survey;

@@ -78,6 +78,12 @@ pub trait ServerSession: Sized {
         Ok(())
     }
 
+    /// Makes a standby drop the connection to its source and connect again now, unless its
+    /// replication was stopped. Returns whether it does.
+    async fn renew_stream(&mut self, _task: Task<'_, Self::Platform>) -> CallResult<bool> {
+        Ok(false)
+    }
+
     /// Makes sure that no application can write, and proves it. `shut` is set to the roles that are
     /// shut out as soon as applications may be affected, even if the fence fails afterwards.
     async fn fence(

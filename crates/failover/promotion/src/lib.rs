@@ -40,6 +40,7 @@ mod question;
 mod ready;
 mod rehearsal;
 pub mod rejoin;
+mod reopen;
 mod request;
 pub mod resync;
 pub mod sentinels;
@@ -68,11 +69,12 @@ pub use profile::{RoleParts, Slot};
 pub use provider_declaration::{Declaration, DemotionToken, ProviderChange};
 pub use ready::readiness;
 pub use rehearsal::{RegionGuards, takeovers};
+pub use reopen::{ReopenPlan, ReopenVerdict, reopen};
 pub use request::Request;
 pub use server_compatibility::cannot_follow;
 pub use snapshot::{
-    Absence, Concern, Defect, LatePosition, Log, ReportedState, Server, ServerId, Snapshot, Stream,
-    Stuck, WriteRole,
+    Absence, Concern, ConfiguredSource, Defect, LatePosition, Log, ReportedState, Server, ServerId,
+    Snapshot, Stream, Stuck, WriteRole,
 };
 pub use synchronous::Synchronous;
 pub use timelines::{Kinship, Timelines};

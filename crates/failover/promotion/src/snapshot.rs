@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use pointsman_base::{Timestamp, Token};
 use pointsman_cluster::{GtidSet, LogMark, Offsets};
+use pointsman_config::HostPort;
 use pointsman_workflow::{RetryAdvice, TookOver};
 
 use crate::fence_record::{FenceRecord, RejoinStage};
@@ -134,6 +135,9 @@ pub struct ReportedState {
     pub record: Option<FenceRecord>,
     /// Standby: its connection to the server that sends it the log.
     pub stream: Option<Stream>,
+    /// MySQL standby: the server that it is set up to replicate from, even if it is not connected.
+    /// `None` if it has several.
+    pub source: Option<ConfiguredSource>,
     /// Standby: why it does not replicate; `None` if it does.
     pub stalled: Option<String>,
     /// Standby: the age of the last commit that it has replayed.
@@ -180,6 +184,15 @@ pub enum Log {
     },
     /// The replication stream of Redis or Valkey. A replica applies it as it arrives.
     Offsets(Offsets),
+}
+
+/// The server that a standby is set up to replicate from.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ConfiguredSource {
+    /// The address to which the standby connects.
+    pub address: HostPort,
+    /// One of the [`ReportedState::names`] of the server that it was last connected to.
+    pub name: String,
 }
 
 /// A standby's connection to the server that sends it the log.
@@ -363,6 +376,7 @@ impl ReportedState {
             log,
             record: None,
             stream: None,
+            source: None,
             stalled: None,
             last_commit: None,
             shut_out: Vec::new(),

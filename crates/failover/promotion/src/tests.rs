@@ -6,6 +6,7 @@ mod provider;
 mod redis;
 mod rejoin;
 mod rejoin_gtids;
+mod reopen;
 mod rivals;
 
 use std::time::Duration;

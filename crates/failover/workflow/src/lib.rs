@@ -49,6 +49,7 @@ mod ready;
 mod record;
 mod rehearsal;
 mod rejoins;
+mod reopening;
 mod retry_rules;
 mod returned_writer;
 mod seen;
@@ -69,7 +70,7 @@ pub use agents::capacity::{
 pub use agents::database::bootstrap::BootstrapOp;
 pub use agents::database::op::{
     ApplicationOp, DatabaseContext, DatabaseNode, DatabaseOp, DatabaseRole, Lowered, OwedFence,
-    PlannedRejoin, TookOver, WriterHealth,
+    PlannedRejoin, Reopening, TookOver, WriterHealth,
 };
 pub use agents::database::product::{DatabaseProduct, MysqlOp};
 pub use agents::database::rejoin::{LostCommits, RejoinOp};

@@ -59,6 +59,9 @@ pub(super) async fn perform(
             .await
             .unwrap_or_else(|ended| ended);
     }
+    if let Some(reopening) = op.reopening() {
+        return Box::pin(attempt::reopen::<mysql::Node>(task, reopening)).await;
+    }
 
     match op.product {
         DatabaseProduct::Mysql(_) => Box::pin(attempt::perform::<mysql::Node>(task)).await,

@@ -5,7 +5,7 @@ use pointsman_config::HostPort;
 use super::due::Due;
 use super::{Claimed, Engine};
 use crate::execution::Execution;
-use crate::record::Owes;
+use crate::record::{Owes, Record};
 use crate::stage::{Phase, Stage};
 use crate::subject::Subject;
 use crate::{
@@ -152,6 +152,47 @@ impl Engine {
         if !self.pending_obligations.contains(&owes) {
             self.pending_obligations.push(owes);
         }
+    }
+
+    /// Opens an obligation that reopens a restarted writer. It belongs to no execution, so its
+    /// records name one that has no number.
+    pub fn reopen(&mut self, owed: Owed) {
+        let origin = Subject::Stage {
+            execution: ExecutionId("restart".to_owned()),
+            stage: "reopen".to_owned(),
+        };
+        self.owe(origin, owed);
+    }
+
+    /// Whether an obligation reopens the writer of a cluster, or is about to be recorded.
+    pub fn is_reopening(&self, cluster: &str) -> bool {
+        let pending = self.pending_obligations.iter().map(|owes| &owes.owed);
+        let being_stored = self
+            .batch
+            .iter()
+            .flatten()
+            .filter_map(|batched| Record::opened_obligation(&batched.record));
+        let open = self.obligations.values().map(|obligation| &obligation.owed);
+
+        pending
+            .chain(being_stored)
+            .chain(open)
+            .any(|owed| owed.reopened_cluster() == Some(cluster))
+    }
+
+    /// When an obligation that reopens a writer is due; `None` for any other obligation.
+    pub(super) fn reopening_due(&self, owed: &Owed) -> Option<Due> {
+        let cluster = owed.reopened_cluster()?;
+
+        // An execution may have started while the obligation was being stored. The obligation's
+        // call would present a newer token, and so make the execution's attempt stale.
+        Some(match self.holder(cluster) {
+            Some(holder) => Due::Never(format!(
+                "the writer of `{cluster}` is not reopened, because {} has started",
+                holder.id
+            )),
+            None => Due::Now,
+        })
     }
 
     /// Sets the promotion whose undone fences may be restored in a cluster. With `None`, or for

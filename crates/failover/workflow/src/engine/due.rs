@@ -47,6 +47,9 @@ impl Engine {
         if let Some(due) = self.undone_fence_due(&obligation.owed) {
             return due;
         }
+        if let Some(due) = self.reopening_due(&obligation.owed) {
+            return due;
+        }
         let Op::Database(fence) = &obligation.owed.op else {
             return Due::Now;
         };

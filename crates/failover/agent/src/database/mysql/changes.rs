@@ -61,6 +61,24 @@ pub(super) async fn connect(target: &mut Node, task: Task<'_>) -> CallResult<()>
     Ok(())
 }
 
+/// Restarts the receiver of a replica, unless one of its threads is stopped. A replica that looks
+/// connected is included, because it notices a power cut of its source only after a timeout.
+pub(super) async fn renew_stream(target: &mut Node, task: Task<'_>) -> CallResult<bool> {
+    let source = target.current(task).await?.source.as_ref();
+    if !source.is_some_and(|source| source.started && source.applies) {
+        return Ok(false);
+    }
+
+    for statement in ["STOP REPLICA IO_THREAD", "START REPLICA IO_THREAD"] {
+        let statement = target.of_replica(statement);
+        target
+            .change(task, "cannot connect to the writer", &statement)
+            .await?;
+    }
+
+    Ok(true)
+}
+
 /// Waits until a server has applied these transactions.
 pub(super) async fn replay(
     target: &mut Node,

@@ -39,7 +39,7 @@ use pointsman_cluster::GtidSet;
 use pointsman_io::mysql::{MysqlFailure, Product, ServerRole, Source};
 use pointsman_io::{Deadline, Failure};
 use pointsman_promotion::{
-    Counted, Defect, FenceRecord, Log, ReportedState, Stream, Stuck, WriteRole,
+    ConfiguredSource, Counted, Defect, FenceRecord, Log, ReportedState, Stream, Stuck, WriteRole,
 };
 use pointsman_workflow::{Act, DatabaseNode, TookOver};
 
@@ -65,6 +65,15 @@ impl Node {
             executed: self.state.executed.clone(),
             received: self.state.received.clone(),
         }
+    }
+
+    /// The source of a server that has exactly one.
+    fn only_source(&self) -> Option<ConfiguredSource> {
+        let source = self.state.source.as_ref()?;
+        (self.state.sources == 1).then(|| ConfiguredSource {
+            address: source.address.clone(),
+            name: source.id.clone(),
+        })
     }
 
     /// The connection to the source, if there is one.
@@ -139,6 +148,7 @@ impl ServerSession for Node {
             names: vec![self.state.id.clone()],
             record,
             stream,
+            source: self.only_source(),
             stalled: if role == WriteRole::Standby {
                 self.state.source.as_ref().and_then(Source::trouble)
             } else {
@@ -182,6 +192,10 @@ impl ServerSession for Node {
 
     async fn reconnect(&mut self, task: Task<'_>) -> CallResult<()> {
         changes::connect(self, task).await
+    }
+
+    async fn renew_stream(&mut self, task: Task<'_>) -> CallResult<bool> {
+        changes::renew_stream(self, task).await
     }
 
     async fn fence(

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use pointsman_base::{SecretRef, Token};
-use pointsman_cluster::{Branches, SemiSync, WriterLog};
+use pointsman_base::{SecretRef, Timestamp, Token};
+use pointsman_cluster::{Branches, GtidSet, SemiSync, WriterLog};
 use pointsman_config::{
     DatabaseTarget, HostPort, LagUnit, MaximumLag, PatroniRest, UnreachableWriter,
 };
@@ -145,6 +145,35 @@ pub struct OwedFence {
     /// [`DatabaseOp::restoration`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restores: Option<(HostPort, Lowered)>,
+    /// If set, the obligation fences nothing. It lets a restarted writer accept writes again; see
+    /// [`DatabaseOp::reopening_obligation`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reopens: Option<Reopening>,
+}
+
+/// One attempt to let a MySQL or MariaDB writer accept writes again after its restart.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Reopening {
+    /// The server.
+    pub server: HostPort,
+    /// The transactions that it had when it was last seen as the writer, as GTIDs in the server's
+    /// own notation.
+    pub position: String,
+    /// When the observations behind this attempt are too old to act on.
+    pub expires: Timestamp,
+}
+
+impl Reopening {
+    /// The output that the outcome has if the server accepts writes.
+    pub const REOPENED: &'static str = "reopened";
+
+    /// [`Self::position`] as a set of the same product as `like`; `None` if it is not one.
+    pub fn position_like(&self, like: &GtidSet) -> Option<GtidSet> {
+        match like {
+            GtidSet::Mysql(_) => GtidSet::mysql(&self.position),
+            GtidSet::Mariadb(_) => GtidSet::mariadb(&self.position),
+        }
+    }
 }
 
 /// The part of the old writer's log that a new writer had when it was promoted.
