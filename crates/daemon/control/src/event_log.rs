@@ -569,7 +569,11 @@ fn log_database(kind: &str, cluster: &str, event: &DatabaseEvent, description: &
                 "{description}"
             );
         }
-        DatabaseEvent::FenceUndone | DatabaseEvent::Superseded | DatabaseEvent::Loss => {
+        DatabaseEvent::FenceUndone
+        | DatabaseEvent::Superseded
+        | DatabaseEvent::Loss
+        | DatabaseEvent::Reopened
+        | DatabaseEvent::NotReopened => {
             warn!(target: LOG_TARGET, event = kind, %cluster, "{description}");
         }
     }

@@ -308,6 +308,10 @@ fn cluster(plan: &Blueprint, database: &DatabaseServers) -> String {
     out += "      silent_means: no_quorum   # a writer that neither the sites nor its standbys \
             hear starts the failover\n";
     out += "      crashing_writer: fail_over   # so does a writer that keeps crashing\n";
+    if !is_postgres && database.system != System::Redis {
+        out += "      restarted_writer: reopen   # a writer that has only restarted accepts writes \
+                again\n";
+    }
     if database.system != System::Redis {
         out += &format!(
             "      heartbeat: {{user: pointsman_heartbeat, password: {{file: {PASSWORD}}}}}   # or \

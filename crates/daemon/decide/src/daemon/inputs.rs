@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::Event;
-use crate::databases::DatabaseEvent;
+use crate::databases::{DatabaseEvent, report_reopening};
 use pointsman_base::Now;
 use pointsman_check::{Hint, LoadSample, Sample};
 use pointsman_cluster::{Round, WriterClues};
@@ -97,6 +97,14 @@ impl Daemon {
                 .take_round(config, sites, cluster, model, now);
             self.oversight
                 .retry_obligations(&mut self.engine, cluster, &events);
+
+            // This precedes the conclusion, in which a trigger could start a failover.
+            if let Some(owed) = self
+                .oversight
+                .take_reopening(situation!(self), cluster, now)
+            {
+                self.engine.reopen(owed);
+            }
         }
     }
 
@@ -112,6 +120,8 @@ impl Daemon {
         self.notices.channels.note_call(call, &outcome);
         self.oversight
             .oversee_outcome(&mut self.databases, &self.storage, call, &outcome);
+        let outputs = report_reopening(&mut self.databases, &self.storage, call, &outcome);
+        self.emit(outputs);
 
         // A database that refuses a token may have a newer one than the daemon read at its start.
         if matches!(outcome, Outcome::Stale { .. }) && matches!(call.op.inner(), Op::Database(_)) {

@@ -13,6 +13,7 @@ use pointsman_workflow::{DatabaseOp, NodeRole, Promotion, databases};
 
 use super::Successor;
 use super::alerts::Alerts;
+use super::reopen::ReopenAttempts;
 use super::session_schedule::SessionSchedule;
 
 /// The state of one database. Servers are identified by their position in the configuration.
@@ -21,6 +22,8 @@ pub(crate) struct Database {
     pub scope: DatabaseConfig,
     pub alerts: Alerts,
     pub(super) returned_sessions: SessionSchedule,
+    /// The attempts to reopen the writer after its newest restart.
+    pub(super) reopen_attempts: Option<ReopenAttempts>,
     /// The state of each server in the newest round; empty before the first round.
     probed: Vec<ProbedServer>,
     /// What the servers have answered in that round.
@@ -122,6 +125,7 @@ impl Database {
             scope,
             alerts: Alerts::default(),
             returned_sessions: SessionSchedule::default(),
+            reopen_attempts: None,
             probed: Vec::new(),
             views: Arc::default(),
             hidden: BTreeMap::new(),
@@ -282,6 +286,15 @@ impl Database {
     pub(super) fn has_role_in(&self, region: &str, role: NodeRole) -> bool {
         self.with_role(role)
             .any(|server| self.region_of(server) == region)
+    }
+
+    /// Whether a server is a read-only MySQL or MariaDB primary that has no record of a fence, as
+    /// after a restart.
+    pub(crate) fn is_read_only_without_fence(&self, server: usize) -> bool {
+        // The check reports a read-only primary as trouble unless its fence record explains that.
+        let facts = self.topology().facts(server);
+        self.scope.op.mysql().is_some()
+            && facts.is_some_and(|facts| facts.fenced && facts.trouble.is_some())
     }
 
     /// Whether a server answers as a standby or as a fenced primary, so that it accepts no writes.

@@ -162,6 +162,7 @@ fn role(database: &Database, server: usize) -> String {
     let role = match database.probed()[server].role {
         NodeRole::Writer => "accepts writes",
         NodeRole::Stuck => "is a primary that cannot commit",
+        NodeRole::Fenced if database.is_read_only_without_fence(server) => "is read-only",
         NodeRole::Fenced => "is fenced",
         NodeRole::Standby => "is a standby",
         NodeRole::Refuses => "refuses connections",

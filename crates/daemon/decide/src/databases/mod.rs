@@ -21,6 +21,7 @@ mod heartbeats;
 mod losses;
 mod notify;
 mod protection;
+mod reopen;
 mod returned;
 mod returned_sessions;
 mod review;
@@ -40,6 +41,7 @@ use serde_json::Value;
 
 pub use self::alerts::AlertView;
 pub(crate) use self::call_context::add_rejoins;
+pub(crate) use self::reopen::report_reopening;
 pub(crate) use self::watch::Enforcement;
 pub use crate::events::database::{AlertKind, DatabaseEvent};
 pub use losses::add_stored_losses;

@@ -101,6 +101,10 @@ pub enum DatabaseEvent {
     Loss,
     /// A guard has reported that it has stopped its server.
     GuardStopped,
+    /// A restarted writer accepts writes again.
+    Reopened,
+    /// An attempt to reopen a restarted writer has failed, or was refused.
+    NotReopened,
 }
 
 impl DatabaseEvent {
@@ -113,6 +117,8 @@ impl DatabaseEvent {
             Self::Superseded => "database.promotion_superseded",
             Self::Loss => "database.loss",
             Self::GuardStopped => "database.guard_stopped",
+            Self::Reopened => "database.reopened",
+            Self::NotReopened => "database.not_reopened",
         }
     }
 }

@@ -37,8 +37,9 @@ impl Oversight {
         };
 
         // A change of roles outdates earlier rounds, and may report a loss. An obligation that only
-        // restores synchronous replication does neither.
+        // restores synchronous replication does neither, and `report_reopening` handles its own.
         match call.op.inner() {
+            Op::Database(op) if op.reopening().is_some() => return,
             Op::Database(op) if op.owed.as_ref().is_none_or(|owed| owed.restores.is_none()) => {
                 model.note_ended_call(&op.cluster);
             }

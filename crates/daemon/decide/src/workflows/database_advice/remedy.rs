@@ -114,7 +114,27 @@ impl Adviser<'_> {
         };
 
         let to = database.region_of(server);
-        self.advise_move(format!("To make {to} the writer:"), from, to)
+        let reopening = from
+            .filter(|&from| from != to)
+            .and_then(|from| self.offer_reopening(from, to))
+            .unwrap_or_default();
+        self.advise_move(format!("{reopening}To make {to} the writer:"), from, to)
+    }
+
+    /// A sentence with the command that keeps the writer in its region, followed by a space; `None`
+    /// unless the last writer looks as if it had restarted.
+    fn offer_reopening(&self, region: &str, other_region: &str) -> Option<String> {
+        let database = self.database;
+        let server = database.with_role(NodeRole::Fenced).find(|&server| {
+            database.region_of(server) == region && database.is_read_only_without_fence(server)
+        })?;
+
+        let order = self.order_to_move_writer(Some(other_region), region).ok()?;
+        Some(format!(
+            "If {} has only restarted, reopen it with `{}`. ",
+            database.name_of(server),
+            command(&order, AlertKind::NoWriter.as_str(), self.now.wall)
+        ))
     }
 
     /// A server outside the last writer's region that only other sites reach. It can be promoted,
