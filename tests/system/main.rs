@@ -80,6 +80,7 @@ mod released;
 mod released_databases;
 mod reload_guard;
 mod remote_agents;
+mod reopen_mysql;
 mod review;
 mod route53;
 mod schedule;
