@@ -570,6 +570,7 @@ fn log_database(kind: &str, cluster: &str, event: &DatabaseEvent, description: &
             );
         }
         DatabaseEvent::FenceUndone
+        | DatabaseEvent::GuardStopped
         | DatabaseEvent::Superseded
         | DatabaseEvent::Loss
         | DatabaseEvent::Reopened

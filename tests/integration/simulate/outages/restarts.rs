@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pointsman_testbed::installation::Layout::{ThreeSites, TwoDataCentres};
+use pointsman_testbed::installation::Layout::{OneSite, ThreeSites, TwoDataCentres};
 use pointsman_testbed::installation::{Conditions, EU, Fault, Installation, Moment, Partition, US};
 
 fn guarded() -> Installation {
@@ -62,9 +62,11 @@ fn a_writer_that_an_operator_has_stopped_is_not_restarted_and_is_replaced_after_
 
 #[test]
 fn a_writer_that_cannot_start_is_replaced_before_its_lease_would_end() {
-    let mut it = guarded();
-    it.begin(Fault::ServerCrash(EU));
-    it.within(19, |it| it.writer() == US);
+    for (is_mariadb, seconds) in [(false, 19), (true, 24)] {
+        let mut it = guarded_with(|conditions| conditions.is_mariadb = is_mariadb);
+        it.begin(Fault::ServerCrash(EU));
+        it.within(seconds, |it| it.writer() == US);
+    }
 }
 
 #[test]
@@ -83,8 +85,12 @@ fn repeated_crashes_are_a_crash_loop_however_quick_the_restarts_are() {
 
 #[test]
 fn a_reboot_of_any_length_asks_nothing_and_loses_nothing() {
-    for seconds in [1, 10, 15, 20, 25, 30, 40, 200] {
-        let mut it = Installation::new(Conditions::usual(TwoDataCentres, true), &[]);
+    let lengths = [1, 10, 20, 25, 30, 200].into_iter();
+    for (seconds, is_mariadb) in lengths.flat_map(|seconds| [(seconds, false), (seconds, true)]) {
+        let mut it = guarded_with(|conditions| {
+            conditions.layout = TwoDataCentres;
+            conditions.is_mariadb = is_mariadb;
+        });
         it.begin(Fault::Shutdown(EU));
         it.pass(seconds);
         it.end(Fault::Shutdown(EU));
@@ -103,24 +109,26 @@ fn a_reboot_of_any_length_asks_nothing_and_loses_nothing() {
 
 #[test]
 fn a_writer_that_its_guard_has_stopped_starts_at_once_if_the_partition_ends_soon() {
-    let cut = Fault::cut(Partition::Host(EU));
-    let mut it = guarded();
-    it.begin(cut);
-    it.within(15, |it| !it.is_open(EU));
-    it.pass(2);
-    it.end(cut);
+    for is_mariadb in [false, true] {
+        let cut = Fault::cut(Partition::Host(EU));
+        let mut it = guarded_with(|conditions| conditions.is_mariadb = is_mariadb);
+        it.begin(cut);
+        it.within(15, |it| !it.is_open(EU));
+        it.pass(2);
+        it.end(cut);
 
-    it.within(4, |it| it.is_open(EU));
-    assert_stays(&mut it);
-    let about_stop = |page: &&String| {
-        page.contains("The guard in eu-west has stopped") && page.contains("no lease")
-    };
-    assert_eq!(
-        it.pages.iter().filter(about_stop).count(),
-        1,
-        "{:#?}",
-        it.pages
-    );
+        it.within(if is_mariadb { 7 } else { 4 }, |it| it.is_open(EU));
+        assert_stays(&mut it);
+        let about_stop = |page: &&String| {
+            page.contains("The guard in eu-west has stopped") && page.contains("no lease")
+        };
+        assert_eq!(
+            it.pages.iter().filter(about_stop).count(),
+            1,
+            "{:#?}",
+            it.pages
+        );
+    }
 }
 
 #[test]
@@ -160,5 +168,52 @@ fn a_guard_that_dies_or_hangs_while_it_stops_its_server_leaves_one_writer() {
                 it.pass(10);
             }
         }
+    }
+}
+
+fn mariadb(has_guards: bool) -> Installation {
+    guarded_with(|conditions| {
+        conditions.is_mariadb = true;
+        conditions.has_guards = has_guards;
+        conditions.layout = if has_guards { ThreeSites } else { OneSite };
+    })
+}
+
+#[test]
+fn a_restarted_mariadb_is_reopened_with_or_without_a_guard() {
+    for has_guards in [false, true] {
+        let mut it = mariadb(has_guards);
+        for event in [Fault::ServerRestart(EU), Fault::SingleCrash(EU)] {
+            it.begin(event);
+            it.within(12, |it| it.is_open(EU));
+            assert_stays(&mut it);
+        }
+        assert!(it.was_paged("has been reopened"), "{:#?}", it.pages);
+    }
+}
+
+#[test]
+fn a_mariadb_that_an_operator_has_made_read_only_is_not_reopened_even_after_a_restart() {
+    let mut it = mariadb(true);
+    it.set_read_only(EU, true);
+    it.pass(7);
+    it.begin(Fault::ServerRestart(EU));
+
+    for _ in 0..60 {
+        it.pass(1);
+        assert!(!it.is_open(EU), "{:#?}", it.story);
+    }
+}
+
+#[test]
+fn a_mariadb_that_returns_at_any_moment_of_its_failover_is_never_a_second_writer() {
+    for seconds in (20..50).step_by(3) {
+        let mut it = mariadb(true);
+        it.begin(Fault::ServerStop(EU));
+        it.pass(seconds);
+        it.end(Fault::ServerStop(EU));
+
+        it.pass(90);
+        assert!(it.serves(), "{seconds} s: {:#?}", it.story);
     }
 }

@@ -118,7 +118,14 @@ impl Situation<'_> {
             .is_some_and(|promotion| !database.successor(promotion).servers.contains(&server));
         let has_rival = database.hidden().values().any(HiddenRegion::has_writer);
 
-        is_configured && may_change_roles && !is_busy && !is_replaced && !has_rival
+        // After a partition, the server can run for some seconds before its guard has a lease again.
+        // The attempts would be used up by then.
+        let awaits_guard = self.sites.is_some_and(|sites| {
+            let guards = sites.guards_in(cluster, database.region_of(server));
+            guards.registered > 0 && guards.with_lease == 0
+        });
+
+        is_configured && may_change_roles && !is_busy && !is_replaced && !has_rival && !awaits_guard
     }
 }
 

@@ -117,18 +117,17 @@ impl Cluster {
         }
     }
 
-    /// A PostgreSQL writer in the first region, and a standby in each other one. Time is counted in
+    /// A writer in the first region, and a standby in each other one. Time is counted in
     /// milliseconds.
-    pub fn one_in_each_region(regions: usize, stream_timeout: Duration) -> Self {
-        let servers =
-            (0..regions).map(|at| Server::new(Product::Postgres, at, (at > 0).then_some(0)));
+    pub fn one_in_each_region(product: Product, regions: usize, stream_timeout: Duration) -> Self {
+        let servers = (0..regions).map(|at| Server::new(product, at, (at > 0).then_some(0)));
         Self {
-            product: Product::Postgres,
+            product,
             servers: servers.collect(),
             regions: vec![Region::default(); regions],
             objects: Vec::new(),
             has_guards: false,
-            starts_read_only: false,
+            starts_read_only: product.has_gtids(),
             now: 0,
             tick: Duration::from_millis(1),
             stream_timeout,

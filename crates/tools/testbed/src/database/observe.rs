@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use pointsman_base::{GroupId, Timestamp};
 use pointsman_cluster::{DatabaseFacts, Facts, LogEnd, NodeView, Round};
+use pointsman_config::HostPort;
 use pointsman_promotion::{
-    Absence, Concern, Defect, Log, RejoinStage, ReportedState, Server, Stream,
+    Absence, Concern, ConfiguredSource, Defect, Log, RejoinStage, ReportedState, Server, Stream,
 };
 use pointsman_workflow::{DatabaseNode, NodeRole};
 
@@ -147,6 +148,16 @@ impl Cluster {
             defects: defects
                 .map(|(_, concern, what)| Defect::new(concern, format!("s{at}: {what}")))
                 .collect(),
+            source: server
+                .source
+                .filter(|_| self.product.has_gtids())
+                .map(|source| ConfiguredSource {
+                    address: HostPort {
+                        host: "db".to_owned(),
+                        port: 0,
+                    },
+                    name: address(source),
+                }),
             ..ReportedState::new(server.role(), log)
         }
     }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use pointsman_base::{Mono, TimeLimit};
+use pointsman_base::{Failure, Mono, TimeLimit};
 use pointsman_etcd_protocol::{EtcdAnswer, EtcdError};
 use pointsman_guard::{
     ASK_MAX, Guard, GuardOutput, GuardPredecessor, GuardRequestId, GuardTerms, GuardedRole,
@@ -43,6 +43,7 @@ pub(super) struct GuardUnit {
 struct Running {
     guard: Guard,
     process: Process<Purpose, Answer>,
+    role: GuardedRole,
     /// It has reported that the server may run, so the watchdog runs.
     is_ready: bool,
     is_stopping: bool,
@@ -105,17 +106,14 @@ impl Installation {
             permitted_until: unit.permitted_until.take(),
             last_stop: unit.last_stop.clone(),
         };
-        let guard = Guard::new(
-            terms,
-            self.role(region),
-            predecessor,
-            drift.read(self.now).mono,
-        );
+        let role = self.role(region, None, drift.read(self.now).mono);
+        let guard = Guard::new(terms, role.clone(), predecessor, drift.read(self.now).mono);
 
         let process = Process::new(self.new_process_id(Node::Database(region)), drift);
         self.hosts[region].guard.running = Some(Running {
             guard,
             process,
+            role,
             is_ready: false,
             is_stopping: false,
             reported_at: self.now,
@@ -123,8 +121,20 @@ impl Installation {
         self.report_placement(region);
     }
 
-    /// PostgreSQL's guard only looks for the file `standby.signal`.
-    fn role(&self, region: usize) -> GuardedRole {
+    /// MariaDB's guard asks its server. PostgreSQL's only looks for the file `standby.signal`.
+    fn role(&self, region: usize, before: Option<GuardedRole>, now: Mono) -> GuardedRole {
+        let server = &self.cluster.servers[region];
+        if self.conditions.is_mariadb {
+            let answer = if !server.is_running() {
+                Err(Failure::refused("connection refused"))
+            } else if self.is_server_frozen(region) {
+                Err(Failure::silent("no answer"))
+            } else {
+                Ok(server.is_read_only)
+            };
+            return GuardedRole::after(before, answer, now);
+        }
+
         if self.is_standby(region) {
             GuardedRole::Reader
         } else {
@@ -220,7 +230,12 @@ impl Installation {
         input: impl FnOnce(&mut Self) + 'static,
     ) {
         let is_frozen = self.is_guard_frozen(region);
-        let role = self.role(region);
+        let Some(role) = self.hosts[region].guard.running.as_ref().map(|running| {
+            let now = running.process.drift.read(self.now).mono;
+            self.role(region, Some(running.role.clone()), now)
+        }) else {
+            return;
+        };
         let Some(running) = self.hosts[region]
             .guard
             .running
@@ -236,6 +251,7 @@ impl Installation {
                 .push(Box::new(move |it| it.in_guard(region, id, input)));
         }
 
+        running.role = role.clone();
         running.guard.set_role(role);
         input(self);
         while self.run_guard(region) {}

@@ -14,6 +14,8 @@ use crate::database::server::Power;
 
 /// How long a host takes from power-on until its services start.
 const BOOT_TAKES: Duration = Duration::from_secs(3);
+/// `RestartSec=` of Debian's unit for MariaDB.
+const MARIADB_RESTARTS_AFTER: Duration = Duration::from_secs(5);
 /// The two phases of [`Fault::CrashLoop`].
 const LOOP_DOWN: Duration = Duration::from_secs(12);
 const LOOP_UP: Duration = Duration::from_secs(7);
@@ -33,6 +35,8 @@ pub(super) struct Host {
     is_in_crash_loop: bool,
     /// How the server has last ended; `None` if it has not since the boot.
     ending: Option<ServerEnding>,
+    /// When the server's present process has started.
+    pub started_at: Mono,
     pub guard: GuardUnit,
     pub sessions: Sessions,
     /// What has happened while the host was paused.
@@ -48,6 +52,8 @@ pub(super) struct Host {
 enum Unit {
     #[default]
     Stopped,
+    /// The server has crashed, and the unit has `Restart=`.
+    AwaitingRestart,
     Starting,
     Running,
     /// It was killed, and still accepts commits.
@@ -58,7 +64,7 @@ impl Host {
     pub fn activity(&self) -> ServerActivity {
         match self.server {
             Unit::Running | Unit::Stopping => ServerActivity::Running,
-            Unit::Starting => ServerActivity::Starting,
+            Unit::Starting | Unit::AwaitingRestart => ServerActivity::Starting,
             Unit::Stopped if self.wants_server => ServerActivity::Starting,
             Unit::Stopped => ServerActivity::Down(self.ending.unwrap_or(ServerEnding::Deliberate)),
         }
@@ -196,6 +202,7 @@ impl Installation {
                 // A start job that comes meanwhile is merged with this one.
                 it.hosts[region].wants_server = false;
                 it.hosts[region].server = Unit::Running;
+                it.hosts[region].started_at = it.now;
                 it.cluster.start(region);
                 it.note(format_args!(
                     "the server in {} has started",
@@ -245,7 +252,9 @@ impl Installation {
                     move |it| it.end_server(region, ServerEnding::Deliberate),
                 );
             }
-            Unit::Starting => self.end_server(region, ServerEnding::Deliberate),
+            Unit::Starting | Unit::AwaitingRestart => {
+                self.end_server(region, ServerEnding::Deliberate)
+            }
             Unit::Stopping | Unit::Stopped => {}
         }
     }
@@ -292,6 +301,17 @@ impl Installation {
             self.note_server_end(region);
             self.end_sessions(region);
         }
+        if before == Unit::Running && ending == ServerEnding::Crash && self.conditions.is_mariadb {
+            self.change_server(
+                region,
+                Unit::AwaitingRestart,
+                MARIADB_RESTARTS_AFTER,
+                move |it| {
+                    it.hosts[region].server = Unit::Stopped;
+                    it.request_start(region);
+                },
+            );
+        }
         if before != Unit::Stopped {
             self.report_placement(region);
             self.continue_start(region);
@@ -333,6 +353,15 @@ impl Installation {
     /// Whether a server is set up as a standby.
     pub fn is_standby(&self, region: usize) -> bool {
         !self.cluster.servers[region].is_primary()
+    }
+
+    /// An operator sets MariaDB's `read_only`.
+    pub fn set_read_only(&mut self, region: usize, is_read_only: bool) {
+        self.note(format_args!(
+            "OPERATOR sets read_only to {is_read_only} in {}",
+            REGIONS[region]
+        ));
+        self.cluster.servers[region].is_read_only = is_read_only;
     }
 
     /// An operator makes a server a new copy of the other one.

@@ -46,6 +46,22 @@ const PORTS: [(&str, &str); 2] = [
     ("db1.example.com port=5432", "db1 port=5430"),
     ("db2.example.com port=5432", "db2 port=5431"),
 ];
+/// What `init` writes differently for MariaDB.
+const MARIADB: [(&str, &str); 4] = [
+    ("    postgres:\n", "    mysql:\n"),
+    (
+        "host=db1 port=5430 user=pointsman sslmode=prefer",
+        "db1:5430",
+    ),
+    (
+        "host=db2 port=5431 user=pointsman sslmode=prefer",
+        "db2:5431",
+    ),
+    (
+        "hold_connection: true",
+        "user: pointsman\n      restarted_writer: reopen",
+    ),
+];
 
 /// Where the sites are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -99,6 +115,8 @@ pub struct Conditions {
     pub seed: u64,
     /// Where the sites are.
     pub layout: Layout,
+    /// The database is MariaDB, not PostgreSQL.
+    pub is_mariadb: bool,
     /// Each database server has a guard.
     pub has_guards: bool,
     /// The guards run in the units of an earlier release, so they report and restart nothing.
@@ -135,6 +153,7 @@ impl Conditions {
             seed: 1,
             layout,
             has_guards,
+            is_mariadb: false,
             has_released_units: false,
             guards_ask_sites: true,
             web_needs_writer: false,
@@ -176,6 +195,7 @@ impl Conditions {
             seed: rng.u64(..),
             layout,
             has_guards: layout != Layout::OneSite && rng.u8(..4) > 0,
+            is_mariadb: false,
             has_released_units: false,
             guards_ask_sites: rng.u8(..4) > 0,
             web_needs_writer: rng.bool(),
@@ -198,9 +218,11 @@ fn pick<T: Copy, const N: usize>(rng: &mut Rng, choices: [T; N]) -> T {
     choices[rng.usize(..N)]
 }
 
-pub(super) fn configuration(layout: Layout, edits: &[(&str, &str)]) -> String {
-    let mut text = layout.configuration();
-    for (from, to) in PORTS.iter().chain(edits) {
+pub(super) fn configuration(conditions: &Conditions, edits: &[(&str, &str)]) -> String {
+    let for_product: &[_] = if conditions.is_mariadb { &MARIADB } else { &[] };
+
+    let mut text = conditions.layout.configuration();
+    for (from, to) in PORTS.iter().chain(for_product).chain(edits) {
         assert!(text.contains(from), "the configuration lacks {from:?}");
         text = text.replace(from, to);
     }

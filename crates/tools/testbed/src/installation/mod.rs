@@ -48,6 +48,7 @@ use self::network::Network;
 use self::safety::Safety;
 use self::sites::Site;
 use crate::database::cluster::Cluster;
+use crate::database::log::Product;
 
 /// Time between two steps of replication, and of everything else that only depends on time.
 const STEP: Duration = Duration::from_millis(200);
@@ -99,7 +100,12 @@ impl Installation {
     /// configuration.
     pub fn new(conditions: Conditions, edits: &[(&str, &str)]) -> Self {
         let mut rng = Rng::with_seed(conditions.seed);
-        let configuration = layout::configuration(conditions.layout, edits);
+        let configuration = layout::configuration(&conditions, edits);
+        let product = if conditions.is_mariadb {
+            Product::Mariadb
+        } else {
+            Product::Postgres
+        };
         let sites = (0..conditions.layout.sites()).map(|site| {
             Site::new(
                 setup(SITES[site], &configuration, WORKFLOW),
@@ -123,7 +129,7 @@ impl Installation {
             network: Network::new(&conditions, &mut rng),
             etcd: Etcd::default(),
             sites: sites.collect(),
-            cluster: Cluster::one_in_each_region(REGIONS.len(), conditions.stream_timeout),
+            cluster: Cluster::one_in_each_region(product, REGIONS.len(), conditions.stream_timeout),
             hosts: Default::default(),
             clients: Clients::default(),
             safety: Safety::default(),
@@ -148,6 +154,10 @@ impl Installation {
         }
 
         self.pass(20);
+        if self.conditions.is_mariadb {
+            self.set_read_only(EU, false);
+            self.pass(20);
+        }
         self.start_clients();
         self.within(60, Self::serves);
         self.pass(5);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pointsman_base::{CheckId, GroupId};
 use pointsman_check::{Sample, Target};
-use pointsman_cluster::{Facts, Linearizable, LinearizableResult, NodeView, Round};
+use pointsman_cluster::{DatabaseFacts, Facts, Linearizable, LinearizableResult, NodeView, Round};
 use pointsman_config::{CheckKind, Config};
 use pointsman_sim::{SiteInput, World};
 
@@ -119,10 +119,22 @@ impl Installation {
         } else if self.is_server_frozen(region) {
             NodeView::Silent("no answer".to_owned())
         } else {
-            NodeView::Answered(Facts::Database(
-                self.cluster.facts(region, self.cluster.probed_role(region)),
-            ))
+            NodeView::Answered(Facts::Database(self.facts(region)))
         }
+    }
+
+    fn facts(&self, region: usize) -> DatabaseFacts {
+        let mut facts = self.cluster.facts(region, self.cluster.probed_role(region));
+        if self.conditions.is_mariadb && !facts.standby {
+            let uptime = self.now.since(self.hosts[region].started_at);
+            facts.uptime = Some(Duration::from_secs(uptime.as_secs()));
+
+            let record = self.cluster.state(region).record;
+            if facts.fenced && !record.is_some_and(|record| record.is_fence()) {
+                facts.trouble = Some("is read-only, as after a restart".to_owned());
+            }
+        }
+        facts
     }
 
     /// Commits a heartbeat at a server that has just answered as the writer.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_attempt::{
-    Task, perform, read_fences, readiness, readiness_time_limit, remembered, unknown,
+    Task, perform, read_fences, readiness, readiness_time_limit, remembered, reopen, unknown,
 };
 use pointsman_base::{Mono, Now, TimeLimit};
 use pointsman_cluster::Linearizable;
@@ -543,12 +543,19 @@ impl Installation {
             let call = &call.call;
             let op = call.op.database().expect("it was matched");
             let after = |span| TimeLimit::after(&agents.process.clock, span);
-            let attempt = perform::<Session<Agents<'_>>>(Task {
+            let task = Task {
                 agents,
                 call,
                 op,
                 deadline: after(call.timeout),
-            });
+            };
+            if let Some(reopening) = op.reopening() {
+                return Finished::Call(
+                    Box::pin(reopen::<Session<Agents<'_>>>(task, reopening)).await,
+                );
+            }
+
+            let attempt = perform::<Session<Agents<'_>>>(task);
             let outcome = after(call.aborted_after()).bound(attempt).await;
             Finished::Call(outcome.unwrap_or_else(|_| unknown("the agent did not end in time")))
         });
