@@ -26,6 +26,8 @@ pub struct HeardReport {
     pub report: GuardReport,
     /// Since when all reports have said that the server does not serve; `None` if it serves.
     pub down_since: Option<Mono>,
+    /// When the server began to serve again; `None` if it does not serve, or was not seen down.
+    pub back_since: Option<Mono>,
 }
 
 impl GuardKeys {
@@ -51,8 +53,17 @@ impl GuardKeys {
             None | Some(ServerCondition::Serving) => None,
             Some(_) => was_down_since.or(Some(now)),
         };
-        self.reports
-            .insert(key.to_owned(), HeardReport { report, down_since });
+        let back_since = match (condition, &before) {
+            (Some(ServerCondition::Serving), _) if was_down_since.is_some() => Some(now),
+            (Some(ServerCondition::Serving), Some(before)) => before.back_since,
+            _ => None,
+        };
+        let heard = HeardReport {
+            report,
+            down_since,
+            back_since,
+        };
+        self.reports.insert(key.to_owned(), heard);
 
         let has_changed = before.is_some_and(|before| before.report.condition != condition);
         let is_news = matches!(

@@ -12,7 +12,7 @@ pub struct WriterRecovery<'a> {
     pub database: &'a str,
     /// What is happening to the writer.
     pub kind: RecoveryKind,
-    /// Since when the writer is known to be down.
+    /// Since when the writer is known to be down, or to be back.
     pub since: Mono,
     /// The database's `time_to_truth`.
     pub time_to_truth: Duration,
@@ -25,6 +25,8 @@ pub enum RecoveryKind {
     Starting,
     /// Its guard reports that somebody has stopped it.
     Stopped,
+    /// Its guard reports that it has just started. The checks have yet to notice that.
+    Started,
     /// It has started read-only, and Pointsman is making it writable again.
     Reopening,
 }
@@ -41,23 +43,26 @@ impl WriterRecovery<'_> {
     /// A server that starts and stops again and again gets a new grace each time, so the delay of
     /// the failover has its own limit.
     pub(crate) fn is_awaited(&self, overdue_for: Duration, now: Mono) -> bool {
-        now.since(self.since) < self.grace() && overdue_for < self.grace()
+        let limit = if self.kind == RecoveryKind::Started {
+            self.time_to_truth
+        } else {
+            self.grace()
+        };
+        now.since(self.since) < limit && overdue_for < self.grace()
     }
 }
 
 impl fmt::Display for WriterRecovery<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let state = match self.kind {
-            RecoveryKind::Starting => "is starting",
-            RecoveryKind::Stopped => "was stopped on purpose",
-            RecoveryKind::Reopening => "is being reopened after a restart",
-        };
-        write!(
-            f,
-            "the writer of `{}` {state}, and has {} in total to come back",
-            self.database,
-            show_span(self.grace())
-        )
+        let grace = show_span(self.grace());
+
+        write!(f, "the writer of `{}` ", self.database)?;
+        match self.kind {
+            RecoveryKind::Starting => write!(f, "is starting, and may be down for {grace}"),
+            RecoveryKind::Stopped => write!(f, "was stopped, and may be down for {grace}"),
+            RecoveryKind::Started => f.write_str("has just started"),
+            RecoveryKind::Reopening => f.write_str("is being reopened after a restart"),
+        }
     }
 }
 

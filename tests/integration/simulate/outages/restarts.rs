@@ -134,12 +134,16 @@ fn a_writer_that_its_guard_has_stopped_starts_at_once_if_the_partition_ends_soon
 #[test]
 fn a_writer_that_begins_to_start_just_before_its_bar_keeps_its_role() {
     let mut it = guarded_with(|conditions| conditions.server_starts_in = Duration::from_secs(5));
+    let cut = Fault::cut(Partition::HostFromObservers(EU));
     it.begin(Fault::ServerCrash(EU));
-    it.at_moment(Moment::BeforeBar, |it| {
-        // The stage has read the reports by then, and is trying the server once more.
-        it.after(Duration::from_millis(150), |it| {
+    it.begin(cut);
+
+    // The stage has read the reports by then, and its last try of the server gets no answer.
+    it.at_moment(Moment::BeforeBar, move |it| {
+        it.after(Duration::from_millis(300), |it| {
             it.end(Fault::ServerCrash(EU))
         });
+        it.after(Duration::from_secs(4), move |it| it.end(cut));
     });
 
     it.pass(120);

@@ -70,7 +70,8 @@ impl<'a> Situation<'a> {
         let kind = match heard.report.condition? {
             ServerCondition::Starting => RecoveryKind::Starting,
             ServerCondition::Stopped => RecoveryKind::Stopped,
-            ServerCondition::Serving | ServerCondition::Failed | ServerCondition::Other => {
+            ServerCondition::Serving => return Some((RecoveryKind::Started, heard.back_since?)),
+            ServerCondition::Failed | ServerCondition::Other => {
                 return None;
             }
         };

@@ -58,7 +58,11 @@ impl Note {
 
         let predecessor = GuardPredecessor {
             is_armed,
-            permitted_until: permitted_until.filter(|_| is_taken).map(Mono),
+            permitted_until: if is_taken {
+                permitted_until.map(Mono)
+            } else {
+                None
+            },
             last_stop: note.content.last_stop.clone(),
         };
         (note, predecessor)

@@ -148,16 +148,13 @@ impl Cluster {
             defects: defects
                 .map(|(_, concern, what)| Defect::new(concern, format!("s{at}: {what}")))
                 .collect(),
-            source: server
-                .source
-                .filter(|_| self.product.has_gtids())
-                .map(|source| ConfiguredSource {
-                    address: HostPort {
-                        host: "db".to_owned(),
-                        port: 0,
-                    },
-                    name: address(source),
-                }),
+            source: server.source.map(|source| ConfiguredSource {
+                address: HostPort {
+                    host: "db".to_owned(),
+                    port: 0,
+                },
+                name: address(source),
+            }),
             ..ReportedState::new(server.role(), log)
         }
     }

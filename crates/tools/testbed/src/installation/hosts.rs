@@ -165,7 +165,8 @@ impl Installation {
 
     /// `systemctl start` for the server.
     pub(super) fn request_start(&mut self, region: usize) {
-        self.hosts[region].wants_server = self.hosts[region].is_on;
+        let host = &mut self.hosts[region];
+        host.wants_server = host.is_on && host.server != Unit::Running;
         self.continue_start(region);
         self.report_placement(region);
     }
