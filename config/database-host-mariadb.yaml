@@ -10,6 +10,6 @@ mariadb:
   backup: [ssh, -o, BatchMode=yes, "${host}", mariadb-backup, --backup, --stream=xbstream, --user=mysql]
 # For saved and unfinished data. It must exist, on the file system of the data directory.
 work: /var/lib/mysql/pointsman
-# Both must succeed without a password.
+# Both must succeed without a password. If `mariadb.socket` is enabled, add it to both.
 stop: [systemctl, stop, mariadb]
 start: [systemctl, start, mariadb]

@@ -51,6 +51,11 @@ pub(super) fn unit_of(process: &ServerProcess) -> Option<String> {
         .map(str::to_owned)
 }
 
+/// The name of the socket that would start a service. Most services have none.
+pub(super) fn socket_of(service: &str) -> String {
+    format!("{}.socket", service.trim_end_matches(".service"))
+}
+
 pub(super) fn is_main_process(unit: &str, process: &ServerProcess) -> bool {
     property(unit, "MainPID") == Ok(process.id().to_string())
 }

@@ -19,7 +19,7 @@ use crate::cli::account::Account;
 use crate::cli::args::{AgentInstallation, Common};
 use crate::cli::exit::{Done, Exit};
 use crate::cli::systemd::{
-    DIRECTORY, ensure_no_second_site, property, quoted, systemctl, write_public,
+    DIRECTORY, ensure_no_second_site, property, quoted, socket_of, systemctl, write_public,
 };
 use crate::cli::text::{complain, print_message};
 
@@ -304,7 +304,8 @@ fn allow_restarts(account: &Account, unit: &str, name: &str) -> Result<(), Strin
     let rule = format!(
         include_str!("agent.rules"),
         user = literal(account.user()),
-        unit = literal(unit)
+        unit = literal(unit),
+        socket = literal(socket_of(unit))
     );
     write_public(
         Path::new(&format!("/etc/polkit-1/rules.d/50-{name}.rules")),

@@ -12,7 +12,7 @@ use pointsman_config::{
 
 use crate::cli::account::Account;
 use crate::cli::args::AgentInstallation;
-use crate::cli::systemd::{is_main_process, unit_of};
+use crate::cli::systemd::{is_main_process, property, socket_of, unit_of};
 
 /// A server in the configuration that can rejoin through an agent.
 pub(super) struct ConfiguredServer<'a> {
@@ -151,9 +151,8 @@ impl<'a> LocalServer<'a> {
             literal(self.configured.address.to_string()),
             literal(format!("{}-pointsman", self.data.display()))
         );
-        if let Some(unit) = self.unit.as_ref().map(literal) {
-            text +=
-                &format!("stop: [systemctl, stop, {unit}]\nstart: [systemctl, start, {unit}]\n");
+        if let Some(unit) = &self.unit {
+            text += &stop_and_start(unit);
         }
 
         text
@@ -174,6 +173,23 @@ impl<'a> LocalServer<'a> {
             })
             .to_owned()
     }
+}
+
+/// The keys `stop` and `start`. They include a socket such as `mariadb.socket`, because a health
+/// check's connection would otherwise start the server during a rejoin.
+fn stop_and_start(unit: &str) -> String {
+    let socket = socket_of(unit);
+    let state = property(&socket, "UnitFileState").unwrap_or_default();
+
+    let alone = literal(unit);
+    let both = format!("{}, {alone}", literal(&socket));
+    let (stop, start) = match state.as_str() {
+        "enabled" => (&both, &both),
+        // It may be enabled later, and it does no harm to stop it until then.
+        "disabled" => (&both, &alone),
+        _ => (&alone, &alone),
+    };
+    format!("stop: [systemctl, stop, {stop}]\nstart: [systemctl, start, {start}]\n")
 }
 
 fn is_here(address: &HostPort) -> bool {
