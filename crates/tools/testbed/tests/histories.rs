@@ -291,6 +291,14 @@ fn a_page_offers_a_failover_after_a_lost_store() {
 }
 
 #[test]
+fn a_refused_cancellation_says_how_to_repair_the_store() {
+    assert_passes(
+        95,
+        &["workflow cancel", "the order is refused", "store adopt"],
+    );
+}
+
+#[test]
 fn a_replaced_writer_does_not_understate_what_it_lacks() {
     assert_passes(
         2028,

@@ -19,11 +19,26 @@ enum Command {
 /// there was one.
 pub(super) fn follow_pages(it: &mut Installation, first: usize) -> Result<bool, Violation> {
     let pages = it.pages[first..].iter().rev();
-    let commands: Vec<Command> = pages
-        .flat_map(|page| page.split("pointsman ").skip(1))
-        .filter_map(parse)
-        .collect();
+    let commands = pages.flat_map(|page| commands_in(page)).collect();
+    Ok(run_first_accepted(it, commands)? || stop_writer_if_advised(it, first))
+}
 
+/// Gives an order. If it is refused, runs a command that the refusal offers.
+pub(super) fn order_or_follow_refusal(
+    it: &mut Installation,
+    order: OrderKind,
+) -> Result<(), Violation> {
+    if let Err(refused) = it.try_order(order)? {
+        run_first_accepted(it, commands_in(&refused.message).collect())?;
+    }
+    Ok(())
+}
+
+fn commands_in(text: &str) -> impl Iterator<Item = Command> {
+    text.split("pointsman ").skip(1).filter_map(parse)
+}
+
+fn run_first_accepted(it: &mut Installation, commands: Vec<Command>) -> Result<bool, Violation> {
     for command in commands {
         let is_accepted = match command {
             Command::Order(order) => give(it, order)?,
@@ -41,7 +56,7 @@ pub(super) fn follow_pages(it: &mut Installation, first: usize) -> Result<bool, 
         }
     }
 
-    Ok(stop_writer_if_advised(it, first))
+    Ok(false)
 }
 
 /// This advice has no command, because it is followed on the database host.

@@ -429,7 +429,7 @@ impl<'a> History<'a> {
         }
 
         if let Some(cancel) = self.it.steering(OrderVerb::Cancel) {
-            let _ = self.it.try_order(cancel)?;
+            on_call::order_or_follow_refusal(&mut self.it, cancel)?;
         }
         Ok(())
     }
