@@ -6,6 +6,7 @@ use pointsman_base::Mono;
 use pointsman_etcd_protocol::{EtcdAnswer, EtcdError, EtcdRequest};
 use pointsman_store_protocol::guards::{GuardReport, GuardStop};
 
+use super::activity::{ServerActivity, ServerEnding};
 use super::exchange::{Exchange, Sent};
 use super::output::{GuardOutput, GuardRequestId};
 use super::patroni::{Member, PatroniCluster};
@@ -182,10 +183,8 @@ impl Guard {
         self.state.placement = sighting.placement;
         self.state.is_data_unused = sighting.is_data_unused;
 
-        if let Some(activity) = sighting.activity
-            && self.restarts.observe(activity, self.may_restart(now), now)
-        {
-            self.exchange.output(GuardOutput::StartServer);
+        if let Some(activity) = sighting.activity {
+            self.restart_if_crashed(activity, now);
         }
 
         self.has_news = true;
@@ -323,6 +322,25 @@ impl Guard {
         } else if now >= until || !self.state.held.vouches {
             self.shutdown_until = None;
             self.begin_leaving(now);
+        }
+    }
+
+    fn restart_if_crashed(&mut self, activity: ServerActivity, now: Mono) {
+        let was_running = self.restarts.is_running();
+        if self.restarts.observe(activity, self.may_restart(now), now) {
+            return self.exchange.output(GuardOutput::StartServer);
+        }
+
+        let why = match activity {
+            ServerActivity::Down(ServerEnding::Failure) => "it has shut itself down after an error",
+            ServerActivity::Down(ServerEnding::Crash) if self.trust.obeys_bar() => {
+                "the writer has moved to another region"
+            }
+            ServerActivity::Down(ServerEnding::Crash) => "the guard has no confirmed lease",
+            _ => return,
+        };
+        if was_running {
+            self.exchange.output(GuardOutput::ServerStaysDown(why));
         }
     }
 

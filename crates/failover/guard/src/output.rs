@@ -44,6 +44,8 @@ pub enum GuardOutput {
     KillServer,
     /// Have the service manager start the server's unit.
     StartServer,
+    /// The server has died, and is not restarted for this reason.
+    ServerStaysDown(&'static str),
     /// Leave this time for the next process, as [`crate::GuardPredecessor::permitted_until`].
     PassOnPermission(Mono),
     /// The guard ends although it could not delete its record, for this reason.

@@ -59,6 +59,10 @@ impl Restarts {
         true
     }
 
+    pub fn is_running(&self) -> bool {
+        self.activity == Some(ServerActivity::Running)
+    }
+
     pub fn condition(&self, now: Mono) -> Option<ServerCondition> {
         let is_requested = self
             .requested_at

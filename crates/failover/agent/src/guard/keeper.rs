@@ -218,6 +218,11 @@ impl Keeper {
                 }
                 GuardOutput::KillServer => self.process.into_iter().for_each(ServerProcess::kill),
                 GuardOutput::StartServer => self.restart_server(),
+                GuardOutput::ServerStaysDown(why) => pointsman_log::warn!(
+                    event = "guard.server_stays_down",
+                    why,
+                    "the server has died, and is not restarted: start it with `systemctl start`"
+                ),
                 GuardOutput::PassOnPermission(until) => self.note.record_permission(until),
                 GuardOutput::RecordRemains(why) => pointsman_log::warn!(
                     target: "pointsman::agent::guard::renewal",

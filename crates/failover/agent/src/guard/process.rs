@@ -195,7 +195,13 @@ impl ServerProcess {
 /// What PostgreSQL says about itself, in the eighth line of its PID file.
 pub(super) fn postgres_phase(data: &Path, has_process: bool) -> ProcessPhase {
     let text = fs::read_to_string(data.join("postmaster.pid"));
-    if !has_process {
+
+    // The sessions of a killed server outlive it, and then look like main processes. Debian's unit
+    // has removed the PID file by then.
+    let is_removed = text
+        .as_ref()
+        .is_err_and(|why| why.kind() == io::ErrorKind::NotFound);
+    if !has_process || is_removed {
         return ProcessPhase::Absent {
             has_pid_file: text.is_ok(),
         };
@@ -221,5 +227,21 @@ fn first_line(file: &Path) -> Result<Option<String>, String> {
         )),
         // The file is missing, or its disk has failed. Then no new server can start.
         Err(_) => Ok(None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_session_that_outlives_its_server_is_no_server() {
+        let without_pid_file = Path::new(env!("CARGO_MANIFEST_DIR"));
+        assert_eq!(
+            postgres_phase(without_pid_file, true),
+            ProcessPhase::Absent {
+                has_pid_file: false
+            }
+        );
     }
 }

@@ -351,7 +351,10 @@ impl Installation {
                 }
                 self.end_guard(region, &result.err().unwrap_or_default());
             }
-            GuardOutput::AskPatroni | GuardOutput::DelayStop | GuardOutput::RecordRemains(_) => {}
+            GuardOutput::AskPatroni
+            | GuardOutput::DelayStop
+            | GuardOutput::RecordRemains(_)
+            | GuardOutput::ServerStaysDown(_) => {}
         }
     }
 
