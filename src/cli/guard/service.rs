@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
-use std::{env, fs, io};
+use std::{env, fs, io, thread};
 
 use pointsman_agent::{Reach, Supervisor, UnitStatus};
 use pointsman_log::info;
@@ -12,6 +12,9 @@ use pointsman_sys::Systemd;
 use super::unit_status;
 use super::units::{MARKER, START_REQUEST, STOP_TIMEOUT};
 use crate::cli::systemd::{property, systemctl};
+
+/// How often systemd is asked whether the host is shutting down, until it answers.
+const SHUTDOWN_QUESTIONS: usize = 4;
 
 pub(super) struct Service {
     systemd: Systemd,
@@ -166,8 +169,15 @@ impl Supervisor for Service {
     }
 
     fn is_shutting_down(&self) -> bool {
-        systemctl(&["show", "--property=SystemState", "--value"])
-            .is_ok_and(|state| state == "stopping")
+        // systemd signals every process of the unit, including one that the guard has started in
+        // response to its own signal. So a failure says nothing yet.
+        for _ in 0..SHUTDOWN_QUESTIONS {
+            if let Ok(state) = systemctl(&["show", "--property=SystemState", "--value"]) {
+                return state == "stopping";
+            }
+            thread::sleep(Duration::from_millis(100));
+        }
+        false
     }
 
     fn runtime_directory(&self) -> Option<PathBuf> {
