@@ -55,7 +55,9 @@ impl ServerProgram {
     /// `None` if the process has ended, or its number belongs to another program.
     fn process(self, id: &str) -> Option<ServerProcess> {
         let process = self.named(id)?;
-        (process.status("State")? != "Z").then_some(process)
+        // A dying process first gives up its memory, which can take seconds. Meanwhile it cannot be
+        // inspected, and would look like another user's server.
+        process.status("VmSize").and(Some(process))
     }
 
     /// Like [`Self::process`], but the process may be a zombie.
