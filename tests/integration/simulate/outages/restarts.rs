@@ -141,7 +141,7 @@ fn a_writer_that_begins_to_start_just_before_its_bar_keeps_its_role() {
     // The stage has read the reports by then, and its last try of the server gets no answer.
     it.at_moment(Moment::BeforeBar, move |it| {
         it.after(Duration::from_millis(300), |it| {
-            it.end(Fault::ServerCrash(EU))
+            it.end(Fault::ServerCrash(EU));
         });
         it.after(Duration::from_secs(4), move |it| it.end(cut));
     });

@@ -70,7 +70,7 @@ impl Installation {
             self.cluster.promote(region);
             self.cloud.restarting = Some((region, now + RESTART_TAKES));
             self.after(Duration::from_secs(1), move |it| {
-                it.end_server(region, ServerEnding::Deliberate)
+                it.end_server(region, ServerEnding::Deliberate);
             });
         }
         if let Some((region, _)) = self.cloud.restarting.take_if(|(_, ends)| now >= *ends) {

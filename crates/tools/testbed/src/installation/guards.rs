@@ -156,7 +156,7 @@ impl Installation {
             is_data_unused: host.has_no_process(),
         };
         self.give_to_guard(region, move |guard, now| {
-            guard.handle_sighting(sighting, now)
+            guard.handle_sighting(sighting, now);
         });
     }
 
@@ -337,7 +337,7 @@ impl Installation {
             GuardOutput::StartServer => {
                 self.check_restart(region);
                 self.on_host(region, START_REQUEST_TAKES, move |it| {
-                    it.request_start(region)
+                    it.request_start(region);
                 });
             }
             GuardOutput::PassOnPermission(until) => unit.permitted_until = Some(until),

@@ -254,7 +254,7 @@ impl Installation {
                 );
             }
             Unit::Starting | Unit::AwaitingRestart => {
-                self.end_server(region, ServerEnding::Deliberate)
+                self.end_server(region, ServerEnding::Deliberate);
             }
             Unit::Stopping | Unit::Stopped => {}
         }
