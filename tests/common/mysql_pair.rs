@@ -314,8 +314,19 @@ impl Server {
     /// Runs SQL as root; returns the lines of all results, with columns separated by `|`.
     #[track_caller]
     pub fn sql(&self, sql: &str) -> String {
-        self.try_sql(sql)
-            .unwrap_or_else(|why| panic!("server {}: {why}", self.number))
+        let mut result = self.try_sql(sql);
+
+        // Pointsman ends the sessions at an old writer once more after the TTL.
+        let is_ended = |why: &String| {
+            ["ERROR 1927", "ERROR 2006", "ERROR 2013"]
+                .iter()
+                .any(|code| why.contains(code))
+        };
+        if sql.starts_with("SELECT") && result.as_ref().is_err_and(is_ended) {
+            result = self.try_sql(sql);
+        }
+
+        result.unwrap_or_else(|why| panic!("server {}: {why}", self.number))
     }
 
     pub fn try_sql(&self, sql: &str) -> Result<String, String> {
