@@ -48,7 +48,7 @@ SYSTEMS = [
     Rule("crates/*cloudnative_pg*", "cli", covered_by="make test-long"),
     Rule("crates/failover/*patroni* tests/common/patroni_host.rs", "database_patroni promotions"),
     Rule("crates/health/*patroni* tests/common/patroni.rs", "patroni"),
-    Rule("crates/failover/*mysql* tests/common/mysql_*", "database_mysql failover_mysql"),
+    Rule("crates/failover/*mysql* tests/common/mysql_*", "database_mysql failover_mysql reopen_mysql"),
     Rule("crates/health/*galera* tests/common/galera.rs crates/failover/agent/src/database/bootstrap.rs", "galera"),
     Rule("crates/*mysql* tests/common/mysql.rs", "database_mysql logins mysql mysql_gr"),
     Rule("crates/failover/*redis* crates/failover/*sentinel* tests/common/redis_*", "database_redis"),
