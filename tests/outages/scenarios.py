@@ -127,8 +127,13 @@ def guard_interrupted(signal: str, is_cut: bool) -> Scenario:
 
 
 WRITER_KILLED = Scenario("writer-killed", faults.writer_killed, FAIL_OVER, WRITER_REFUSES)
+ALERT_HAS_NO_DELAY = KnownFailure(
+    "PointsmanRegionNotHealthy fires as soon as most sites lose a region", {Flag.FALSE_ALERT}
+)
 # Without a guard, nothing restarts PostgreSQL. MariaDB's unit restarts its server.
-WRITER_CRASHED = Scenario("writer-crashed", maintenance.writer_crashed, (Outcome.STAY, None))
+WRITER_CRASHED = Scenario(
+    "writer-crashed", maintenance.writer_crashed, (Outcome.STAY, None), known=(ALERT_HAS_NO_DELAY,)
+)
 # These are played with PostgreSQL and with MariaDB.
 ROUTINE_EVENTS = [
     Scenario("writer-restarted", maintenance.writer_restarted, STAY),
@@ -306,9 +311,7 @@ SCENARIOS = [
         partitions.short_partitions,
         (Outcome.STAY, None),
         layouts=SEVERAL_SITES,
-        known=(
-            KnownFailure("PointsmanRegionNotHealthy fires as soon as most sites lose a region", {Flag.FALSE_ALERT}),
-        ),
+        known=(ALERT_HAS_NO_DELAY,),
     ),
     Scenario("standby-region-power-cut", powered_off(Place.US_EAST), STAY, STANDBY_REGION_IS_LOST),
     Scenario("site-power-cut", powered_off(outer_site), STAY, SITE_IS_AWAY, layouts=SEVERAL_SITES),
