@@ -274,7 +274,7 @@ impl Triggers {
         let trigger = self.watches[position].trigger(setup);
         let region = situation.agreed(trigger.region);
 
-        // The trigger's `for` is meant for a failure that may end by itself.
+        // Waiting is useful only if the failure may end by itself.
         let watch = &mut self.watches[position];
         let is_final = watch.state.waits()
             && trigger.leaves()
