@@ -310,17 +310,17 @@ pub struct Grant {
     pub seconds: i64,
 }
 
-/// A lease: the answer to [`Grant`] and to [`Keep`].
+/// A lease: the answer to [`Grant`] and to [`Keep`], unless that revokes it.
 #[derive(Clone, PartialEq, Message)]
 pub struct Granted {
     #[prost(int64, tag = "2")]
     pub id: i64,
-    /// Seconds that it is valid from now; 0 if it has ended.
+    /// Seconds that it is valid from now; 0 or less if it has ended.
     #[prost(int64, tag = "3")]
     pub seconds: i64,
 }
 
-/// Renews or revokes a lease.
+/// Renews or revokes a lease, or asks how long it lasts.
 #[derive(Clone, PartialEq, Message)]
 pub struct Keep {
     #[prost(int64, tag = "1")]

@@ -29,6 +29,8 @@ pub enum EtcdRequest {
     Grant(Duration),
     /// Renews a lease once.
     Renew(i64),
+    /// Asks when a lease ends unless it is renewed.
+    TimeToLive(i64),
     /// Ends a lease, which deletes its keys.
     Revoke(i64),
     /// Asks for the status of the member that answers.
@@ -70,6 +72,8 @@ pub enum EtcdResponse {
         /// The lease still existed.
         exists: bool,
     },
+    /// How long a lease lasts from now, in whole seconds; zero if it has ended.
+    TimeLeft(Duration),
     /// The member's status.
     Status(MemberStatus),
     /// A lease was revoked, or the history was compacted.
@@ -101,6 +105,14 @@ impl EtcdResponse {
     pub fn lease(self) -> Result<i64, EtcdError> {
         match self {
             Self::Granted(lease) => Ok(lease),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// How long a lease lasts from now.
+    pub fn time_left(self) -> Result<Duration, EtcdError> {
+        match self {
+            Self::TimeLeft(time) => Ok(time),
             _ => Err(unexpected()),
         }
     }

@@ -20,6 +20,7 @@ pub(super) fn cluster(kind: ClusterKind) -> Cluster {
             ..Schedule::DEFAULT
         },
         time_to_truth: 5 * SECOND,
+        failover_after: None,
         silent_means: None,
         lag: None,
         place: SourceSpan::whole(&SourceText::new("", "")),

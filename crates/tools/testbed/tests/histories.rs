@@ -3,10 +3,14 @@
 //! `make simulate-outages SEEDS=1000` plays many seeds, and `MINUTES=30` as many as fit into that
 //! time. `make simulate-outages SEED=17 SEEDS=1` plays one. A failure prints its seed, and the time
 //! line of the fewest faults that break the same rule.
+//!
+//! With `STORIES=DIRECTORY`, every time line is saved there. `diff -r` then shows whether a change
+//! of the code has changed any decision.
 #![allow(clippy::print_stderr, reason = "a failing seed prints its time line")]
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -200,6 +204,11 @@ fn a_failover_happens_when_it_should_and_loses_nothing_unreported() {
     let mut failed = Vec::new();
     for (seed, played) in start_players(seeds, &is_over) {
         count += 1;
+        if let Some(directory) = std::env::var_os("STORIES") {
+            let file = Path::new(&directory).join(format!("{seed}.txt"));
+            std::fs::write(file, played.story.join("\n")).expect("the directory exists");
+        }
+
         for (situation, times) in &played.reached {
             *reached.entry(situation).or_default() += times;
         }

@@ -479,6 +479,15 @@ impl Binder<'_> {
         if is_sql && frame.timeout.is_none() && self.defaults.timeout == Schedule::DEFAULT.timeout {
             schedule.timeout = SQL_TIMEOUT.min(schedule.interval);
         }
+
+        // The timeout stays, because a distant server needs it. Two rounds may overlap instead.
+        let failover_after = self.failover_after(&kind, &frame);
+        if let Some(setting) = failover_after
+            && frame.interval.is_none()
+        {
+            schedule.interval = schedule.interval.min(setting.probe_interval());
+        }
+
         if matches!(kind.profile().family, SystemFamily::Canary) {
             schedule.retry = schedule.retry.at_least(WRITE_INTERVAL_MIN);
         }
@@ -511,12 +520,17 @@ impl Binder<'_> {
         }
 
         let lag = frame.lag.and_then(|lag| self.lag(&kind, &lag));
+        let time_to_truth = match failover_after {
+            Some(setting) => setting.time_to_loss(),
+            None => frame.time_to_truth.map_or(truth, |span| span.0),
+        };
         let cluster = Cluster {
             kind,
             groups: Vec::new(),
             schedule,
             lag,
-            time_to_truth: frame.time_to_truth.map_or(truth, |span| span.0),
+            time_to_truth,
+            failover_after,
             silent_means: frame.silent_means,
             place,
         };

@@ -16,6 +16,7 @@ mod digests;
 mod dns_options;
 mod dnssec;
 mod environment;
+mod failover_after;
 mod geo;
 mod global_services;
 mod include;
@@ -177,6 +178,8 @@ struct Binder<'a> {
     /// Names that the file declares, whether or not they could be read: (section, name).
     declared: HashSet<(&'static str, String)>,
     defaults: Schedule,
+    /// The length of the sites' leases; `None` if they share no store.
+    site_lease: Option<Duration>,
     /// The name of this site.
     site: String,
     /// Digest of the files.
@@ -244,6 +247,7 @@ impl<'a> Binder<'a> {
             diagnostics,
             declared,
             defaults: Schedule::DEFAULT,
+            site_lease: None,
             site: String::new(),
             digest: 0,
             service_digests: HashMap::new(),
@@ -290,6 +294,7 @@ impl<'a> Binder<'a> {
         let resolvers = self.resolvers(&file.dns);
         let geo = self.geo(file.geo);
         let store = self.store(file.store);
+        self.site_lease = store.etcd.as_ref().map(|etcd| etcd.lease);
         let keys = self.keys(file.keys);
         let names: Vec<String> = sites.iter().map(|site| site.name.value.clone()).collect();
         let zones = self.zones(file.zones, &keys, &names, &store);

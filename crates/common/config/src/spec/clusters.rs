@@ -75,6 +75,7 @@ pub struct Frame {
     pub jitter: Option<Node>,
     pub source: Option<Node>,
     pub time_to_truth: Option<Span>,
+    pub failover_after: Option<Placed<Span>>,
     pub silent_means: Option<SilentMeans>,
     pub lag: Option<LagBound>,
 }

@@ -211,6 +211,13 @@ impl Client {
             EtcdRequest::Renew(lease) => EtcdResponse::Renewed {
                 exists: self.renew_once(lease).await?,
             },
+            EtcdRequest::TimeToLive(id) => {
+                let lease: Granted = self
+                    .ask("etcdserverpb.Lease/LeaseTimeToLive", Keep { id })
+                    .await?;
+                let seconds = u64::try_from(lease.seconds).unwrap_or_default();
+                EtcdResponse::TimeLeft(Duration::from_secs(seconds))
+            }
             EtcdRequest::Revoke(lease) => {
                 self.revoke(lease).await?;
                 EtcdResponse::Empty

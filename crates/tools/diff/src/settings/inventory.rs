@@ -522,6 +522,7 @@ impl<'a> Inventory<'a> {
             groups,
             schedule,
             time_to_truth,
+            failover_after,
             silent_means,
             lag,
             place: _,
@@ -540,6 +541,10 @@ impl<'a> Inventory<'a> {
             hidden("system or its options", kind),
             hidden("members", members.collect::<Vec<_>>()),
             shown("time_to_truth", show_span(*time_to_truth)),
+            shown(
+                "failover_after",
+                failover_after.map_or_else(|| "none".to_owned(), |it| show_span(it.get())),
+            ),
             hidden("silent_means", silent_means),
             hidden("lag", lag),
         ];

@@ -98,6 +98,10 @@ impl Store {
             EtcdRequest::Renew(lease) => EtcdResponse::Renewed {
                 exists: self.renew(lease, now).is_some(),
             },
+            EtcdRequest::TimeToLive(lease) => {
+                let ends = self.leases.get(&lease).map_or(now, |lease| lease.ends);
+                EtcdResponse::TimeLeft(Duration::from_secs(ends.since(now).as_secs()))
+            }
             EtcdRequest::Revoke(lease) => {
                 self.leases.get(&lease).ok_or_else(no_such_lease)?;
                 self.end_lease(lease);

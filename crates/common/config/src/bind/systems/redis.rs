@@ -58,6 +58,18 @@ impl Binder<'_> {
                 .help("make `time_to_truth` longer than `down_after`");
         }
 
+        if options.sentinels.is_some()
+            && let Some(key) = &frame.failover_after
+            && key.value.0 <= down_after
+        {
+            self.diagnostics
+                .warn(
+                    &key.place,
+                    "the primary may be replaced before its Sentinels have finished a failover",
+                )
+                .help("make `failover_after` longer than `down_after`");
+        }
+
         self.declare(
             name,
             ClusterKind::Redis(options),

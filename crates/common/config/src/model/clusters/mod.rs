@@ -6,6 +6,7 @@ mod access;
 mod canaries;
 mod consensus;
 mod databases;
+mod failover_after;
 mod messaging;
 mod mysql;
 mod parts;
@@ -20,6 +21,7 @@ pub use access::*;
 pub use canaries::*;
 pub use consensus::*;
 pub use databases::*;
+pub use failover_after::*;
 pub use messaging::*;
 pub use mysql::*;
 pub use parts::*;
@@ -43,6 +45,8 @@ pub struct Cluster {
     pub schedule: Schedule,
     /// How long a system that elects may be without a leader before its quorum counts as lost.
     pub time_to_truth: Duration,
+    /// Set if the timers of this database follow from one setting.
+    pub failover_after: Option<FailoverAfter>,
     /// What to conclude of a group whose voters are all silent while lower layers pass, and of a
     /// silent writer. If it is unset, only other evidence makes a silent writer count as lost.
     pub silent_means: Option<SilentMeans>,
@@ -59,6 +63,19 @@ impl Cluster {
             ClusterKind::Postgres(options) => options.local_election,
             _ => None,
         }
+    }
+
+    /// How long a restart of the writer is expected to take at most.
+    pub fn restart_time(&self) -> Duration {
+        self.failover_after
+            .map_or(self.time_to_truth, FailoverAfter::get)
+    }
+
+    /// The length of the guards' leases, unless `guard --lease` sets another one.
+    pub fn guard_lease(&self) -> Duration {
+        self.failover_after.map_or(DEFAULT_GUARD_LEASE, |setting| {
+            setting.guard_lease(DEFAULT_STOP_TIME)
+        })
     }
 
     /// The longest time without a leader before the cluster counts as lost.
