@@ -20,14 +20,14 @@ pub(super) async fn run(handle: Handle) {
     loop {
         tokio::time::sleep(EVERY).await;
 
-        let now = Clock.now().wall;
+        let now = Clock.now();
         let Some(handle) = weak.upgrade() else { return };
         let query =
             handle.query(move |daemon, _| daemon.planner().due_by_schedule(checked_until, now));
         let Ok(due) = query.await else { return };
 
         // If the clock is set back, the same runs must not become due again.
-        checked_until = checked_until.max(now);
+        checked_until = checked_until.max(now.wall);
 
         for (workflow, order) in due {
             if start_workflow(&handle, &workflow, order).await.is_err() {

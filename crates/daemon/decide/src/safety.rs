@@ -4,6 +4,6 @@ pub(crate) mod harmful_orders;
 mod harmful_plans;
 pub(crate) mod overload;
 pub(crate) mod refusal;
-mod target_region;
+pub(crate) mod target_region;
 mod unfit_target;
 pub(crate) mod workflow_start;

@@ -16,11 +16,11 @@ use std::collections::BTreeMap;
 use std::mem::Discriminant;
 use std::time::Duration;
 
-use pointsman_base::{Health, Mono, Now, Timestamp};
+use pointsman_base::{Health, Mono, Now};
 use pointsman_config::Trigger;
+use pointsman_failover::{TriggerForecast, TriggerState, WriterOutlook};
 use pointsman_order::OrderKind;
 use pointsman_routing::Setup;
-use pointsman_routing::trigger::TriggerState;
 use pointsman_workflow::{Engine, Mark, Receipt, Refusal};
 
 use crate::databases::PendingMoves;
@@ -183,17 +183,9 @@ pub(super) struct Watch {
     /// The turn for which the forecast was last made, when that was, and whether the workflow may
     /// start.
     last_forecast: Option<(u64, Mono, bool)>,
-    /// It is blocked only because an operator must decide.
-    asks: bool,
-    /// Its hold-down has begun again, because the workflow has just moved things into the failing
-    /// region.
-    has_arrived: bool,
-    /// The workflow or the restart that it waits for, as text.
-    behind: Option<String>,
-    /// The turn whose hold-down has begun again because the target recovered, and when.
-    target_recovered: Option<(u64, Mono)>,
-    /// When the cooldown of the region to move to is over; `None` if it has none.
-    pub(super) not_before: Option<Timestamp>,
+    pub(super) forecast: TriggerForecast,
+    /// What is known about the writers in its region, while it waits.
+    writers: WriterOutlook,
     /// Since when it is blocked; reset once the channels were notified.
     blocked: Option<Mono>,
     /// The subject under which the channels were notified that it is blocked; `None` if they were
@@ -230,11 +222,8 @@ impl Watch {
             state: TriggerState::default(),
             starting: None,
             last_forecast: None,
-            asks: false,
-            has_arrived: false,
-            behind: None,
-            target_recovered: None,
-            not_before: None,
+            forecast: TriggerForecast::default(),
+            writers: WriterOutlook::default(),
             blocked: None,
             notified_as: None,
             outage: None,

@@ -1,50 +1,113 @@
 //! The facts that a failover decision is based on.
 
-use pointsman_base::{Health, Mono, Now, Timestamp};
-use pointsman_config::Trigger;
+use pointsman_base::{Health, Mono, RegionId, Timestamp};
+use pointsman_config::{Config, Trigger};
 use pointsman_policy::{Eligibility, Override};
 use pointsman_region::Agreed;
+use pointsman_workflow::{Direction, Promotion, Workflow};
 
-use crate::{Repair, WriterRecovery};
+use crate::{Repair, StartPlanner, TargetFacts, TriggerState, WriterOutlook, WriterRecovery};
 
-/// The input of [`decide`](crate::decide): a region's flip, and the progress of its failover.
+/// The input of [`decide`](crate::decide). A decision can borrow texts for `'a`, whereas the
+/// sources of facts need to last only for the call (`'f`).
+pub enum Case<'a, 'f> {
+    /// A trigger's region has flipped, and its workflow has not started yet.
+    Flip(FlipCase<'a, 'f>),
+    /// A trigger has started an execution, which has neither fenced nor moved anything yet.
+    Running(RunningCase<'a>),
+    /// Another workflow has promoted a database that this workflow's services use too.
+    Follower(FollowerCase<'a, 'f>),
+    /// Patroni has moved a writer to another region on its own.
+    Switchover(SwitchoverCase<'a>),
+}
+
+/// See [`Case::Flip`].
+pub struct FlipCase<'a, 'f> {
+    /// The configuration.
+    pub config: &'a Config,
+    /// The workflow that would start.
+    pub workflow: &'f Workflow,
+    /// Its trigger.
+    pub trigger: &'a Trigger,
+    /// How long the trigger has waited.
+    pub state: &'f TriggerState,
+    /// What is known about the writers in the trigger's region.
+    pub writers: WriterOutlook,
+    /// Set if another workflow must run first.
+    pub precedent: Option<Precedent>,
+    /// The regions, with the health that the trigger follows.
+    pub scope: &'f dyn ScopeFacts<'a>,
+    /// The regions, judged by the workflow's databases alone; `None` if that is the same.
+    pub database_scope: Option<&'f dyn ScopeFacts<'a>>,
+    /// `None` asks for a forecast, which makes no plan and so knows no vetoes.
+    pub planner: Option<&'f dyn StartPlanner>,
+}
+
+/// What the daemon knows about the regions of one scope. A decision asks only for what it needs,
+/// because thousands of triggers may wait for one region.
+pub trait ScopeFacts<'a> {
+    /// The health of the trigger's region, as the sites agree on it.
+    fn agreed(&self) -> Agreed<'a>;
+
+    /// Why the configured sites can never agree on the loss of that region; `None` if they can.
+    fn too_few_voters(&self) -> Option<String>;
+
+    /// What the choice among several targets depends on.
+    fn targets(&self) -> &dyn TargetFacts;
+
+    /// A region that the scope would leave.
+    fn source(&self, region: RegionId) -> SourceRegion<'a>;
+
+    /// A region that would take over.
+    fn target(&self, region: RegionId) -> TargetRegion<'a>;
+}
+
+/// See [`Case::Running`].
 #[derive(Clone, Debug)]
-pub struct Case<'a> {
+pub struct RunningCase<'a> {
     /// The name of the region that has flipped.
     pub region: &'a str,
     /// The region's health, as the sites agree on it.
     pub agreed: Agreed<'a>,
-    /// How far the failover has come.
-    pub progress: FailoverProgress<'a>,
-    /// The present time.
-    pub now: Now,
-}
-
-/// How far a failover has come.
-#[derive(Clone, Debug)]
-pub enum FailoverProgress<'a> {
-    /// A trigger has not started its workflow yet.
-    Triggered(Box<Proposal<'a>>),
-    /// An execution has neither fenced nor moved anything yet.
-    Started {
-        /// The trigger that started the execution.
-        trigger: &'a Trigger,
-        /// A database of the scope has its writer outside the source region.
-        has_writer_elsewhere: bool,
-    },
-}
-
-/// The move that a trigger would make.
-#[derive(Clone, Debug)]
-pub struct Proposal<'a> {
-    /// The trigger.
+    /// The trigger that started the execution.
     pub trigger: &'a Trigger,
-    /// Why the configured sites can never agree on the region's loss; `None` if they can.
-    pub too_few_voters: Option<String>,
+    /// A database of the scope has its writer outside the source region.
+    pub has_writer_elsewhere: bool,
+}
+
+/// See [`Case::Follower`].
+pub struct FollowerCase<'a, 'f> {
+    /// The name of the shared database.
+    pub database: &'a str,
+    /// Its promotion.
+    pub promotion: &'a Promotion,
+    /// From the region of the workflow's clients to that of the new writer.
+    pub direction: Direction,
+    /// Another database of the workflow, whose writer is not in the target region.
+    pub other_database: Option<&'a str>,
+    /// Why no workflow can start at present.
+    pub closed: Option<String>,
     /// Set if another workflow must run first.
     pub precedent: Option<Precedent>,
-    /// The source and the target, or why the workflow cannot choose them.
-    pub direction: Result<(SourceRegion<'a>, TargetRegion<'a>), String>,
+    /// `None` asks for a forecast, which makes no plan and so knows no vetoes.
+    pub planner: Option<&'f dyn StartPlanner>,
+}
+
+/// See [`Case::Switchover`].
+#[derive(Clone, Debug)]
+pub struct SwitchoverCase<'a> {
+    /// A trigger that leaves a region.
+    pub trigger: &'a Trigger,
+    /// The name of that region.
+    pub source: &'a str,
+    /// The region that has the writer now.
+    pub writer: RegionId,
+    /// When the writer moved there.
+    pub moved_at: Timestamp,
+    /// A service of the workflow still has clients in the source region, and not on purpose.
+    pub has_clients_behind: bool,
+    /// The workflow is running, or has ended since the writer moved.
+    pub has_run: bool,
 }
 
 /// The region that the scope would leave.

@@ -5,10 +5,49 @@ use std::fmt;
 use pointsman_base::{Health, Mono, Timestamp};
 use pointsman_policy::Override;
 use pointsman_region::Why;
+use pointsman_workflow::{Direction, ExecutionId, Plan};
 
-use crate::{UnfitRegion, WriterRecovery};
+use crate::{UnfitRegion, Veto, WriterRecovery};
 
-/// Whether to fail over. Even after `Move`, a trigger starts nothing before its hold-down is over.
+/// The result of [`decide`](crate::decide).
+#[derive(Clone, Debug)]
+pub struct FailoverDecision<'a> {
+    /// What to do, and why.
+    pub action: MoveDecision<'a>,
+    /// The regions of the move; `None` if there is none, or none could be chosen.
+    pub direction: Option<Direction>,
+    /// The plan to start now. A forecast has none.
+    pub plan: Option<Box<Plan>>,
+}
+
+impl<'a> FailoverDecision<'a> {
+    /// When the decision changes even if no fact does; `None` if only new facts change it.
+    pub fn changes_at(&self) -> Option<Mono> {
+        match &self.action {
+            MoveDecision::Wait(Wait::HoldDown(until)) => Some(*until),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn blocked_by(self, blocker: Blocker<'a>) -> Self {
+        Self {
+            action: MoveDecision::Wait(Wait::Blocked(blocker)),
+            ..self
+        }
+    }
+}
+
+impl<'a> From<MoveDecision<'a>> for FailoverDecision<'a> {
+    fn from(action: MoveDecision<'a>) -> Self {
+        Self {
+            action,
+            direction: None,
+            plan: None,
+        }
+    }
+}
+
+/// Whether to fail over.
 #[derive(Clone, PartialEq, Debug)]
 pub enum MoveDecision<'a> {
     /// No move is needed.
@@ -21,6 +60,16 @@ pub enum MoveDecision<'a> {
     Move,
 }
 
+impl MoveDecision<'_> {
+    /// Whether the workflow starts. It may then still ask before its first stage.
+    pub fn starts(&self) -> bool {
+        matches!(
+            self,
+            Self::Move | Self::Ask(FailoverQuestion::Confirm { .. })
+        )
+    }
+}
+
 /// Why no move is needed.
 #[derive(Clone, PartialEq, Debug)]
 #[expect(missing_docs, reason = "the variants explain their fields")]
@@ -29,11 +78,17 @@ pub enum Stay<'a> {
     NothingToMove { source: &'a str },
     /// The sites agree that the region works again.
     Recovered { region: &'a str, since: Timestamp },
+    /// The workflow has run for this reason already.
+    AlreadyRan,
 }
 
 /// Why the scope must not move yet.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Wait<'a> {
+    /// The failure may still end by itself. Otherwise the workflow starts at this time.
+    HoldDown(Mono),
+    /// The region cannot be measured, or its newest results contradict its health.
+    Uncertain,
     /// The region was already failing when the scope arrived, and may recover because of that move.
     Arrived,
     /// A writer in the source region may be back soon.
@@ -69,6 +124,19 @@ pub enum Blocker<'a> {
     Dependency(String),
     /// The target cannot take over.
     UnfitTarget(UnfitRegion<'a>),
+    /// The workflow cannot make this move, for this reason.
+    NoPlan(String),
+    /// An operator's order would be refused too.
+    Vetoed(Veto),
+    /// Only other sites reach the server that would be promoted.
+    TargetOutOfSight {
+        site: String,
+        database: String,
+        target: String,
+        seen_by: String,
+    },
+    /// Other sites have just reported the writer as working.
+    WriterSighted { database: String, seen_by: String },
 }
 
 /// What an operator must decide.
@@ -90,6 +158,10 @@ pub enum FailoverQuestion<'a> {
     },
     /// The move would include a database that works.
     Bystander { source: &'a str, database: &'a str },
+    /// An operator has moved the shared database, and may have left these clients on purpose.
+    PlannedMove { execution: &'a ExecutionId },
+    /// The clients could follow the shared database only together with another database.
+    FurtherDatabase { database: &'a str },
     /// The source is drained, so its failure may be planned.
     Drained {
         source: &'a str,
@@ -116,6 +188,17 @@ pub enum LossDoubt {
     UnprovenCheck,
 }
 
+impl fmt::Display for MoveDecision<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Stay(why) => why.fmt(f),
+            Self::Wait(why) => why.fmt(f),
+            Self::Ask(question) => question.fmt(f),
+            Self::Move => f.write_str("the workflow can start"),
+        }
+    }
+}
+
 impl fmt::Display for Stay<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -123,6 +206,7 @@ impl fmt::Display for Stay<'_> {
             Self::Recovered { region, since } => {
                 write!(f, "{region} has been serving again since {since:.0}")
             }
+            Self::AlreadyRan => f.write_str("the workflow has already run"),
         }
     }
 }
@@ -130,6 +214,8 @@ impl fmt::Display for Stay<'_> {
 impl fmt::Display for Wait<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::HoldDown(_) => f.write_str("the failure may still end by itself"),
+            Self::Uncertain => f.write_str("the region's health is not certain at present"),
             Self::Arrived => f.write_str("the region has only just taken over"),
             Self::WriterRecovers(recovery) => recovery.fmt(f),
             Self::TargetRecovered(_) => f.write_str("the target region has only just recovered"),
@@ -158,7 +244,24 @@ impl fmt::Display for Blocker<'_> {
                      it"
                 )
             }
-            Self::NoTarget(why) | Self::Dependency(why) => f.write_str(why),
+            Self::NoTarget(why)
+            | Self::Dependency(why)
+            | Self::NoPlan(why)
+            | Self::Vetoed(Veto { why, .. }) => f.write_str(why),
+            Self::TargetOutOfSight {
+                site,
+                database,
+                target,
+                seen_by,
+            } => write!(
+                f,
+                "the leader site {site} cannot reach `{database}` in {target}, although {seen_by} \
+                 can"
+            ),
+            Self::WriterSighted { database, seen_by } => write!(
+                f,
+                "waiting for {seen_by} to confirm that `{database}` still accepts writes"
+            ),
             Self::KeptInService { source, order } => write!(
                 f,
                 "{source} is kept in service ({order}); `pointsman region release {source}` allows \
@@ -200,6 +303,10 @@ impl fmt::Display for FailoverQuestion<'_> {
                     f,
                     "it would also move `{database}`, which works in {source}"
                 )
+            }
+            Self::PlannedMove { execution } => write!(f, "{execution} was a planned move"),
+            Self::FurtherDatabase { database } => {
+                write!(f, "`{database}` would have to move too")
             }
             Self::TooFewVoters {
                 region,

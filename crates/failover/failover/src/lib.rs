@@ -1,29 +1,47 @@
-//! Decides whether to fail over.
+//! Decides whether to fail over, when, and to which region.
 //!
 //! ```text
-//!  agreed health ─┐             ┌─► Stay
-//!  Source ────────┼─► decide ───┼─► Wait
-//!  Target ────────┘             ├─► Ask
-//!                               └─► Move
+//!  a region's flip ───────────┐             ┌─► Stay
+//!  a running failover ────────┤             ├─► Wait
+//!  a promoted shared database ┼─► decide ───┼─► Ask
+//!  a switchover by Patroni ───┘             └─► Move
 //! ```
-//! A decision concerns a workflow's *scope*: the services that it dials and the databases that it
-//! moves. The daemon calls [`decide`] for a trigger from the region's flip onwards, and then for
-//! the execution until its first step that may fence or move something. An operator who gives an
-//! order has already decided to move, so orders apply only the rules for the target region.
+//! Start reading at [`decide`]. Every automatic move passes through it, and so do the predictions of
+//! `workflow ready`, which run a whole daemon on virtual time.
 //!
-//! Invariants: the crate has no state, no I/O and no clock. An unknown health never ends an
-//! execution. Whether a promotion is safe is not decided here, but by the crate `promotion`.
+//! A decision concerns a workflow's *scope*: the services that it dials and the databases that it
+//! moves. An operator who gives an order has already decided to move, so orders use only
+//! [`choose_direction`] and the rules for the target region.
+//!
+//! Invariants: the crate has no I/O and no clock, and its only state is [`TriggerState`]. An unknown
+//! health never ends an execution. Whether a promotion is safe is not decided here, but by the crate
+//! `promotion`.
 
 mod case;
+mod choice;
+mod decide;
 mod decision;
+mod followers;
+mod forecast;
 mod recovery;
 mod repair;
 mod rules;
 mod target;
+mod trigger;
+mod vetoes;
 
-pub use case::{Case, FailoverProgress, Precedent, Proposal, SourceRegion, TargetRegion};
-pub use decision::{Blocker, FailoverQuestion, LossDoubt, MoveDecision, Stay, Wait};
+pub use case::{
+    Case, FlipCase, FollowerCase, Precedent, RunningCase, ScopeFacts, SourceRegion, SwitchoverCase,
+    TargetRegion,
+};
+pub use choice::{TargetFacts, choose_direction};
+pub use decide::decide;
+pub use decision::{
+    Blocker, FailoverDecision, FailoverQuestion, LossDoubt, MoveDecision, Stay, Wait,
+};
+pub use forecast::TriggerForecast;
 pub use recovery::{RecoveryKind, WriterRecovery};
 pub use repair::{NeededPromotion, Repair, TargetFailure};
-pub use rules::decide;
 pub use target::{ServiceHealth, UnfitRegion, service_against_move, unfit};
+pub use trigger::{TriggerState, WriterOutlook, has_outlasted_hold_down};
+pub use vetoes::{HiddenDatabase, StartPlanner, Veto, VetoKind};

@@ -1,69 +1,34 @@
-//! The rules of a failover decision, in their order of precedence.
+//! The rules for a move that a trigger proposes, in their order of precedence.
 
 use pointsman_base::{Now, Timestamp};
 use pointsman_config::Trigger;
 use pointsman_policy::OverrideKind;
-use pointsman_region::Known;
+use pointsman_region::{Agreed, Known};
 
 use crate::{
-    Blocker, Case, FailoverProgress, FailoverQuestion, LossDoubt, MoveDecision, Precedent,
-    Proposal, Repair, SourceRegion, Stay, TargetRegion, UnfitRegion, Wait, WriterRecovery, unfit,
+    Blocker, FailoverQuestion, LossDoubt, MoveDecision, Precedent, Repair, SourceRegion, Stay,
+    TargetRegion, UnfitRegion, Wait, WriterRecovery, unfit,
 };
 
-/// Decides whether to fail over.
-pub fn decide<'a>(case: &Case<'a>) -> MoveDecision<'a> {
-    match &case.progress {
-        FailoverProgress::Triggered(proposal) => decide_before_start(case, proposal),
-        FailoverProgress::Started {
-            trigger,
-            has_writer_elsewhere,
-        } => decide_after_start(case, trigger, *has_writer_elsewhere),
-    }
+/// The move that a trigger would make.
+pub(crate) struct Proposal<'a> {
+    /// The name of the region that has flipped.
+    pub region: &'a str,
+    pub agreed: Agreed<'a>,
+    pub trigger: &'a Trigger,
+    pub too_few_voters: Option<String>,
+    pub precedent: Option<Precedent>,
+    /// The source and the target, or why the workflow cannot choose them.
+    pub regions: Result<(SourceRegion<'a>, TargetRegion<'a>), String>,
 }
 
-/// Decides whether an execution that has changed nothing yet continues. It ends only if the source
-/// region is known to have recovered.
-fn decide_after_start<'a>(
-    case: &Case<'a>,
-    trigger: &Trigger,
-    has_writer_elsewhere: bool,
-) -> MoveDecision<'a> {
-    // The source region also passes its checks when its server has come back as a standby. The
-    // clients must then still follow the writer to the other region.
-    if has_writer_elsewhere {
-        return MoveDecision::Move;
-    }
+/// The first rule that applies gives the result.
+pub(crate) fn apply_rules<'a>(proposal: &Proposal<'a>, now: Now) -> MoveDecision<'a> {
+    let Proposal {
+        region, trigger, ..
+    } = *proposal;
 
-    if let Some(known) = case.agreed.known()
-        && case.agreed.is_current()
-        && has_recovered(known, trigger)
-    {
-        return MoveDecision::Stay(Stay::Recovered {
-            region: case.region,
-            since: known.since,
-        });
-    }
-
-    MoveDecision::Move
-}
-
-/// Whether the region that a trigger leaves serves again, with a health that the trigger does not
-/// fire on.
-///
-/// A trigger fires once, and is reset only when the region has a health that is not in its `turns`.
-/// Suppose that `turns` lists `degraded` and `no_quorum`, and the region improves to `degraded`. If
-/// that ended the execution, the trigger would not be reset, and the next loss of quorum would
-/// start no failover.
-fn has_recovered(known: &Known, trigger: &Trigger) -> bool {
-    trigger.leaves() && known.health.serves() && !trigger.turns.contains(&known.health)
-}
-
-/// Decides whether a trigger starts its workflow. The first rule that applies gives the decision.
-fn decide_before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDecision<'a> {
-    let Case { region, now, .. } = *case;
-    let trigger = proposal.trigger;
-
-    let Some(known) = case.agreed.known().filter(|known| known.armed) else {
+    let Some(known) = proposal.agreed.known().filter(|known| known.armed) else {
         return blocked(Blocker::NeverHealthy { region });
     };
 
@@ -74,7 +39,7 @@ fn decide_before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDeci
         });
     }
 
-    let (source, target) = match &proposal.direction {
+    let (source, target) = match &proposal.regions {
         Ok(direction) => direction,
         Err(why) => return blocked(Blocker::NoTarget(why.clone())),
     };

@@ -291,7 +291,7 @@ impl Simulation {
         }
 
         let daemon = &mut self.sites[site].process.daemon;
-        for (_, order) in daemon.planner().due_by_schedule(now.wall - TICK, now.wall) {
+        for (_, order) in daemon.planner().due_by_schedule(now.wall - TICK, now) {
             self.happenings.push((
                 site,
                 Happening::Scheduled(command(&order.what, &order.reason, now.wall)),

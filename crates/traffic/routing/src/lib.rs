@@ -1,8 +1,8 @@
 //! Turns the health of regions into the regions that each service answers with.
 //!
 //! [`Setup`] is everything that was loaded from files.
-//! [`Traffic`] turns health and orders into choices. [`trigger`] turns health into the moment when
-//! a workflow is due. The crate knows neither stores nor other sites.
+//! [`Traffic`] turns health and orders into choices. The crate knows neither stores nor other
+//! sites.
 
 mod countdown;
 mod dial_book;
@@ -12,7 +12,6 @@ mod refusals;
 mod setup;
 pub mod spill;
 mod traffic;
-pub mod trigger;
 
 pub use countdown::Countdowns;
 pub use dial_book::{DialBook, StoredDial, displaced, is_unusable, missing_regions, names_of};

@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Mono, Now, Timestamp, listed};
+use pointsman_base::Mono;
 use pointsman_config::Config;
+use pointsman_failover::HiddenDatabase;
 use pointsman_sites::{DatabaseRoles, RegionRoles, Sites};
 use pointsman_workflow::{Engine, NodeRole, Plan};
 
@@ -158,44 +159,29 @@ impl Oversight {
         sighted
     }
 
-    /// Why a trigger should not start this plan at this site yet. `lost_at`: when the sites agreed
-    /// on the loss.
-    pub(crate) fn reason_to_wait(
-        &self,
-        config: &Config,
-        plan: &Plan,
-        lost_at: Timestamp,
-        now: Now,
-    ) -> Option<String> {
+    /// The databases of a plan of which other sites see more than this site.
+    pub(crate) fn hidden_databases(&self, config: &Config, plan: &Plan) -> Vec<HiddenDatabase> {
+        let mut found = Vec::new();
         for cluster in plan.clusters() {
             let Some(database) = self.databases.get(cluster) else {
                 continue;
             };
 
-            let target = plan.writer_target();
-            if let Some(hidden) = database.hidden().get(target) {
-                return Some(format!(
-                    "the leader site {} cannot reach `{cluster}` in {target}, although {} can",
-                    config.site.name,
-                    listed(&hidden.seen_by)
-                ));
-            }
-
-            // Another site's report of a writer may date from before the loss. The promotion would
-            // ask for approval because of that report, although it is about to expire.
-            let since_loss = now.wall.duration_since(lost_at).unsigned_abs();
-            if let Some(source) = database.hidden().get(&plan.deactivate)
-                && source.has_writer()
-                && since_loss < report_lifetime(config, database)
-            {
-                return Some(format!(
-                    "waiting for {} to confirm that `{cluster}` still accepts writes",
-                    listed(&source.writer_seen_by)
-                ));
+            let target = database.hidden().get(plan.writer_target());
+            let source = database.hidden().get(&plan.deactivate);
+            let writer = source.filter(|source| source.has_writer());
+            if target.is_some() || writer.is_some() {
+                found.push(HiddenDatabase {
+                    name: cluster.to_owned(),
+                    site: config.site.name.clone(),
+                    target_seen_by: target.map(|target| target.seen_by.clone()),
+                    writer_seen_by: writer.map(|source| source.writer_seen_by.clone()),
+                    report_lifetime: report_lifetime(config, database),
+                });
             }
         }
 
-        None
+        found
     }
 
     /// Whether only other sites reach some database in a region.

@@ -1,121 +1,72 @@
-//! Chooses the region to which a workflow moves. [`TARGET_TIERS`] is the policy.
+//! The facts from which the crate `failover` chooses the region to which a workflow moves.
 
 use pointsman_base::{ClusterId, RegionId};
 use pointsman_cluster::DatabaseFacts;
 use pointsman_database::facts;
-use pointsman_failover::{Repair, unfit};
+use pointsman_failover::{Repair, TargetFacts, choose_direction};
+use pointsman_policy::Eligibility;
 use pointsman_workflow::{Direction, RequestedDirection, Workflow};
 
 use crate::situation::Situation;
 
-/// The tiers of target regions, the best first. The target comes from the first tier that has a
-/// region. Within a tier, the workflow's own order of regions decides.
-///
-/// Among the regions that serve, the caller's preference counts most, then having the newest
-/// commits of a lost writer, and then health. If the caller prefers none of them, only health
-/// counts. A region that fails for lack of a writer is the last resort.
-const TARGET_TIERS: [(TargetHealth, Requirement); 8] = [
-    (TargetHealth::Healthy, Requirement::PreferredAndUpToDate),
-    (TargetHealth::Serving, Requirement::PreferredAndUpToDate),
-    (TargetHealth::Healthy, Requirement::Preferred),
-    (TargetHealth::Serving, Requirement::Preferred),
-    (TargetHealth::Healthy, Requirement::Nothing),
-    (TargetHealth::Serving, Requirement::Nothing),
-    (TargetHealth::LacksWriter, Requirement::PreferredAndUpToDate),
-    (TargetHealth::LacksWriter, Requirement::Nothing),
-];
-
-/// The health that a tier requires of a region.
-#[derive(Clone, Copy)]
-enum TargetHealth {
-    /// The region is fit, and is known to be healthy or is forced by an operator.
-    Healthy,
-    /// The region is fit to take over, even if it is degraded.
-    Serving,
-    /// The region fails only because a database has no writer, and the workflow promotes one there.
-    LacksWriter,
+/// The regions as targets of one workflow.
+pub(crate) struct Targets<'a> {
+    situation: Situation<'a>,
+    workflow: &'a Workflow,
+    is_preferred: &'a dyn Fn(RegionId) -> bool,
 }
 
-/// What a tier requires of a region in addition to its health.
-#[derive(Clone, Copy)]
-enum Requirement {
-    /// The caller prefers the region, and no other region has more of a lost writer's log.
-    PreferredAndUpToDate,
-    /// The caller prefers the region.
-    Preferred,
-    Nothing,
+impl TargetFacts for Targets<'_> {
+    fn eligibility(&self, region: RegionId) -> Option<Eligibility> {
+        self.situation.agreement().fitness(region)
+    }
+
+    fn repair(&self, region: RegionId) -> Option<Repair> {
+        self.situation.repair_by(self.workflow, region)
+    }
+
+    fn is_behind(&self, region: RegionId) -> bool {
+        let mut clusters = self.workflow.clusters().into_iter();
+        clusters.any(|cluster| self.situation.is_behind(cluster, region))
+    }
+
+    fn is_preferred(&self, region: RegionId) -> bool {
+        (self.is_preferred)(region)
+    }
+}
+
+impl<'a> Targets<'a> {
+    pub(crate) fn new(
+        situation: Situation<'a>,
+        workflow: &'a Workflow,
+        is_preferred: &'a dyn Fn(RegionId) -> bool,
+    ) -> Self {
+        let situation = if situation.scope.is_some() {
+            situation
+        } else {
+            situation.for_targets_of(&workflow.name)
+        };
+
+        Self {
+            situation,
+            workflow,
+            is_preferred,
+        }
+    }
 }
 
 impl Situation<'_> {
-    /// Chooses the source and target regions of a workflow. If neither the request nor the workflow
-    /// fixes the target, [`TARGET_TIERS`] decides. A trigger uses `is_preferred` to avoid regions
-    /// that are in their cooldown.
+    /// Chooses the source and target regions of a workflow, without regard to cooldowns.
     ///
     /// # Errors
-    /// Why the source or the target cannot be determined, for operators.
+    /// The source is not known, or no region can be the target.
     pub(crate) fn direction(
         &self,
         workflow: &Workflow,
         requested: RequestedDirection,
-        is_preferred: &dyn Fn(RegionId) -> bool,
     ) -> Result<Direction, String> {
-        let situation = if self.scope.is_some() {
-            *self
-        } else {
-            self.for_targets_of(&workflow.name)
-        };
-        let choose_from = |(health, requirement)| {
-            workflow.direction(&self.setup.config, requested, &|region| {
-                situation.has_target_health(workflow, region, health)
-                    && match requirement {
-                        Requirement::PreferredAndUpToDate => {
-                            is_preferred(region) && situation.is_up_to_date(workflow, region)
-                        }
-                        Requirement::Preferred => is_preferred(region),
-                        Requirement::Nothing => true,
-                    }
-            })
-        };
-
-        let [better_tiers @ .., last_tier] = TARGET_TIERS;
-        for tier in better_tiers {
-            if let Ok(direction) = choose_from(tier) {
-                return Ok(direction);
-            }
-        }
-
-        choose_from(last_tier).map_err(|error| error.to_string())
-    }
-
-    fn has_target_health(
-        &self,
-        workflow: &Workflow,
-        region: RegionId,
-        required: TargetHealth,
-    ) -> bool {
-        let Some(eligibility) = self.agreement().fitness(region) else {
-            return false;
-        };
-        let unfitness = unfit(self.setup.config.regions.name(region), &eligibility);
-
-        match required {
-            // A healthy region is still unfit while an operator holds it out.
-            TargetHealth::Healthy => unfitness.is_none() && eligibility.fully_fit(),
-            TargetHealth::Serving => unfitness.is_none(),
-            TargetHealth::LacksWriter => {
-                unfitness.is_some_and(|reason| reason.is_by_health())
-                    && matches!(
-                        self.repair_by(workflow, region),
-                        Some(Repair::Application(_))
-                    )
-            }
-        }
-    }
-
-    /// Whether a region is not behind in any of the workflow's databases.
-    fn is_up_to_date(&self, workflow: &Workflow, region: RegionId) -> bool {
-        let mut clusters = workflow.clusters().into_iter();
-        !clusters.any(|cluster| self.is_behind(cluster, region))
+        let targets = Targets::new(*self, workflow, &|_| true);
+        choose_direction(&self.setup.config, workflow, requested, &targets)
     }
 
     /// Whether a standby in another region has more of a lost writer's log than every standby that

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use pointsman_base::{ClusterId, Mono, Now, RegionId, ServiceId};
 use pointsman_cluster::DatabaseFacts;
-use pointsman_config::{Layer, LayerChecks, Trigger};
+use pointsman_config::{Layer, LayerChecks};
 use pointsman_database::{DatabaseModel, facts};
 use pointsman_failover::{
-    Case, FailoverProgress, MoveDecision, NeededPromotion, Repair, ServiceHealth, TargetFailure,
-    decide,
+    Case, MoveDecision, NeededPromotion, Repair, RunningCase, ServiceHealth, TargetFailure, decide,
 };
 use pointsman_region::{RegionState, Why};
 use pointsman_sites::LISTED_MAX;
@@ -23,21 +22,6 @@ use crate::situation::Situation;
 const CERTAIN_REPAIR: Repair = Repair::Application(None);
 
 impl<'a> Situation<'a> {
-    /// Whether a trigger that leaves its region has seen that region in one of its `turns` states
-    /// for the whole hold-down, and the newest results still confirm that state.
-    pub(crate) fn has_outlasted_hold_down(&self, trigger: &Trigger, now: Now) -> bool {
-        let agreed = self.agreed(trigger.region);
-        if !trigger.leaves() || !agreed.is_current() || agreed.wavers() {
-            return false;
-        }
-        let Some(known) = agreed.known() else {
-            return false;
-        };
-
-        let lasted = now.wall.duration_since(known.since).unsigned_abs();
-        known.armed && trigger.turns.contains(&known.health) && lasted >= trigger.hold
-    }
-
     /// Decides again for the triggered executions that have changed nothing yet. Returns the
     /// numbers of those that must end, each with the reason.
     pub(crate) fn reconsider(&self, now: Now) -> BTreeMap<u64, String> {
@@ -72,12 +56,14 @@ impl<'a> Situation<'a> {
             .when
             .iter()
             .find(|trigger| trigger.region == region && trigger.turns.contains(health))?;
-        let progress = FailoverProgress::Started {
+        let case = RunningCase {
+            region: config.regions.name(region),
+            agreed: scoped.agreed(region),
             trigger,
             has_writer_elsewhere: self.has_writer_elsewhere(plan),
         };
 
-        match scoped.decide(region, progress, now) {
+        match decide(&Case::Running(case), now).action {
             MoveDecision::Stay(why) => Some(why.to_string()),
             MoveDecision::Wait(_) | MoveDecision::Ask(_) | MoveDecision::Move => None,
         }
@@ -172,22 +158,6 @@ impl<'a> Situation<'a> {
             .take(LISTED_MAX)
             .map(|promotion| config.clusters.name(promotion.cluster).to_string())
             .collect()
-    }
-
-    /// Asks the crate `failover` whether to stay, wait, ask or move, given a region's agreed
-    /// health.
-    pub(crate) fn decide(
-        &self,
-        region: RegionId,
-        progress: FailoverProgress<'a>,
-        now: Now,
-    ) -> MoveDecision<'a> {
-        decide(&Case {
-            region: self.setup.config.regions.name(region),
-            agreed: self.agreed(region),
-            progress,
-            now,
-        })
     }
 
     /// What the promotions of a workflow would repair in a target region that fails.

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use pointsman_base::{Health, Mono, Now, RegionId, ServiceId};
 use pointsman_cluster::Standing;
+use pointsman_failover::TriggerState;
 use pointsman_policy::UNKNOWN;
-use pointsman_routing::trigger::TriggerState;
 use pointsman_sites::{
     LISTED_MAX, LocalFacts, ScopeSightings, Sighting, SiteReport, SiteView, Sites,
 };

@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, RegionId, show_span};
-use pointsman_failover::{FailoverQuestion, MoveDecision};
+use pointsman_failover::{FailoverQuestion, MoveDecision, TriggerState};
 use pointsman_routing::Setup;
-use pointsman_routing::trigger::TriggerState;
 
 use crate::events::text::moment;
 use crate::situation::Situation;
@@ -28,7 +27,8 @@ impl Triggers {
     /// Whether any hold-down is running.
     pub fn is_any_holding(&self) -> bool {
         self.all().iter().any(|watch| {
-            matches!(watch.state, TriggerState::Holding { .. }) && watch.behind.is_none()
+            matches!(watch.state, TriggerState::Holding { .. })
+                && watch.forecast.awaited().is_none()
         })
     }
 
@@ -49,7 +49,11 @@ impl Triggers {
                 return None;
             };
             Some(
-                match watch.asks.then(|| self.decide(situation, watch, now).0) {
+                match watch
+                    .forecast
+                    .asks()
+                    .then(|| self.forecast(situation, watch, now).action)
+                {
                     Some(MoveDecision::Ask(FailoverQuestion::Cooldown {
                         target, until, ..
                     })) => TriggerBlocker::Cooldown(format!(
@@ -195,14 +199,14 @@ impl Situation<'_> {
             TriggerState::Holding { .. } if watch.starting.is_some() => {
                 format!("{region} changed health; the workflow is starting")
             }
-            TriggerState::Holding { .. } if watch.behind.is_some() => {
+            TriggerState::Holding { .. } if watch.forecast.awaited().is_some() => {
                 format!(
                     "{region} changed health; {}",
-                    watch.behind.as_deref().unwrap_or_default()
+                    watch.forecast.awaited().unwrap_or_default()
                 )
             }
-            TriggerState::Holding { .. } if watch.not_before.is_some() => {
-                let at = watch.not_before.map_or(String::new(), moment);
+            TriggerState::Holding { .. } if watch.forecast.cooldown_ends().is_some() => {
+                let at = watch.forecast.cooldown_ends().map_or(String::new(), moment);
                 format!(
                     "{region} changed health, but the target region is in its cooldown; the \
                      workflow starts at {at}"

@@ -3,21 +3,19 @@
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, RegionId, ServiceId};
-use pointsman_failover::{Blocker, FailoverQuestion, LossDoubt, MoveDecision, Stay, Wait};
+use pointsman_failover::{Blocker, FailoverDecision, MoveDecision, TriggerState, WriterOutlook};
 use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_routing::Setup;
-use pointsman_routing::trigger::TriggerState;
 use pointsman_sites::trigger_name;
 use pointsman_workflow::{
     Approach, Cause, Direction, Engine, Plan, Receipt, Refusal, RequestedDirection, Workflow,
 };
 
+use super::start::WorkflowPlanner;
 use super::{NOTIFY_BLOCKED_AFTER, Watch};
 use crate::Event;
 use crate::events::notice::{Notice, Output};
 use crate::safety::harmful_orders::PlanProgress;
-use crate::safety::refusal::BlockerKind;
-use crate::safety::workflow_start::Initiator;
 use crate::situation::Situation;
 use crate::triggers::Triggers;
 use crate::triggers::summary::TriggerSummary;
@@ -61,13 +59,8 @@ impl Triggers {
         self.unstarted(setup, situation.engine)
             .filter_map(move |watch| {
                 let workflow = &setup.workflows[watch.workflow];
-                let direction = situation
-                    .direction(
-                        workflow,
-                        RequestedDirection::of(watch.trigger(setup)),
-                        &|_| true,
-                    )
-                    .ok()?;
+                let requested = RequestedDirection::of(watch.trigger(setup));
+                let direction = situation.direction(workflow, requested).ok()?;
                 situation
                     .still_in(workflow, direction.deactivate)
                     .is_none_or(|it| !it.is_empty())
@@ -92,112 +85,44 @@ impl Triggers {
     ) -> bool {
         let watch = &mut self.watches[position];
         let Some(turn) = watch.state.turn() else {
-            watch.asks = false;
-            watch.has_arrived = false;
-            watch.not_before = None;
-            watch.behind = None;
+            watch.forecast.clear();
             return true;
         };
 
         if let Some((last_forecast, at, may_start)) = watch.last_forecast
             && last_forecast == turn
-            && (!is_due || watch.behind.is_some())
+            && (!is_due || watch.forecast.awaited().is_some())
             && now.mono.since(at) < FORECAST_EVERY
         {
             return may_start;
         }
 
-        let (decision, direction) = if situation.is_open_question(&self.watches[position], turn) {
-            self.decide(situation, &self.watches[position], now)
-        } else if matches!(self.watches[position].state, TriggerState::Left { .. }) {
+        let watch = &self.watches[position];
+        let decision = if situation.is_open_question(watch, turn) {
+            self.forecast(situation, watch, now)
+        } else if matches!(watch.state, TriggerState::Left { .. }) {
             // Operators would otherwise hear that the way back is blocked, while a workflow moves
             // towards this region.
-            match self.decide(situation, &self.watches[position], now) {
-                stay @ (MoveDecision::Stay(_), _) => stay,
-                _ => (MoveDecision::Move, None),
+            match self.forecast(situation, watch, now).action {
+                stay @ MoveDecision::Stay(_) => stay.into(),
+                _ => FailoverDecision::from(MoveDecision::Move),
             }
         } else {
-            (MoveDecision::Move, None)
+            MoveDecision::Move.into()
         };
 
         let watch = &mut self.watches[position];
-        let asked = std::mem::take(&mut watch.asks);
-        let had_arrived = std::mem::replace(
-            &mut watch.has_arrived,
-            decision == MoveDecision::Wait(Wait::Arrived),
-        );
-        watch.not_before = None;
-        watch.behind = None;
-        let mut may_start = false;
-        match decision {
-            // A blocker is reported when the start fails, because it may end within the hold-down.
-            MoveDecision::Move
-            | MoveDecision::Ask(FailoverQuestion::Confirm { .. })
-            | MoveDecision::Wait(Wait::Blocked(_)) => {
-                may_start = true;
-                if asked || matches!(watch.state, TriggerState::Left { .. }) {
-                    watch.state.hold(now.mono);
-                }
-            }
-            MoveDecision::Stay(
-                Stay::NothingToMove { source } | Stay::Recovered { region: source, .. },
-            ) => {
-                watch.state.leave(source);
-            }
-            MoveDecision::Wait(why @ (Wait::Behind(_) | Wait::WriterRecovers(_))) => {
-                watch.state.hold(now.mono);
-                watch.behind = Some(why.to_string());
-            }
-            MoveDecision::Wait(Wait::Arrived) if had_arrived => {}
-            MoveDecision::Wait(Wait::Arrived) => watch.state.hold_from(now.mono),
-            MoveDecision::Wait(Wait::TargetRecovered(at)) => {
-                watch.target_recovered = Some((turn, at));
-                watch.state.hold_from(at);
-            }
-            MoveDecision::Wait(Wait::Cooldown(until)) => {
-                watch.state.hold(now.mono);
-                watch.not_before = Some(until);
-            }
-            MoveDecision::Ask(question) => {
-                let workflow = &situation.setup.workflows[watch.workflow];
-                let advice =
-                    direction.map(|direction| situation.advice_to_move(workflow, direction, now));
-                watch.asks = true;
-                watch.state.hold(now.mono);
-                watch
-                    .state
-                    .block(format!("{question}{}", advice.unwrap_or_default()));
-            }
-        }
+        let workflow = &situation.setup.workflows[watch.workflow];
+        let advice = || match decision.direction {
+            Some(direction) => situation.advice_to_move(workflow, direction, now),
+            None => String::new(),
+        };
+        let may_start = watch
+            .forecast
+            .record(&mut watch.state, &decision.action, advice, now.mono);
 
         watch.last_forecast = Some((turn, now.mono, may_start));
         may_start
-    }
-
-    pub(crate) fn decide<'a>(
-        &self,
-        situation: Situation<'a>,
-        watch: &Watch,
-        now: Now,
-    ) -> (MoveDecision<'a>, Option<Direction>) {
-        let workflow = &situation.setup.workflows[watch.workflow];
-
-        // Only the first recovery counts, or a flapping target would delay the failover for ever.
-        let first = watch
-            .target_recovered
-            .filter(|(turn, _)| watch.state.turn() == Some(*turn));
-        let recovered = |region: &str| {
-            first
-                .map(|(_, at)| at)
-                .or_else(|| self.recoveries.of(region))
-        };
-        situation.decide_start(
-            workflow,
-            watch.trigger(situation.setup),
-            self.precedent(situation, watch).as_ref(),
-            &recovered,
-            now,
-        )
     }
 
     /// Notifies the channels that a start is blocked: at once if only an operator can decide,
@@ -222,7 +147,7 @@ impl Triggers {
         let is_over = !matches!(watch.state, TriggerState::Blocked { .. });
         if !is_over
             && (watch.notified_as.is_some()
-                || !(watch.asks || now.mono.since(blocked) >= NOTIFY_BLOCKED_AFTER))
+                || !(watch.forecast.asks() || now.mono.since(blocked) >= NOTIFY_BLOCKED_AFTER))
         {
             return None;
         }
@@ -279,13 +204,14 @@ impl Triggers {
         let is_final = watch.state.waits()
             && trigger.leaves()
             && situation.has_failed_writer(&setup.workflows[watch.workflow], trigger.region);
-        let hold = if is_final {
-            Duration::ZERO
+        watch.writers = if is_final {
+            WriterOutlook::Lost
         } else {
-            trigger.hold
+            WriterOutlook::Unremarkable
         };
 
-        let due = watch.state.step_with_hold(trigger, hold, region, now.mono);
+        watch.state.observe(trigger, region, now.mono);
+        let due = watch.state.due(trigger, watch.writers, region, now.mono);
         if situation.sites.is_some_and(|sites| !sites.leads()) {
             // The leader starts the workflow, and reports what prevents it.
             return None;
@@ -317,7 +243,8 @@ impl Triggers {
             .iter()
             .filter(|watch| watch.state.waits())
             .flat_map(move |watch| {
-                let may_start = watch.not_before.is_none() && !watch.state.was_bad_from_start();
+                let may_start =
+                    watch.forecast.cooldown_ends().is_none() && !watch.state.was_bad_from_start();
                 let due = if may_start {
                     watch.state.due_in(watch.trigger(setup), now)
                 } else {
@@ -388,7 +315,7 @@ impl Triggers {
         outputs
     }
 
-    /// The plan with which a trigger's workflow starts, if the guards admit it.
+    /// The plan with which a trigger's workflow starts, if the decision is to start it.
     pub(crate) fn plan_start(
         &self,
         planner: Planner<'_>,
@@ -414,62 +341,17 @@ impl Triggers {
             });
         }
 
-        let (decision, direction) = self.decide(planner.situation, watch, now);
-        if let MoveDecision::Wait(why @ (Wait::Blocked(_) | Wait::Behind(_))) = decision {
-            return Err(Refusal::NotApplicable(why.to_string()));
-        }
+        let start_planner = WorkflowPlanner {
+            planner,
+            workflow,
+            now,
+        };
+        let decision = self.decide(planner.situation, watch, Some(&start_planner), now);
+        let (Some(plan), Some(known)) = (decision.plan, region.known()) else {
+            return Err(Refusal::NotApplicable(decision.action.to_string()));
+        };
 
-        let plan = workflow.plan(
-            &setup.config,
-            direction.expect("a trigger without regions is blocked"),
-        );
-        let mut plan =
-            planner.informed(plan.map_err(|why| Refusal::NotApplicable(why.to_string()))?);
-        let blockers = planner
-            .situation
-            .blockers_to_start(&plan, Initiator::Order, now);
-        let is_busy = blockers
-            .first()
-            .is_some_and(|first| first.kind == BlockerKind::Busy);
-
-        // The engine refuses a busy workflow itself, and may cancel the execution that is in the
-        // way. That is harmful unless this one would start in its place.
-        let would_start = matches!(
-            decision,
-            MoveDecision::Move | MoveDecision::Ask(FailoverQuestion::Confirm { .. })
-        );
-        if let Some(first) = blockers.into_iter().next()
-            && !(is_busy && would_start)
-        {
-            return Err(Refusal::NotApplicable(first.why));
-        }
-
-        let known = region
-            .known()
-            .expect("a region that has flipped has a known health");
-        if let Some(why) = planner
-            .oversight
-            .reason_to_wait(&setup.config, &plan, known.since, now)
-        {
-            return Err(Refusal::NotApplicable(why));
-        }
-
-        match decision {
-            MoveDecision::Move => {}
-            MoveDecision::Ask(question @ FailoverQuestion::Confirm { doubt, .. }) => {
-                // The failure of another check would be a new outage, which gets its own hold-down.
-                let hold = if doubt == LossDoubt::UnprovenCheck {
-                    trigger.hold
-                } else {
-                    Duration::ZERO
-                };
-                plan.add_confirmation(question.to_string(), hold);
-            }
-            MoveDecision::Ask(why) => return Err(Refusal::NotApplicable(why.to_string())),
-            MoveDecision::Wait(why) => return Err(Refusal::NotApplicable(why.to_string())),
-            MoveDecision::Stay(why) => return Err(Refusal::NotApplicable(why.to_string())),
-        }
-
+        let mut plan = *plan;
         planner.situation.add_incident(&mut plan);
         let cause = Cause::Flip {
             region: name.to_string(),

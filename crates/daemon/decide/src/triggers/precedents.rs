@@ -3,7 +3,7 @@
 
 use pointsman_base::RegionId;
 use pointsman_failover::Precedent::{self, Awaited, Stuck};
-use pointsman_routing::trigger::TriggerState;
+use pointsman_failover::TriggerState;
 use pointsman_workflow::State;
 
 use super::{Triggers, Watch};

@@ -1,23 +1,20 @@
 //! Sends the services of a shared database after its writer, when another workflow has promoted it.
-//!
-//! The health of regions does not matter here, because the old writer's region passes its checks as
-//! a standby.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pointsman_base::{ClusterId, Mono, Now, RegionId, ServiceId};
-use pointsman_failover::Precedent;
-use pointsman_order::OrderGuard;
+use pointsman_failover::{
+    Case, FailoverDecision, FollowerCase, MoveDecision, Precedent, StartPlanner, Wait, decide,
+};
 use pointsman_routing::Setup;
 use pointsman_workflow::{
-    Approach, By, Cause, Direction, Engine, Mark, Occasion, Plan, Promotion, RequestedDirection,
+    Approach, By, Cause, Direction, Engine, Mark, Plan, Promotion, RequestedDirection,
 };
 
 use super::Triggers;
+use super::start::WorkflowPlanner;
 use super::summary::{TriggerPhase, TriggerSummary};
-use crate::safety::refusal::BlockerKind;
-use crate::safety::workflow_start::Initiator;
 use crate::{Planner, Situation, Storage};
 
 /// Unless the journal has grown.
@@ -117,35 +114,41 @@ impl Triggers {
                 .followers_of(planner, cluster, &mut work.marks)
                 .unwrap_or_default()
             {
-                match planner.reason_to_ask(&follower) {
-                    Some(why) => self.followers.strand(&follower, &why),
-                    None if self.followers.due.insert(follower.workflow) => due.push(follower),
-                    None => {}
+                // The order of the starts depends on which other workflows are due.
+                let action = follower.decide(situation, None, None, now).action;
+                if !action.starts() {
+                    self.followers.strand(&follower, &action.to_string());
+                } else if self.followers.due.insert(follower.workflow) {
+                    due.push(follower);
                 }
             }
         }
 
         for follower in due {
             let from = follower.direction.deactivate;
-            let plan = match self.dependency(situation, follower.workflow, from, Some(from)) {
-                Some(Precedent::Awaited(why)) => {
+            let precedent = self.dependency(situation, follower.workflow, from, Some(from));
+            let start_planner = WorkflowPlanner {
+                planner,
+                workflow: &situation.setup.workflows[follower.workflow],
+                now,
+            };
+            let decision = follower.decide(situation, precedent, Some(&start_planner), now);
+
+            match (decision.plan, decision.action) {
+                (Some(plan), _) => {
+                    let (plan, cause) = follower.start(situation, *plan);
+                    work.starts.push(((follower.workflow, from), plan, cause));
+                }
+                (None, MoveDecision::Wait(Wait::Behind(why))) => {
                     match situation.asking_dependency(follower.workflow) {
                         Some(why) => self.followers.report(&follower, &why),
-                        None => drop(
-                            self.followers
-                                .waits
-                                .insert(follower.workflow, (TriggerPhase::Holding, why)),
-                        ),
+                        None => {
+                            let wait = (TriggerPhase::Holding, why);
+                            self.followers.waits.insert(follower.workflow, wait);
+                        }
                     }
-                    continue;
                 }
-                Some(Precedent::Stuck(why)) => Err(why),
-                None => planner.plan_follower(&follower, now),
-            };
-
-            match plan {
-                Ok((plan, cause)) => work.starts.push(((follower.workflow, from), plan, cause)),
-                Err(why) => self.followers.strand(&follower, &why),
+                (None, action) => self.followers.strand(&follower, &action.to_string()),
             }
         }
 
@@ -241,58 +244,43 @@ impl Triggers {
     }
 }
 
-impl Planner<'_> {
-    fn reason_to_ask(&self, follower: &Follower<'_>) -> Option<String> {
-        let Setup { config, fleet, .. } = &**self.situation.setup;
-        if follower.promotion.occasion != Some(Occasion::Failover) {
-            return Some(format!(
-                "{} was a planned move",
-                follower.promotion.execution
-            ));
-        }
-
-        let mut further = fleet[follower.workflow]
+impl<'a> Follower<'a> {
+    fn decide(
+        &self,
+        situation: Situation<'a>,
+        precedent: Option<Precedent>,
+        planner: Option<&dyn StartPlanner>,
+        now: Now,
+    ) -> FailoverDecision<'a> {
+        let Setup { config, fleet, .. } = &**situation.setup;
+        let other_database = fleet[self.workflow]
             .promoted
             .iter()
-            .filter(|it| self.situation.sole_writer(**it) != Some(follower.direction.activate));
-        further
-            .next()
-            .map(|it| format!("`{}` would have to move too", config.clusters.name(*it)))
-            .or_else(|| self.situation.gate().reason())
+            .find(|id| situation.sole_writer(**id) != Some(self.direction.activate));
+
+        let case = FollowerCase {
+            database: config.clusters.name(self.cluster),
+            promotion: self.promotion,
+            direction: self.direction,
+            other_database: other_database.map(|id| &**config.clusters.name(*id)),
+            closed: situation.gate().reason(),
+            precedent,
+            planner,
+        };
+        decide(&Case::Follower(case), now)
     }
 
-    fn plan_follower(&self, follower: &Follower<'_>, now: Now) -> Result<(Plan, Cause), String> {
-        let Setup {
-            config, workflows, ..
-        } = &**self.situation.setup;
-        let mut plan = self.informed(
-            workflows[follower.workflow]
-                .plan(config, follower.direction)
-                .map_err(|why| why.to_string())?,
-        );
-        let cluster = config.clusters.name(follower.cluster);
-        if !plan.ties.follows.contains_key(&**cluster) {
-            return Err(format!("{} promotes another region", plan.workflow));
-        }
+    /// Completes a plan, so that it starts only once for the promotion.
+    fn start(&self, situation: Situation<'_>, mut plan: Plan) -> (Plan, Cause) {
+        plan.start_once(self.mark.clone());
+        situation.add_incident(&mut plan);
 
-        // Clients can write nowhere else, and the target's health may date from before the
-        // promotion.
-        let mut blockers = self
-            .situation
-            .blockers_to_start(&plan, Initiator::Order, now)
-            .into_iter();
-        if let Some(blocker) = blockers.find(|it| it.kind != BlockerKind::Guard(OrderGuard::Unfit))
-        {
-            return Err(blocker.why);
-        }
-
-        plan.start_once(follower.mark.clone());
-        self.situation.add_incident(&mut plan);
+        let cluster = situation.setup.config.clusters.name(self.cluster);
         let why = format!(
             "{} has moved the writer of `{cluster}` to {}",
-            follower.promotion.execution, plan.activate
+            self.promotion.execution, plan.activate
         );
-        Ok((plan, Cause::Person(By::trigger(why))))
+        (plan, Cause::Person(By::trigger(why)))
     }
 }
 

@@ -10,10 +10,9 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Now, RegionId, Timestamp};
 use pointsman_config::{Mode, SwitchedBy};
-use pointsman_failover::{MoveDecision, Precedent, Wait};
+use pointsman_failover::{MoveDecision, Precedent, TriggerState, Wait};
 use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_routing::Setup;
-use pointsman_routing::trigger::TriggerState;
 use pointsman_sites::trigger_name;
 use pointsman_workflow::{ExecutionView, RequestedDirection, State, Workflow};
 
@@ -79,7 +78,7 @@ impl Triggers {
                         Some(Precedent::Awaited(_))
                     );
                     let is_restarting = matches!(
-                        self.decide(situation, watch, now).0,
+                        self.forecast(situation, watch, now).action,
                         MoveDecision::Wait(Wait::WriterRecovers(_))
                     );
                     let is_empty =
@@ -192,7 +191,7 @@ impl Triggers {
     /// cut that short.
     fn is_held_down_again(&self, situation: Situation<'_>, watch: &Watch, now: Now) -> bool {
         matches!(
-            self.decide(situation, watch, now).0,
+            self.forecast(situation, watch, now).action,
             MoveDecision::Wait(Wait::TargetRecovered(_))
         )
     }
@@ -420,7 +419,7 @@ impl Situation<'_> {
         let config = &self.setup.config;
         let workflow = &self.setup.workflows[watch.workflow];
         let trigger = watch.trigger(self.setup);
-        let direction = self.direction(workflow, RequestedDirection::of(trigger), &|_| true);
+        let direction = self.direction(workflow, RequestedDirection::of(trigger));
         let direction = direction
             .or_else(|_| workflow.direction(config, RequestedDirection::of(trigger), &|_| true))
             .ok();

@@ -1,40 +1,178 @@
-//! Decides whether a trigger starts its workflow, and towards which region.
+//! Gives the crate `failover` the facts for a trigger's decision, and the means to plan a start.
 
 use pointsman_base::{ClusterId, Health, Mono, Now, RegionId};
 use pointsman_config::Trigger;
 use pointsman_failover::{
-    Blocker, FailoverProgress, MoveDecision, Precedent, Proposal, SourceRegion, TargetRegion, Wait,
+    Case, FailoverDecision, FlipCase, HiddenDatabase, ScopeFacts, SourceRegion, StartPlanner,
+    TargetFacts, TargetRegion, Veto, VetoKind, decide,
 };
-use pointsman_workflow::{Direction, RequestedDirection, Workflow};
+use pointsman_order::OrderGuard;
+use pointsman_region::Agreed;
+use pointsman_workflow::{Direction, Plan, Workflow};
 
+use super::{Triggers, Watch};
+use crate::safety::refusal::BlockerKind;
+use crate::safety::target_region::Targets;
+use crate::safety::workflow_start::Initiator;
 use crate::situation::Situation;
+use crate::workflows::planner::Planner;
 
-impl<'a> Situation<'a> {
-    /// Decides for a trigger whose region has flipped, and returns the regions that it has chosen.
-    /// `recovered`: when a region's last outage ended.
-    pub(crate) fn decide_start(
+impl Triggers {
+    /// What will happen once a trigger is due, unless a veto prevents it.
+    pub(crate) fn forecast<'a>(
         &self,
-        workflow: &Workflow,
-        trigger: &'a Trigger,
-        precedent: Option<&Precedent>,
-        recovered: &dyn Fn(&str) -> Option<Mono>,
+        situation: Situation<'a>,
+        watch: &Watch,
         now: Now,
-    ) -> (MoveDecision<'a>, Option<Direction>) {
-        let own = self.for_triggers_of(&workflow.name);
-        let wider = self.for_targets_of(&workflow.name);
-        match own.decide_in_scope(workflow, trigger, precedent, recovered, now) {
-            // A service that fails in the target too must not keep the rest of the workflow in a
-            // lost region.
-            (
-                MoveDecision::Wait(Wait::Blocked(Blocker::UnfitTarget(_) | Blocker::NoTarget(_))),
-                _,
-            ) if wider.scope != own.scope && wider.has_outlasted_hold_down(trigger, now) => {
-                wider.decide_in_scope(workflow, trigger, precedent, recovered, now)
-            }
-            decided => decided,
+    ) -> FailoverDecision<'a> {
+        self.decide(situation, watch, None, now)
+    }
+
+    pub(super) fn decide<'a>(
+        &self,
+        situation: Situation<'a>,
+        watch: &Watch,
+        planner: Option<&dyn StartPlanner>,
+        now: Now,
+    ) -> FailoverDecision<'a> {
+        let setup = situation.setup;
+        let workflow = &setup.workflows[watch.workflow];
+        let trigger = watch.trigger(setup);
+
+        let first_recovery = watch.forecast.target_recovered(&watch.state);
+        let recovered = |region: &str| first_recovery.or_else(|| self.recoveries.of(region));
+        let is_outside_cooldown = |region| {
+            let cooldown = situation.cooldown_since(workflow, trigger, region, now.wall);
+            cooldown.is_none()
+        };
+        let facts_in = |situation| TriggerScope {
+            situation,
+            workflow,
+            trigger,
+            targets: Targets::new(situation, workflow, &is_outside_cooldown),
+            recovered: &recovered,
+            now,
+        };
+
+        let own = facts_in(situation.for_triggers_of(&workflow.name));
+        let wider = facts_in(situation.for_targets_of(&workflow.name));
+        let is_wider = wider.situation.scope != own.situation.scope;
+        let case = FlipCase {
+            config: &setup.config,
+            workflow,
+            trigger,
+            state: &watch.state,
+            writers: watch.writers,
+            precedent: self.precedent(situation, watch),
+            scope: &own,
+            database_scope: if is_wider { Some(&wider) } else { None },
+            planner,
+        };
+        decide(&Case::Flip(case), now)
+    }
+}
+
+/// The regions of one scope, as one trigger sees them.
+struct TriggerScope<'a, 'f> {
+    situation: Situation<'a>,
+    workflow: &'a Workflow,
+    trigger: &'a Trigger,
+    targets: Targets<'f>,
+    /// When the last outage of a region ended.
+    recovered: &'f dyn Fn(&str) -> Option<Mono>,
+    now: Now,
+}
+
+impl<'a> ScopeFacts<'a> for TriggerScope<'a, '_> {
+    fn agreed(&self) -> Agreed<'a> {
+        self.situation.agreed(self.trigger.region)
+    }
+
+    fn too_few_voters(&self) -> Option<String> {
+        self.situation.too_few_voting_sites(self.trigger.region)
+    }
+
+    fn targets(&self) -> &dyn TargetFacts {
+        &self.targets
+    }
+
+    fn source(&self, region: RegionId) -> SourceRegion<'a> {
+        let Self {
+            situation,
+            workflow,
+            now,
+            ..
+        } = *self;
+
+        SourceRegion {
+            name: situation.setup.config.regions.name(region),
+            health: situation.agreement().health(region),
+            order: situation.traffic.override_of(region),
+            holds: situation.still_in(workflow, region),
+            bystander: situation.bystander(workflow, region),
+            recoveries: situation.writer_recoveries(workflow, region, now.mono),
         }
     }
 
+    fn target(&self, region: RegionId) -> TargetRegion<'a> {
+        let Self {
+            situation,
+            workflow,
+            trigger,
+            now,
+            ..
+        } = *self;
+        let config = &situation.setup.config;
+
+        TargetRegion {
+            name: config.regions.name(region),
+            eligibility: situation.agreement().fitness(region),
+            repair: situation.repair_by(workflow, region),
+            recovered: (self.recovered)(&config.health_key(situation.scope, region)),
+            left: situation.last_left(workflow, region),
+            cooldown_since: situation.cooldown_since(workflow, trigger, region, now.wall),
+        }
+    }
+}
+
+/// Plans the automatic starts of one workflow.
+pub(super) struct WorkflowPlanner<'a> {
+    pub(super) planner: Planner<'a>,
+    pub(super) workflow: &'a Workflow,
+    pub(super) now: Now,
+}
+
+impl StartPlanner for WorkflowPlanner<'_> {
+    fn plan(&self, direction: Direction) -> Result<Plan, String> {
+        let config = &self.planner.situation.setup.config;
+        let plan = self.workflow.plan(config, direction);
+        Ok(self.planner.informed(plan.map_err(|why| why.to_string())?))
+    }
+
+    fn vetoes(&self, plan: &Plan) -> Vec<Veto> {
+        let situation = self.planner.situation;
+        let blockers = situation.blockers_to_start(plan, Initiator::Order, self.now);
+
+        let vetoes = blockers.into_iter().map(|blocker| Veto {
+            kind: match blocker.kind {
+                BlockerKind::Closed => VetoKind::Closed,
+                BlockerKind::Busy => VetoKind::Busy,
+                BlockerKind::Owed(_) => VetoKind::OwedFence,
+                BlockerKind::Guard(OrderGuard::Unfit) => VetoKind::UnfitTarget,
+                BlockerKind::Guard(_) => VetoKind::Harmful,
+            },
+            why: blocker.why,
+        });
+        vetoes.collect()
+    }
+
+    fn hidden_databases(&self, plan: &Plan) -> Vec<HiddenDatabase> {
+        let config = &self.planner.situation.setup.config;
+        self.planner.oversight.hidden_databases(config, plan)
+    }
+}
+
+impl<'a> Situation<'a> {
     /// See [`SourceRegion::bystander`]. A workflow whose databases are all its own moves them
     /// together.
     fn bystander(&self, workflow: &Workflow, source: RegionId) -> Option<&'a str> {
@@ -52,59 +190,5 @@ impl<'a> Situation<'a> {
             .find(|id| self.sole_writer(**id) == Some(source))?;
         (is_only_scope_lost || (region == Health::NoQuorum && member.shared.iter().any(has_left)))
             .then(|| &**self.setup.config.clusters.name(*works))
-    }
-
-    fn decide_in_scope(
-        &self,
-        workflow: &Workflow,
-        trigger: &'a Trigger,
-        precedent: Option<&Precedent>,
-        recovered: &dyn Fn(&str) -> Option<Mono>,
-        now: Now,
-    ) -> (MoveDecision<'a>, Option<Direction>) {
-        let regions = &self.setup.config.regions;
-        let is_fresh = |region| {
-            self.cooldown_since(workflow, trigger, region, now.wall)
-                .is_none()
-        };
-        let chosen = self.direction(workflow, RequestedDirection::of(trigger), &is_fresh);
-        let direction = chosen.clone().map(
-            |Direction {
-                 activate,
-                 deactivate,
-             }| {
-                let source = SourceRegion {
-                    name: regions.name(deactivate),
-                    health: self.agreement().health(deactivate),
-                    order: self.traffic.override_of(deactivate),
-                    holds: self.still_in(workflow, deactivate),
-                    bystander: self.bystander(workflow, deactivate),
-                    recoveries: self.writer_recoveries(workflow, deactivate, now.mono),
-                };
-                let target = TargetRegion {
-                    name: regions.name(activate),
-                    eligibility: self.agreement().fitness(activate),
-                    repair: self.repair_by(workflow, activate),
-                    recovered: recovered(&self.setup.config.health_key(self.scope, activate)),
-                    left: self.last_left(workflow, activate),
-                    cooldown_since: self.cooldown_since(workflow, trigger, activate, now.wall),
-                };
-                (source, target)
-            },
-        );
-        let proposal = Proposal {
-            trigger,
-            precedent: precedent.cloned(),
-            too_few_voters: self.too_few_voting_sites(trigger.region),
-            direction,
-        };
-        (
-            self.decide(
-                trigger.region,
-                FailoverProgress::Triggered(Box::new(proposal)),
-                now,
-            ),
-            chosen.ok(),
-        )
     }
 }

@@ -1,6 +1,6 @@
 //! The state of a trigger, or of all triggers of a workflow, as it is shown and shared.
 
-use pointsman_routing::trigger::TriggerState;
+use pointsman_failover::TriggerState;
 
 /// What a trigger of any kind is doing. The variants are ordered by urgency, the most urgent first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

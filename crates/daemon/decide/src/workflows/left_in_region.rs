@@ -252,7 +252,7 @@ impl Situation<'_> {
         releases_target: bool,
         now: Now,
     ) -> Result<AcceptableRun, String> {
-        let direction = self.direction(workflow, requested, &|_| true)?;
+        let direction = self.direction(workflow, requested)?;
         let target = direction.activate;
         let plan = workflow
             .plan(&self.setup.config, direction)
@@ -301,7 +301,7 @@ impl Situation<'_> {
 
         // If no target is fit, the workflow's first choice is used.
         let direction = self
-            .direction(workflow, requested, &|_| true)
+            .direction(workflow, requested)
             .or_else(|_| workflow.direction(config, requested, &|_| true))
             .ok()?;
         let plan = workflow.plan(config, direction).ok()?;

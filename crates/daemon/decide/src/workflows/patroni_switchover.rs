@@ -6,8 +6,9 @@
 
 use std::time::Duration;
 
-use pointsman_base::{ClusterId, RegionId, Timestamp};
+use pointsman_base::{ClusterId, Now, RegionId, Timestamp};
 use pointsman_config::{ClusterKind, Config, Trigger};
+use pointsman_failover::{Case, MoveDecision, SwitchoverCase, decide};
 use pointsman_order::{EvenIf, Order, OrderKind};
 use pointsman_workflow::Workflow;
 
@@ -21,11 +22,7 @@ const RETRY_EVERY: Duration = Duration::from_secs(10);
 impl Situation<'_> {
     /// The orders that send clients to a moved writer and became due between two moments, each with
     /// the name of its workflow.
-    pub(crate) fn writers_to_follow(
-        &self,
-        after: Timestamp,
-        now: Timestamp,
-    ) -> Vec<(String, Order)> {
+    pub(crate) fn writers_to_follow(&self, after: Timestamp, now: Now) -> Vec<(String, Order)> {
         let config = &self.setup.config;
         if !config
             .clusters
@@ -66,28 +63,35 @@ impl Situation<'_> {
         cluster: ClusterId,
         trigger: &Trigger,
         after: Timestamp,
-        now: Timestamp,
+        now: Now,
     ) -> Option<Order> {
         let config = &self.setup.config;
         let from = config.regions.name(trigger.region);
-        let to = config.regions.name(self.writer_of(cluster)?);
+        let writer = self.writer_of(cluster)?;
+        let to = config.regions.name(writer);
         let moved_at = self.writer_moved(cluster)?;
-        if from == to || !self.has_clients_behind_writer(workflow, trigger.region, to, moved_at) {
+        if !is_due(moved_at + trigger.hold, RETRY_EVERY, after, now.wall) {
             return None;
         }
 
-        if !is_due(moved_at + trigger.hold, RETRY_EVERY, after, now)
-            || self.engine.runs(&workflow.name)
-        {
-            return None;
-        }
-
-        // An execution that has failed or was cancelled since the move is not repeated.
-        let has_run_since = self
+        let has_ended_since = self
             .engine
             .settled()
             .any(|view| view.workflow == workflow.name && view.ended > Some(moved_at));
-        if has_run_since {
+        let case = SwitchoverCase {
+            trigger,
+            source: from,
+            writer,
+            moved_at,
+            has_clients_behind: self.has_clients_behind_writer(
+                workflow,
+                trigger.region,
+                to,
+                moved_at,
+            ),
+            has_run: has_ended_since || self.engine.runs(&workflow.name),
+        };
+        if decide(&Case::Switchover(case), now).action != MoveDecision::Move {
             return None;
         }
 

@@ -88,7 +88,7 @@ impl Planner<'_> {
             .map_err(Refused::conflict)?;
         let direction = self
             .situation
-            .direction(&workflow, requested, &|_| true)
+            .direction(&workflow, requested)
             .map_err(Refused::conflict)?;
         let plan = workflow
             .plan(&setup.config, direction)

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pointsman_base::Timestamp;
+use pointsman_base::{Now, Timestamp};
 use pointsman_config::{Config, Mode, Scheduled, WorkflowUse};
 use pointsman_order::{EvenIf, Order, OrderKind};
 
@@ -20,7 +20,7 @@ pub(crate) const PATRONI: &str = "patroni";
 impl Planner<'_> {
     /// The orders that schedules, the ends of drills and moved writers give between two moments,
     /// each with the name of its workflow.
-    pub fn due_by_schedule(&self, after: Timestamp, now: Timestamp) -> Vec<(String, Order)> {
+    pub fn due_by_schedule(&self, after: Timestamp, now: Now) -> Vec<(String, Order)> {
         let config = &self.situation.setup.config;
         if config.mode != Mode::Act || !self.situation.storage.decides() {
             return Vec::new();
@@ -29,20 +29,20 @@ impl Planner<'_> {
         let mut due = Vec::new();
         for (workflow, settings) in self.situation.setup.workflows.iter().zip(&config.workflows) {
             for scheduled in &settings.schedules {
-                if !self.is_scheduled_run_due(scheduled, after, now) {
+                if !self.is_scheduled_run_due(scheduled, after, now.wall) {
                     continue;
                 }
 
                 let order = Order {
                     owner: SCHEDULE.to_owned(),
                     reason: format!("its schedule says {}", scheduled.when),
-                    what: scheduled_order(config, &workflow.name, scheduled, now),
+                    what: scheduled_order(config, &workflow.name, scheduled, now.wall),
                 };
                 due.push((workflow.name.clone(), order));
             }
         }
 
-        due.extend(self.situation.drills_to_end(after, now));
+        due.extend(self.situation.drills_to_end(after, now.wall));
         due.extend(self.situation.writers_to_follow(after, now));
         due
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use pointsman_base::{ClusterId, Now, RegionId, listed};
 use pointsman_config::Mode;
+use pointsman_failover::has_outlasted_hold_down;
 use pointsman_order::{EvacuationVerb, OrderKind, command};
 
 use super::SiteBlocker;
@@ -111,8 +112,8 @@ impl Situation<'_> {
             // An application needs a moment to find a new writer, so a move begins the hold-down
             // again.
             let failed = workflow_entry.when.iter().find(|it| {
-                self.in_scope(member.own_scope)
-                    .has_outlasted_hold_down(it, now)
+                let own_health = self.in_scope(member.own_scope).agreed(it.region);
+                has_outlasted_hold_down(it, own_health, now)
                     && !it.turns.contains(
                         &self
                             .in_scope(member.database_scope)

@@ -1,5 +1,4 @@
-//! The hold-down of a trigger. The crate `failover` decides whether a workflow that is due may
-//! start.
+//! The hold-down of a trigger: when its workflow is due.
 //!
 //! ```text
 //!   idle ──the region turns──► holding ──hold over──► due ──engine takes it──► ran
@@ -20,9 +19,21 @@
 
 use std::time::Duration;
 
-use pointsman_base::Mono;
+use pointsman_base::{Mono, Now};
 use pointsman_config::Trigger;
 use pointsman_region::{Agreed, Known};
+
+use crate::Wait;
+
+/// What is known about the writers of the databases in a trigger's region.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum WriterOutlook {
+    /// Nothing that changes the trigger's hold-down.
+    #[default]
+    Unremarkable,
+    /// A writer is lost, and waiting would not bring it back.
+    Lost,
+}
 
 /// The state of a trigger.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -86,60 +97,68 @@ impl TriggerState {
         )
     }
 
-    /// Processes the region's current health; returns the turn if the workflow is due.
-    pub fn step(&mut self, trigger: &Trigger, region: Agreed<'_>, now: Mono) -> Option<u64> {
-        self.step_with_hold(trigger, trigger.hold, region, now)
-    }
-
-    /// Like [`Self::step`], with another hold-down than the trigger's own.
-    pub fn step_with_hold(
-        &mut self,
-        trigger: &Trigger,
-        hold: Duration,
-        region: Agreed<'_>,
-        now: Mono,
-    ) -> Option<u64> {
+    /// Processes the region's current health.
+    pub fn observe(&mut self, trigger: &Trigger, region: Agreed<'_>, now: Mono) {
         let Some(occasion) = region
             .known()
             .and_then(|known| current_turn(trigger, known))
         else {
             *self = Self::Idle;
-            return None;
+            return;
         };
 
-        let since = match self {
-            // The region has not turned back since the workflow ran, so this is the same outage,
-            // even if `degraded` has become `no_quorum`.
-            Self::Ran { occasion: turn } => {
-                *turn = occasion;
-                return None;
-            }
-            Self::Left { occasion: turn, .. } if *turn == occasion => return None,
-            Self::Holding {
-                occasion: turn,
-                since,
-            }
-            | Self::Blocked {
-                occasion: turn,
-                since,
-                ..
-            } if *turn == occasion => *since,
-            _ => {
-                *self = Self::Holding {
-                    occasion,
-                    since: now,
-                };
-                now
-            }
+        // The region has not turned back since the workflow ran, so this is the same outage, even
+        // if `degraded` has become `no_quorum`.
+        if let Self::Ran { occasion: turn } = self {
+            *turn = occasion;
+        } else if self.turn() != Some(occasion) {
+            *self = Self::Holding {
+                occasion,
+                since: now,
+            };
+        }
+    }
+
+    /// The turn for which the workflow is due now.
+    pub fn due(
+        &self,
+        trigger: &Trigger,
+        writers: WriterOutlook,
+        region: Agreed<'_>,
+        now: Mono,
+    ) -> Option<u64> {
+        if self.delay(trigger, writers, region, now).is_some() {
+            return None;
+        }
+        self.turn()
+    }
+
+    /// Why the workflow is not due; `None` if it is.
+    pub(crate) fn delay(
+        &self,
+        trigger: &Trigger,
+        writers: WriterOutlook,
+        region: Agreed<'_>,
+        now: Mono,
+    ) -> Option<Wait<'static>> {
+        let (Self::Holding { since, .. } | Self::Blocked { since, .. }) = *self else {
+            return Some(Wait::HoldDown(hold_down_ends(trigger, writers, now)));
         };
+
+        let ends = hold_down_ends(trigger, writers, since);
+        if now < ends {
+            return Some(Wait::HoldDown(ends));
+        }
 
         // A region that cannot be measured may have any health by now. A region that has begun to
         // respond again may be back before the role has moved. In both cases the hold-down
         // continues, but the workflow does not start.
         let is_health_certain = region.is_current() && !region.wavers();
-        let has_held_long_enough = now.since(since) >= hold;
-        let is_due = is_health_certain && occasion > 0 && has_held_long_enough;
-        is_due.then_some(occasion)
+        if !is_health_certain || self.was_bad_from_start() {
+            return Some(Wait::Uncertain);
+        }
+
+        None
     }
 
     /// Blocks the start, for this reason.
@@ -159,7 +178,7 @@ impl TriggerState {
 
     /// Unblocks the trigger, which then waits for the rest of its hold-down. If there was nothing
     /// to move before, the whole hold-down starts now.
-    pub fn hold(&mut self, now: Mono) {
+    pub(crate) fn hold(&mut self, now: Mono) {
         match *self {
             Self::Blocked {
                 occasion, since, ..
@@ -176,7 +195,7 @@ impl TriggerState {
 
     /// Unblocks the trigger like [`Self::hold`], and lets the hold-down begin no earlier than
     /// `earliest`.
-    pub fn hold_from(&mut self, earliest: Mono) {
+    pub(crate) fn hold_from(&mut self, earliest: Mono) {
         self.hold(earliest);
         if let Self::Holding { since, .. } = self {
             *since = earliest.max(*since);
@@ -184,7 +203,7 @@ impl TriggerState {
     }
 
     /// Records that for this turn there is nothing to move out of the region `from`.
-    pub fn leave(&mut self, from: &str) {
+    pub(crate) fn leave(&mut self, from: &str) {
         if let Self::Holding { occasion, .. } | Self::Blocked { occasion, .. } = *self {
             *self = Self::Left {
                 occasion,
@@ -220,6 +239,28 @@ impl TriggerState {
             _ => None,
         }
     }
+}
+
+/// When the hold-down ends that began at `since`.
+fn hold_down_ends(trigger: &Trigger, writers: WriterOutlook, since: Mono) -> Mono {
+    match writers {
+        WriterOutlook::Unremarkable => since + trigger.hold,
+        WriterOutlook::Lost => since,
+    }
+}
+
+/// Whether a trigger that leaves its region has seen that region in one of its `turns` states for
+/// the whole hold-down, and the newest results still confirm that state.
+pub fn has_outlasted_hold_down(trigger: &Trigger, agreed: Agreed<'_>, now: Now) -> bool {
+    if !trigger.leaves() || !agreed.is_current() || agreed.wavers() {
+        return false;
+    }
+    let Some(known) = agreed.known() else {
+        return false;
+    };
+
+    let lasted = now.wall.duration_since(known.since).unsigned_abs();
+    known.armed && trigger.turns.contains(&known.health) && lasted >= trigger.hold
 }
 
 /// The number of the region's current turn; `None` if the region does not have a health that the
@@ -264,6 +305,13 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
     const REGION: RegionId = RegionId(0);
+
+    impl TriggerState {
+        fn step(&mut self, trigger: &Trigger, region: Agreed<'_>, now: Mono) -> Option<u64> {
+            self.observe(trigger, region, now);
+            self.due(trigger, WriterOutlook::Unremarkable, region, now)
+        }
+    }
 
     /// A trigger, the region that it watches, and a clock.
     struct Bench {
