@@ -554,7 +554,9 @@ clusters:
       password: {credential: returns-db}     # a secret; default: none is sent
       tls: {ca: tls/db-ca.pem}  # enables TLS, with `ca`, `cert` and `key`; default: clear text
       lag: {max: 1000, for: 30s}             # as with postgres, in transactions
-      time_to_truth: 10s        # the cluster is lost after this long without a writer; default: 10s
+      failover_after: 10s       # for postgres, mysql and redis: how long the writer may be cut off or
+                                # stalled without being replaced. It sets `time_to_truth` (otherwise 10s)
+                                # and the guards' lease, and replaces the triggers' `for`
       silent_means: no_quorum   # as with postgres
       crashing_writer: alert    # as with postgres
       restarted_writer: reopen  # a writer starts read-only: keep_read_only (default) leaves it so

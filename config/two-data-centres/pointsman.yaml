@@ -35,6 +35,7 @@ clusters:
         eu-west: ["host=db1.example.com port=5432 user=pointsman sslmode=prefer"]
         us-east: ["host=db2.example.com port=5432 user=pointsman sslmode=prefer"]
       password: {file: db.password}
+      failover_after: 10s   # a writer that is cut off or stalled for longer is replaced
       hold_connection: true   # notices a dead server at once; takes one more session for each site
       silent_means: no_quorum   # a writer that neither the sites nor its standbys hear starts the failover
       crashing_writer: fail_over   # so does a writer that keeps crashing

@@ -35,7 +35,7 @@ pub(super) fn run(common: &Common, arguments: &CheckArguments) -> Done {
     } else {
         check_sites::load(&sys::ConfigFile::read(file)?, common.site.as_deref())
     };
-    let (setups, warnings) = match loaded {
+    let (setups, mut warnings) = match loaded {
         Ok(loaded) => loaded,
         Err(diagnostics) if diagnostics.is_unreadable() => return Err(diagnostics.into()),
         Err(diagnostics) => {
@@ -46,6 +46,10 @@ pub(super) fn run(common: &Common, arguments: &CheckArguments) -> Done {
             ));
         }
     };
+
+    if let Some(setup) = setups.first() {
+        pointsman_report::warn_of_slow_failovers(setup, &mut warnings);
+    }
 
     if fail_on == CheckFailOn::Warning && !warnings.is_empty() {
         let count = count(warnings.iter().len(), "warning");
@@ -518,7 +522,11 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
             line(
                 "then its workflow waits",
                 rounded_up_span(hold),
-                "and takes the time of its stages",
+                if super::promotion::has_failover_after(setup, guarantee) {
+                    "but not for a lost writer; then it takes the time of its stages"
+                } else {
+                    "and takes the time of its stages"
+                },
             );
         }
         (SwitchedBy::Workflow, None) => {
@@ -529,15 +537,18 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
 
     let waits = promotion.as_ref().map_or(Duration::ZERO, |(wait, _)| *wait);
     if let Some((wait, cluster)) = &promotion {
-        let failover = setup
-            .config
-            .clusters
-            .get(cluster)
-            .and_then(|cluster| cluster.kind.failover());
+        let database = setup.config.clusters.get(cluster);
+        let has_setting = database.is_some_and(|it| it.failover_after.is_some());
+        let failover = database.and_then(|it| it.kind.failover());
         let setting = failover.map_or("the timeout", |failover| failover.receiver_timeout);
         let note = format!(
             "if the old writer does not respond: {setting} of the standbys of {cluster}, assuming \
-             its default"
+             its {}",
+            if has_setting {
+                "`failover_after`"
+            } else {
+                "default"
+            }
         );
         line(
             "the promotion may have to wait",
@@ -570,7 +581,10 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
         line(
             "a silent writer starts the workflow within",
             rounded_up_span(times.start_max),
-            "assuming that its standbys give up after 60 s",
+            &format!(
+                "assuming that its standbys give up after {} s",
+                times.standby_timeout.as_secs()
+            ),
         );
         if times.asks_first {
             let note =
@@ -582,12 +596,17 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
             );
         }
 
-        if let Some(outage) = times.guarded_outage_max {
+        for (fault, outage) in &times.guarded_outages {
             line(
                 "with guards, clients can commit again within",
-                rounded_up_span(outage),
-                "after a power cut, assuming the default lease; plus any further stages",
+                rounded_up_span(*outage),
+                &format!("after {fault}"),
             );
+        }
+        if !times.guarded_outages.is_empty() {
+            let note =
+                "regions up to 100 ms apart, the guards' default lease, and no further stages";
+            line("these times assume", "-".to_owned(), note);
         }
     }
 

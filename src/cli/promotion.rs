@@ -6,7 +6,7 @@ use pointsman_base::show_span;
 use pointsman_config::{Failover, UnreachableWriter};
 use pointsman_decide::Setup;
 use pointsman_region::Guarantee;
-use pointsman_report::{RECEIVER_TIMEOUT, power_cut, promoted_clusters};
+use pointsman_report::{RECEIVER_TIMEOUT, power_cut, promoted_clusters, standby_timeout};
 use serde_json::Value;
 
 /// How long a workflow may have to wait for a promotion before it dials a service, and the cluster
@@ -16,7 +16,15 @@ pub(super) fn wait(setup: &Setup, guarantee: &Guarantee) -> Option<(Duration, St
     let unasked = |failover: Failover| failover.unreachable_writer == UnreachableWriter::Promote;
     let cluster = promoted_clusters(setup, guarantee)
         .find(|id| config.clusters[*id].kind.failover().is_some_and(unasked))?;
-    Some((RECEIVER_TIMEOUT, config.clusters.name(cluster).to_string()))
+    Some((
+        standby_timeout(&config.clusters[cluster]),
+        config.clusters.name(cluster).to_string(),
+    ))
+}
+
+/// Whether a workflow of a service promotes a database that has `failover_after`.
+pub(super) fn has_failover_after(setup: &Setup, guarantee: &Guarantee) -> bool {
+    promoted_clusters(setup, guarantee).any(|id| setup.config.clusters[id].failover_after.is_some())
 }
 
 /// The guarantees as JSON, each with the longest wait for a promotion if its workflow makes one.

@@ -38,12 +38,12 @@ expect: |
   50m20s     flip     fra healthy -> degraded (generation 3): fra/quorum/shop-db: 192.0.2.1:5432 is a standby and can be promoted; the writer 192.0.2.2:5432 refuses connections
   50m23s     stalled  test sees ams lost, and failover has not failed over: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`. To override: pointsman workflow run failover --from ams --to fra --reason 'ams is lost'
   50m30s     tell     on-call: Applications cannot write to `shop-db`: fra is a standby, ams refuses connections. To make fra the writer:
-  1h1m17s    trigger  failover holding: ams changed health; the workflow is starting
-  1h1m17s5ms tell     on-call: failover is no longer blocked: the workflow has already run for this health change of ams
-  1h1m17s10ms call     promote (database), attempt 1
-  1h1m18s10ms outcome  promote: applied, done
-  1h1m18s20ms answers  table 8: shop = fra for 5s (dialled by failover-43-a325/dial: a workflow's stage)
-  1h1m18s20ms duty     fra held -> active
-  1h1m18s25ms answers  table 9: shop = fra for 10s (dialled by failover-43-a325/dial: a workflow's stage)
-  1h1m18s30ms over     failover succeeded
-  1h1m18s30ms tell     on-call: failover-43-a325 (from ams to fra) has ended, succeeded
+  1h1m16s20ms trigger  failover holding: ams changed health; the workflow is starting
+  1h1m16s25ms tell     on-call: failover is no longer blocked: the workflow has already run for this health change of ams
+  1h1m16s30ms call     promote (database), attempt 1
+  1h1m17s30ms outcome  promote: applied, done
+  1h1m17s40ms answers  table 8: shop = fra for 5s (dialled by failover-43-a325/dial: a workflow's stage)
+  1h1m17s40ms duty     fra held -> active
+  1h1m17s45ms answers  table 9: shop = fra for 10s (dialled by failover-43-a325/dial: a workflow's stage)
+  1h1m17s50ms over     failover succeeded
+  1h1m17s50ms tell     on-call: failover-43-a325 (from ams to fra) has ended, succeeded

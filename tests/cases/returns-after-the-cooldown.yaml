@@ -48,11 +48,11 @@ expect: |
   11m10s     trigger  failover holding: fra changed health, but the target region is in its cooldown; the workflow starts at 1970-01-01T01:10:16Z
   11m10s     answers  table 9: shop = ams for 5s (dialled by failover-30-xth3/dial: a workflow's stage)
   11m10s     duty     fra active -> held
-  1h10m17s10ms call     promote (database), attempt 1
-  1h10m18s10ms outcome  promote: applied, done
-  1h10m18s20ms answers  table 10: shop = fra for 5s (dialled by failover-50-a325/dial: a workflow's stage)
-  1h10m18s20ms duty     fra held -> active
-  1h10m18s25ms answers  table 11: shop = fra for 10s (dialled by failover-50-a325/dial: a workflow's stage)
-  1h10m18s30ms over     failover succeeded
-  1h10m18s30ms tell     on-call: failover-50-a325 (from ams to fra) has ended, succeeded
+  1h10m16s30ms call     promote (database), attempt 1
+  1h10m17s30ms outcome  promote: applied, done
+  1h10m17s40ms answers  table 10: shop = fra for 5s (dialled by failover-50-a325/dial: a workflow's stage)
+  1h10m17s40ms duty     fra held -> active
+  1h10m17s45ms answers  table 11: shop = fra for 10s (dialled by failover-50-a325/dial: a workflow's stage)
+  1h10m17s50ms over     failover succeeded
+  1h10m17s50ms tell     on-call: failover-50-a325 (from ams to fra) has ended, succeeded
   1h10m19s   world    shop-db is ws

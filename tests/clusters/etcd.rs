@@ -49,6 +49,7 @@ pub fn a_cluster(options: EtcdOptions) -> Cluster {
             ..Schedule::DEFAULT
         },
         time_to_truth: Duration::from_secs(3),
+        failover_after: None,
         silent_means: None,
         lag: None,
         place: SourceSpan::whole(&SourceText::new("test", "")),

@@ -59,6 +59,7 @@ fn a_cluster(options: PostgresOptions) -> Cluster {
             ..Schedule::DEFAULT
         },
         time_to_truth: Duration::from_secs(10),
+        failover_after: None,
         silent_means: None,
         lag: None,
         place: SourceSpan::whole(&SourceText::new("test", "")),

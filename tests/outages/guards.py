@@ -19,6 +19,7 @@ from history import Event
 from installation import UNITS, guard_options, install_guard
 from lab import Lab
 from layouts import WRITER
+from partitions import SHORT_PARTITION
 from postgresql import POSTGRESQL_UNIT, PSQL
 from servers import accepts_connections, server_process
 
@@ -166,6 +167,17 @@ def in_each_phase(signal: str) -> Event:
         host.shell(f"rm {DROP_INS}/slow.conf; systemctl daemon-reload")
 
     return guard_interrupted
+
+
+@contextmanager
+def briefly_frozen(lab: Lab) -> Iterator[None]:
+    """The watchdog must allow a pause that is much longer than the `WatchdogSec` of the unit."""
+    host, before = lab.hosts[WRITER], server_process(lab)
+    for _ in range(2):
+        host.shell(f"{signal_command('STOP')}; sleep {SHORT_PARTITION}; {signal_command('CONT')}")
+        time.sleep(SHORT_PARTITION)
+        expect("the writer to keep running", server_process(lab) == before)
+    yield
 
 
 def cut_off_with(signal: str) -> Fault:

@@ -25,7 +25,7 @@ PAGE = "maintain"
 PACKAGES = "/var/cache/upgrades"
 # With the server's start, this fits into the 25 s for which a guard's report protects a stopped writer.
 LONG_STOP = 15
-# Longer than the 12 s after which a guard stops its writer, and shorter than its lease of 20 s.
+# Longer than the 13 s after which a guard stops its writer, and shorter than its lease of 18 s.
 LONG_PARTITION = 14
 # The time that a guard may need to reach etcd after a partition.
 RECONNECTION_TIME = 2

@@ -13,8 +13,8 @@ from layouts import OFFICE, SERVICE_NAME, WEB_SERVERS, WRITER, Node, Place
 from protocols import resolve
 from servers import server_process
 
-# The longest partition that a guard with the default lease must survive.
-SHORT_PARTITION = 9
+# The longest partition that `failover_after: 10s` must survive.
+SHORT_PARTITION = 10
 # The guard renews once a second, so these pauses let the partitions begin in different phases.
 PAUSES = (20.0, 20.25, 20.5, 20.75)
 # Long enough for the isolated site to read the store again.

@@ -37,6 +37,7 @@ class RedisSentinel(System):
 
     def _start_server(self, host: Host) -> None:
         settings = f"{COMMON_SETTINGS}masterauth {PASSWORD}\nappendonly yes\nenable-protected-configs yes\n"
+        settings += "repl-timeout 10\nrepl-ping-replica-period 1\n"
         if host.node != WRITER:
             settings += f"replicaof {self.host_name(WRITER)} {self.session.port}\n"
         host.write(SETTINGS, settings)

@@ -223,7 +223,7 @@ SCENARIOS = [
         WRITER_CANNOT_COMMIT,
         before_boot=disks.mount_small_disk,
     ),
-    # A guard must stop its writer before its lease of 20 s ends. After that, a restart and a move are both right.
+    # With a guard, a partition of this length moves the writer, as in `writer-region-cut-off`.
     Scenario("partition-heals", briefly(20, cut_off(Place.EU_WEST)), (None, Outcome.STAY), interrupts=True),
     Scenario(
         "both-503-standby-recovers-first",
@@ -269,6 +269,7 @@ SCENARIOS = [
         )
         for name, signal in [("killed", "KILL"), ("frozen", "STOP")]
     ),
+    Scenario("guard-briefly-frozen", guards.briefly_frozen, (Outcome.STAY, None)),
     Scenario(
         "guard-released", faults.writer_cut_off, (Outcome.MOVE, None), WRITER_IS_SILENT, after=(guards.released_units,)
     ),

@@ -23,6 +23,13 @@ const WATCHDOG: f64 = 2.0;
 /// `RestartSec`, in seconds.
 const RESTART: f64 = 1.0;
 
+/// The watchdog's time in seconds, if a message to systemd sets it.
+fn requested_watchdog(message: &[u8]) -> Option<f64> {
+    let mut lines = str::from_utf8(message).ok()?.lines();
+    let micros = lines.find_map(|line| line.strip_prefix("WATCHDOG_USEC="))?;
+    Some(micros.parse::<f64>().ok()? / 1e6)
+}
+
 pub struct Guard {
     stops: Arc<AtomicUsize>,
     _supervisor: Background,
@@ -50,16 +57,18 @@ impl Guard {
             let mut message = [0; 1024];
             let mut ready = false;
             let mut heard = now();
+            let mut watchdog = WATCHDOG;
             while !is_over() && !guard.has_ended() {
                 match socket.recv(&mut message) {
                     Ok(length) => {
                         heard = now();
+                        watchdog = requested_watchdog(&message[..length]).unwrap_or(watchdog);
                         if message[..length].starts_with(b"READY=1") {
                             ready = true;
                             server.allow(true);
                         }
                     }
-                    Err(_) if ready && now() - heard > WATCHDOG => break,
+                    Err(_) if ready && now() - heard > watchdog => break,
                     Err(_) => {}
                 }
             }

@@ -46,8 +46,12 @@ const SITE: usize = 2;
 pub struct Watcher(pub tokio::sync::watch::Sender<bool>);
 
 impl Supervisor for Watcher {
-    fn report(&self, may_run: bool, _: &str) {
+    fn report(&self, may_run: bool, _: &str, _: Duration) {
         self.0.send_replace(may_run);
+    }
+
+    fn watchdog(&self) -> Duration {
+        Duration::ZERO
     }
 
     fn delay_stop(&self) {}

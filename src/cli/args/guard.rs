@@ -31,9 +31,11 @@ pub struct GuardArguments {
     /// configuration, or with PostgreSQL any name.
     #[arg(long, default_value = "server")]
     pub name: String,
-    /// The length of the guard's lease: a promotion waits this long for an unreachable server.
-    #[arg(long, value_parser = parse_span, value_name = "DURATION", default_value = "20s")]
-    pub lease: Duration,
+    /// The length of the guard's lease: a promotion waits this long for an unreachable server. By
+    /// default it is the database's `failover_after` plus `--stops-within` plus 3s, or 20s without
+    /// that setting.
+    #[arg(long, value_parser = parse_span, value_name = "DURATION")]
+    pub lease: Option<Duration>,
     /// The longest time that systemd needs to stop the server, in any state.
     #[arg(long, value_parser = parse_span, value_name = "DURATION", default_value = "5s")]
     pub stops_within: Duration,

@@ -604,16 +604,16 @@ mod tests {
     }
 
     #[test]
-    fn check_assumes_the_default_lease_of_guards() {
+    fn check_assumes_the_default_stop_time_of_guards() {
         let command = super::Arguments::command();
         let mut arguments = command.find_subcommand("guard").unwrap().get_arguments();
         let default = &arguments
-            .find(|it| it.get_id() == "lease")
+            .find(|it| it.get_id() == "stops_within")
             .unwrap()
             .get_default_values()[0];
         assert_eq!(
             *default,
-            *pointsman_base::show_span(pointsman_store_protocol::guards::DEFAULT_LEASE)
+            *pointsman_base::show_span(pointsman_config::DEFAULT_STOP_TIME)
         );
     }
 }

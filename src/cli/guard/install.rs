@@ -35,16 +35,19 @@ fn only<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
 }
 
 /// Returns the message for the operator. After a failure, the units are as they were.
+///
+/// `given_lease`: the value of `--lease`. Without it, the unit follows the configuration.
 pub(super) async fn install(
     common: &Common,
     guard: &GuardSettings,
+    given_lease: Option<Duration>,
     server: Option<String>,
 ) -> Result<String, String> {
     let own = GuardUnit::new(&guard.cluster, &guard.name);
     let (server, user) = find_server(&guard.server, server)?;
     check(guard, &own, &server).await?;
-    let command =
-        command(common, guard, &server).map_err(|why| format!("cannot find a path: {why}"))?;
+    let command = command(common, guard, given_lease, &server)
+        .map_err(|why| format!("cannot find a path: {why}"))?;
     let mut files = vec![
         (own.path(), own.service(&server, &user, &command)),
         (
@@ -213,7 +216,12 @@ async fn check(guard: &GuardSettings, own: &GuardUnit, server: &str) -> Result<(
     }
 }
 
-fn command(common: &Common, guard: &GuardSettings, server: &str) -> io::Result<Vec<String>> {
+fn command(
+    common: &Common,
+    guard: &GuardSettings,
+    given_lease: Option<Duration>,
+    server: &str,
+) -> io::Result<Vec<String>> {
     let path = |option: &str, path: &Path| {
         absolute(path).map(|path| format!("--{option}={}", path.display()))
     };
@@ -224,10 +232,10 @@ fn command(common: &Common, guard: &GuardSettings, server: &str) -> io::Result<V
         guard.region.clone(),
         format!("--unit={server}"),
         format!("--name={}", guard.name),
-        format!("--lease={}s", guard.lease.as_secs()),
         format!("--stops-within={}ms", guard.stops_within.as_millis()),
         path("config", &common.config)?,
     ];
+    words.extend(given_lease.map(|lease| format!("--lease={}s", lease.as_secs())));
     if let GuardedServer::Postgres(data) = &guard.server {
         words.push(path("data", data)?);
     }

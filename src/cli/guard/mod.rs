@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_agent::{GuardSettings, GuardedServer, forget};
+use pointsman_agent::{GuardSettings, GuardedServer, Supervisor as _, forget};
 use pointsman_base::{ClusterId, RegionId, show_span};
 use pointsman_config::{ClusterKind, Config, Endpoint, HostPort};
 use pointsman_io::{Clock, Net, TrustFiles};
@@ -37,7 +37,7 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         mut data,
         unit,
         name,
-        lease,
+        lease: given_lease,
         stops_within,
         sites,
         ask_ca,
@@ -93,6 +93,9 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         )));
     }
 
+    let lease =
+        given_lease.unwrap_or_else(|| config.clusters[cluster_id].guard_lease(stops_within));
+
     // Otherwise a wrong file would be noticed only when etcd is lost.
     if let Some(ca) = &ask_ca {
         let net = Net::new();
@@ -101,7 +104,7 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         trust.map_err(|why| Exit::Missing(format!("`--ask-ca`: {why}")))?;
     }
 
-    let mut guard = GuardSettings {
+    let guard = GuardSettings {
         store,
         cluster,
         region,
@@ -114,16 +117,16 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
     };
     if arguments.install {
         super::systemd::ensure_no_second_site(common, &config).map_err(no)?;
-        with_watchdog(&guard, units::WATCHDOG).map_err(no)?;
+        check_lease(&guard, units::WATCHDOG).map_err(no)?;
         let done = runtime
-            .block_on(install::install(common, &guard, unit))
+            .block_on(install::install(common, &guard, given_lease, unit))
             .map_err(no)?;
         print_message(common.output, &done);
         return Ok(());
     }
 
     let service = Service::find(unit).map_err(no)?;
-    guard.stops_within = with_watchdog(&guard, service.watchdog()).map_err(no)?;
+    check_lease(&guard, service.watchdog()).map_err(no)?;
     sys::start_logging(log).map_err(Exit::Missing)?;
     let kept = runtime.block_on(guard.keep(Arc::new(service)));
 
@@ -135,20 +138,18 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
     })
 }
 
-/// How long the server may run after the guard hangs. systemd needs the watchdog's time to notice
-/// that.
-fn with_watchdog(guard: &GuardSettings, watchdog: Duration) -> Result<Duration, String> {
-    let stops_within = guard.stops_within + watchdog;
-    if stops_within * 2 > guard.lease {
+/// Refuses a lease that would end before a server that has just started could be stopped.
+fn check_lease(guard: &GuardSettings, watchdog: Duration) -> Result<(), String> {
+    let stop_time = guard.stops_within + watchdog;
+    if guard.lease <= stop_time {
         return Err(format!(
-            "the server may take {} to stop, with the watchdog's time: that needs a lease of {} at \
-             least",
-            show_span(stops_within),
-            show_span(stops_within * 2)
+            "the server may take {} to stop, with the watchdog's time: `--lease` must be longer \
+             than that",
+            show_span(stop_time)
         ));
     }
 
-    Ok(stops_within)
+    Ok(())
 }
 
 /// The server that the arguments select.

@@ -77,11 +77,6 @@ impl Service {
         }
     }
 
-    /// How long this process may hang.
-    pub(super) fn watchdog(&self) -> Duration {
-        self.watchdog
-    }
-
     fn ask_reach(&self) -> Result<Reach, String> {
         let own = &self.own;
         let names = match &self.installed {
@@ -118,8 +113,12 @@ impl Service {
 }
 
 impl Supervisor for Service {
-    fn report(&self, runs: bool, status: &str) {
-        self.systemd.alive();
+    fn watchdog(&self) -> Duration {
+        self.watchdog
+    }
+
+    fn report(&self, runs: bool, status: &str, next_within: Duration) {
+        self.systemd.alive_for(next_within);
         let mut last = self
             .last_report
             .lock()

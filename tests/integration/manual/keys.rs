@@ -12,8 +12,8 @@ const INLINE_KEYS_MAX: usize = 10;
 const SHARED_KEYS: [(&str, &str); 2] = [
     (
         "clusters",
-        "inside across time_to_truth silent_means lag lag.max lag.for tls.ca tls.cert tls.key \
-         interval timeout rise fall retry_interval hold_connection jitter source",
+        "inside across time_to_truth failover_after silent_means lag lag.max lag.for tls.ca \
+         tls.cert tls.key interval timeout rise fall retry_interval hold_connection jitter source",
     ),
     (
         "check",

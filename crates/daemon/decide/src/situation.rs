@@ -9,6 +9,7 @@ pub(crate) mod failover_facts;
 mod guard_reports;
 pub mod load;
 mod seen;
+mod writer_outlook;
 pub(crate) mod writers;
 
 use std::sync::Arc;

@@ -180,11 +180,9 @@ pub(super) struct Watch {
     trigger: usize,
     pub(super) state: TriggerState,
     pub(super) starting: Option<Receipt>,
-    /// The turn for which the forecast was last made, when that was, and whether the workflow may
-    /// start.
-    last_forecast: Option<(u64, Mono, bool)>,
+    last_forecast: Option<LastForecast>,
     pub(super) forecast: TriggerForecast,
-    /// What is known about the writers in its region, while it waits.
+    /// What is known about the writers in its region.
     writers: WriterOutlook,
     /// Since when it is blocked; reset once the channels were notified.
     blocked: Option<Mono>,
@@ -193,6 +191,16 @@ pub(super) struct Watch {
     notified_as: Option<String>,
     /// Set while this site sees the trigger's region lost.
     pub(super) outage: Option<Outage>,
+}
+
+/// When a trigger's forecast was last made, and its result.
+#[derive(Clone, Copy, Debug)]
+struct LastForecast {
+    turn: u64,
+    at: Mono,
+    /// When it is out of date, even if no fact changes.
+    changes_at: Option<Mono>,
+    may_start: bool,
 }
 
 /// The channels are notified of a blocked trigger after this long, which matches the alert

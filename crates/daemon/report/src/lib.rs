@@ -25,5 +25,8 @@ pub use execution::objectives::ObjectiveVerdict;
 pub use execution::{JournalLine, Report, TimelineEntry, report, report_begins};
 pub use live_state::{live_state, rehearsal_state};
 pub use pools::pools;
-pub use power_cut::{PowerCut, RECEIVER_TIMEOUT, power_cut, promoted_clusters};
+pub use power_cut::{
+    PowerCut, RECEIVER_TIMEOUT, power_cut, promoted_clusters, standby_timeout,
+    warn_of_slow_failovers,
+};
 pub use status::{explain, status, zones};

@@ -1,12 +1,15 @@
-//! The longest outage after the writer's host has lost power, as `pointsman check` prints it.
+//! The longest outages after the loss of a writer, as `pointsman check` prints them.
 
 use std::time::Duration;
 
-use pointsman_base::ClusterId;
-use pointsman_config::{CheckKind, ClusterKind, Layer, SilentMeans};
+use pointsman_base::{ClusterId, Diagnostics, rounded_up_span, show_span};
+use pointsman_config::{
+    CheckKind, Cluster, ClusterKind, DEFAULT_GUARD_LEASE, FailoverAfter, Layer, SilentMeans,
+};
 use pointsman_decide::Setup;
+use pointsman_failover::RecoveryBounds;
 use pointsman_region::Guarantee;
-use pointsman_store_protocol::guards::{DEFAULT_LEASE, margin};
+use pointsman_store_protocol::guards::margin;
 use pointsman_workflow::{DatabaseRole, Spec};
 
 /// How long a standby waits for a silent writer if its `wal_receiver_timeout` has PostgreSQL's
@@ -46,6 +49,11 @@ pub struct PowerCut {
     pub guarded_outage_max: Option<Duration>,
     /// Without a guard, the workflow begins with the stage `confirm`.
     pub asks_first: bool,
+    /// The timeout that the standbys are assumed to have.
+    pub standby_timeout: Duration,
+    /// For each kind of fault, the time until clients commit again if the servers have guards.
+    #[serde(skip)]
+    pub guarded_outages: Vec<(&'static str, Duration)>,
 }
 
 /// `None` if no trigger covers the silence of the service's database.
@@ -67,11 +75,60 @@ pub fn power_cut(setup: &Setup, guarantee: &Guarantee) -> Option<PowerCut> {
             cluster.kind,
             ClusterKind::Postgres(_) | ClusterKind::Mysql(_)
         );
+
+    let (start_max, mut guarded_outages) = match RecoveryBounds::of(cluster, guarantee.ttl) {
+        Some(bounds) => (bounds.start, bounds.by_fault().to_vec()),
+        None => {
+            let fenced = DEFAULT_GUARD_LEASE + margin(DEFAULT_GUARD_LEASE);
+            let outage = fenced + SIGN_OF_LIFE + guarantee.staleness_max;
+            let start = RECEIVER_TIMEOUT + guarantee.detection_max + hold;
+            (start, vec![("a power cut of the writer's host", outage)])
+        }
+    };
+    if !may_have_guards {
+        guarded_outages.clear();
+    }
+
     Some(PowerCut {
-        start_max: RECEIVER_TIMEOUT + guarantee.detection_max + hold,
-        guarded_outage_max: may_have_guards.then(|| {
-            DEFAULT_LEASE + margin(DEFAULT_LEASE) + SIGN_OF_LIFE + guarantee.staleness_max
-        }),
+        start_max,
+        guarded_outage_max: guarded_outages.first().map(|(_, outage)| *outage),
         asks_first: cluster.silent_means.is_none(),
+        standby_timeout: standby_timeout(cluster),
+        guarded_outages,
     })
+}
+
+/// The timeout that the standbys of a database are assumed to have.
+pub fn standby_timeout(cluster: &Cluster) -> Duration {
+    cluster
+        .failover_after
+        .map_or(RECEIVER_TIMEOUT, FailoverAfter::get)
+}
+
+/// Warns about each service whose `rto` is shorter than a failover of its database may take.
+pub fn warn_of_slow_failovers(setup: &Setup, diagnostics: &mut Diagnostics) {
+    let services = &setup.config.services;
+    if services.values().all(|it| it.objectives.rto.is_none()) {
+        return;
+    }
+
+    for guarantee in setup.guarantees() {
+        if let Some(service) = services.get(&guarantee.service)
+            && let Some(rto) = service.objectives.rto
+            && let Some(times) = power_cut(setup, &guarantee)
+            && let Some((fault, outage)) = times.guarded_outages.iter().max_by_key(|it| it.1)
+            && *outage > rto
+        {
+            let message = format!(
+                "`{}` promises an rto of {}, but clients may be unable to commit for {} after \
+                 {fault}",
+                guarantee.service,
+                show_span(rto),
+                rounded_up_span(*outage)
+            );
+            diagnostics
+                .warn(&service.place, message)
+                .help("give the database a short `failover_after`, or raise `rto`");
+        }
+    }
 }

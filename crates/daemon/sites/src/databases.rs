@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pointsman_base::Mono;
+use pointsman_base::{Mono, RegionId};
 use pointsman_config::Config;
 use pointsman_store_protocol::guards::{self, GuardReport, ServerCondition};
 use pointsman_workflow::NodeRole;
@@ -159,6 +159,20 @@ impl Sites {
             .filter(|(site, role)| !role.answers() && has_vote(config, site, region_id))
             .count();
         votes >= config.evidence
+    }
+
+    /// Whether enough sites have missed the writer in a region for its `failover_after`.
+    pub fn agree_on_lost_writer(&self, config: &Config, cluster: &str, region: RegionId) -> bool {
+        let name = config.regions.name(region);
+        let reports = self.current_reports().into_iter().flatten();
+        let votes = reports.filter(|(site, report)| {
+            let has_lost = report
+                .lost_writers
+                .get(cluster)
+                .is_some_and(|it| **it == **name);
+            has_lost && report.blind.is_none() && has_vote(config, site, region)
+        });
+        votes.count() >= config.evidence
     }
 
     /// The role of a database in a region, as each site that is not blind reports it.

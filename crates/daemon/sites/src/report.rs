@@ -32,6 +32,8 @@ pub struct LocalFacts {
     pub scopes: ScopeSightings,
     /// How it sees each database.
     pub databases: DatabaseRoles,
+    /// The databases whose writer has been gone for their `failover_after`, each with its region.
+    pub lost_writers: BTreeMap<String, String>,
     /// New or changed checks that have passed.
     pub first_passes: Vec<CheckFingerprint>,
     /// It cannot reach a region that a failover or a fence needs, and another site can.
@@ -94,6 +96,7 @@ impl Sites {
             regions: facts.regions,
             scopes: facts.scopes,
             databases: facts.databases,
+            lost_writers: facts.lost_writers,
             first_passes: facts.first_passes,
             answers: facts.answers,
             triggers: facts.triggers,

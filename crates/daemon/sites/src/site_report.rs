@@ -39,6 +39,9 @@ pub struct SiteReport {
     /// How it sees each database.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) databases: DatabaseRoles,
+    /// The databases whose writer has been gone for their `failover_after`, each with its region.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) lost_writers: BTreeMap<String, String>,
     /// New or changed checks that have passed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) first_passes: Vec<CheckFingerprint>,

@@ -5,8 +5,6 @@ use std::time::Duration;
 use pointsman_base::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// The default of `guard --lease`.
-pub const DEFAULT_LEASE: Duration = Duration::from_secs(20);
 /// Follows a region's prefix in the key that registers a guard; the guard's name follows.
 pub const RECORDS: &str = "guard/";
 /// Follows a region's prefix in the key that ends with a guard's lease; the guard's name follows.

@@ -91,6 +91,13 @@ impl Systemd {
         self.watchdog.map(|limit| limit / 2)
     }
 
+    /// Like [`Systemd::alive`], and sets the time that systemd allows until the next message.
+    pub fn alive_for(&self, span: Duration) {
+        // Zero would turn the watchdog off.
+        let micros = u32::try_from(span.as_micros()).unwrap_or(u32::MAX).max(1);
+        notify(&[NotifyState::WatchdogUsec(micros), NotifyState::Watchdog]);
+    }
+
     /// Sends the watchdog message: the daemon's main loop still runs.
     pub fn alive(&self) {
         if self.watchdog.is_some() {

@@ -395,7 +395,11 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
 
     /// Takes a snapshot that the rules can rely on. `retry`: servers that have not answered are
     /// tried again.
-    async fn observe(&mut self, mut retry: bool) -> CallResult<()> {
+    async fn observe(&mut self, retry: bool) -> CallResult<()> {
+        self.observe_to(Depth::Defects, retry).await
+    }
+
+    async fn observe_to(&mut self, depth: Depth, mut retry: bool) -> CallResult<()> {
         loop {
             // Without the lock, the candidate may show the middle of another attempt.
             if let Some(id) = self.unlocked_candidate() {
@@ -403,9 +407,9 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
             }
 
             if std::mem::take(&mut retry) {
-                self.survey.retry(Depth::Defects).await;
+                self.survey.retry(depth).await;
             } else {
-                self.survey.refresh(Depth::Defects).await;
+                self.survey.refresh(depth).await;
             }
 
             // A fence is on the server's disk before the standby can replay it, so it holds even if
@@ -496,8 +500,15 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
             }
             Step::Provider(id, change) => Box::pin(self.ask_provider(plan, *id, change)).await,
             Step::Recheck => {
-                self.observe(!plan.unfenced.is_empty() || task.op.spanning_patroni().is_some())
-                    .await
+                // A guard's stop changes nothing at the other servers but their replication.
+                let is_stop = |step: &Step| matches!(step, Step::StopByGuard(_));
+                let depth = if plan.steps.iter().any(is_stop) && self.fenced.is_empty() {
+                    Depth::Changes
+                } else {
+                    Depth::Defects
+                };
+                let retry = !plan.unfenced.is_empty() || task.op.spanning_patroni().is_some();
+                self.observe_to(depth, retry).await
             }
             Step::Promote => {
                 let id = writer()?;

@@ -5,14 +5,17 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use pointsman_base::{TimeLimit, Timer, show_span};
+use pointsman_base::{Mono, TimeLimit, Timer, show_span};
+use pointsman_config::{DEFAULT_STOP_TIME, FailoverAfter};
 use pointsman_etcd_protocol::messages::{
     Compare, Done, Expected, Found, Operation, Range, Transaction,
 };
-use pointsman_etcd_protocol::{ConnectionChoice, EtcdRequest, Repetition, below};
+use pointsman_etcd_protocol::{ConnectionChoice, EtcdRequest, EtcdResponse, Repetition, below};
 use pointsman_guard::{ALLOWED, BARRED, Bar, StoredGuards};
 use pointsman_promotion::RegionGuards;
-use pointsman_store_protocol::guards::{REPORTS, ServerCondition, margin, of_cluster, of_region};
+use pointsman_store_protocol::guards::{
+    LEASES, REPORTS, ServerCondition, margin, of_cluster, of_region,
+};
 use pointsman_workflow::{ReadinessFinding, RetryAdvice};
 
 use crate::outcome::{CallResult, not_applied};
@@ -26,17 +29,21 @@ const OVERDUE_AFTER: Duration = Duration::from_millis(500);
 /// Time limit of a read, including a connection and a login at a distant member.
 const READ_MAX: Duration = Duration::from_secs(8);
 
-/// The reports of a region's guards as a stage has read them, in the form of conditions for the
-/// bar's transaction. The default has no conditions.
+/// What a stage has seen of a region's guards before it bars them. The default is nothing.
 #[derive(Debug, Default)]
-pub(crate) struct SeenReports(Vec<Compare>);
+pub(crate) struct SeenGuards {
+    /// The bar is written only if the reports and the ended leases are still as they were seen.
+    conditions: Vec<Compare>,
+    /// When a read has shown that no guard has a lease.
+    unleased_at: Option<Mono>,
+}
 
 /// How [`ClusterGuards::close`] has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Closure {
     /// The region is barred, and no writer runs there.
     Closed,
-    /// A guard's report has changed, so the region was not barred.
+    /// A guard has returned or has changed its report, so the region was not barred.
     ReportChanged,
 }
 
@@ -92,19 +99,86 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
         }
     }
 
-    /// Reads the reports of a region's guards. If that fails, the bar will fail too, and say why.
-    pub(crate) async fn reports(&self, region: &str) -> SeenReports {
-        let stored = self.read(region).await.unwrap_or_default();
-        let prefix = self.prefix_of(region);
+    /// Reads the reports and leases of a region's guards. If that fails, the bar will fail too, and
+    /// say why.
+    ///
+    /// A guard that has fallen silent would not see a bar, so a bar could not stop its writer any
+    /// sooner. It would only take the role from a writer that returns in time. This therefore waits
+    /// until such a guard renews its lease or loses it.
+    pub(crate) async fn await_silent(&self, region: &str, until: CallDeadline<P>) -> SeenGuards {
+        let mut stored = self.read(region).await.unwrap_or_default();
+        let mut seen = self.seen(region, &stored);
 
-        let conditions = stored.guards.keys().map(|name| {
+        let mut was_silent = false;
+        while stored.barred.is_none() && self.are_silent(&stored).await {
+            was_silent = true;
+            if until.sleep(POLL_INTERVAL).await.is_err() {
+                break;
+            }
+            if let Ok(newer) = self.read(region).await {
+                stored = newer;
+                seen = self.seen(region, &stored);
+            }
+        }
+
+        // A guard that is back has a writer that may be back too. The bar then fails, as if the
+        // guard had returned a moment later.
+        if was_silent && !stored.leases.is_empty() {
+            seen.conditions.extend(self.without_leases(region, &stored));
+        }
+        seen
+    }
+
+    fn seen(&self, region: &str, stored: &StoredGuards) -> SeenGuards {
+        let prefix = self.prefix_of(region);
+        let reports = stored.guards.keys().map(|name| {
             let expected = match stored.reports.get(name) {
                 Some(report) => Expected::Revision(report.revision),
                 None => Expected::Version(0),
             };
             Compare::new(&format!("{prefix}{REPORTS}{name}"), expected)
         });
-        SeenReports(conditions.collect())
+
+        let mut seen = SeenGuards {
+            conditions: reports.collect(),
+            unleased_at: None,
+        };
+        if !stored.guards.is_empty() && stored.leases.is_empty() {
+            seen.conditions.extend(self.without_leases(region, stored));
+            seen.unleased_at = Some(self.agents.timer().mono());
+        }
+        seen
+    }
+
+    /// The conditions that none of a region's guards has a lease.
+    fn without_leases(&self, region: &str, stored: &StoredGuards) -> Vec<Compare> {
+        let prefix = self.prefix_of(region);
+        let keys = stored
+            .guards
+            .keys()
+            .map(|name| format!("{prefix}{LEASES}{name}"));
+        keys.map(|key| Compare::new(&key, Expected::Version(0)))
+            .collect()
+    }
+
+    /// Whether there are leases, and all of their guards have ceased to renew them.
+    async fn are_silent(&self, stored: &StoredGuards) -> bool {
+        for (name, lease) in &stored.leases {
+            let (Some(guard), Ok(lease)) = (stored.guards.get(name), lease.parse()) else {
+                return false;
+            };
+
+            // Guards of earlier releases renew four times per lease. etcd rounds the time down.
+            let length = Duration::from_secs(guard.lease);
+            let usual_min = (length - length / 4).saturating_sub(Duration::from_secs(1));
+            let answer = ask(self.agents, EtcdRequest::TimeToLive(lease)).await;
+            let time_left = answer.ok().and_then(|it| it.time_left().ok());
+            if time_left.is_none_or(|left| left >= usual_min) {
+                return false;
+            }
+        }
+
+        !stored.leases.is_empty()
     }
 
     /// Waits while a guard reports that its server is starting.
@@ -124,7 +198,7 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
         &self,
         region: &str,
         by: &str,
-        seen: SeenReports,
+        seen: SeenGuards,
         until: CallDeadline<P>,
     ) -> CallResult<Closure> {
         let Some(store) = self.agents.guard_store() else {
@@ -136,6 +210,7 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
                 RetryAdvice::Backoff,
             )
         };
+        let mut unleased_at = seen.unleased_at;
         let Some(revision) = self.write_bar(region, by, seen).await.map_err(lost)? else {
             return Ok(Closure::ReportChanged);
         };
@@ -148,6 +223,7 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
                 break stored.confirm_stop(revision);
             }
 
+            unleased_at = None;
             if until.sleep(POLL_INTERVAL).await.is_err() {
                 let span = show_span(lease);
                 let why = format!(
@@ -161,8 +237,20 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
             return Err(lost("etcd no longer knows its guard".to_owned()));
         }
 
+        // The margin counts from the first read without a lease, unless a guard could have taken a
+        // lease and lost it again between that read and this one.
+        let unleased_for = unleased_at.map(|at| self.agents.timer().mono().since(at));
+        let passed = unleased_for
+            .filter(|span| *span < lease / 2)
+            .unwrap_or_default();
+        let for_drift = if is_confirmed {
+            Duration::ZERO
+        } else {
+            margin(lease).saturating_sub(passed)
+        };
+
         let wait = self
-            .wait_after_lease(store, lease, is_confirmed)
+            .wait_after_lease(store, lease, for_drift)
             .ok_or_else(|| lost("etcd was lost meanwhile".to_owned()))?;
         if wait > until.left() {
             let why = format!(
@@ -194,19 +282,17 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
     /// the guard's clock, any report that this site gave a guard while it was cut off from etcd,
     /// and any lease that a rollback of etcd may have removed. `None` if the site is cut off.
     ///
-    /// `is_confirmed`: the guards have verified the stop, so their clocks do not matter.
+    /// `for_drift`: what remains of the margin. It is zero if the guards have verified the stop.
     fn wait_after_lease(
         &self,
         store: &P::Etcd,
         lease: Duration,
-        is_confirmed: bool,
+        for_drift: Duration,
     ) -> Option<Duration> {
         let trusted_since = store.joined_since()?.max(store.doubted_at());
         let trusted_for = self.agents.timer().mono().since(trusted_since);
 
-        let margin = margin(lease);
-        let for_drift = if is_confirmed { Duration::ZERO } else { margin };
-        Some(for_drift.max((lease + margin).saturating_sub(trusted_for)))
+        Some(for_drift.max((lease + margin(lease)).saturating_sub(trusted_for)))
     }
 
     /// Forbids a region to have the writer if the cluster has guards anywhere, without waiting.
@@ -221,7 +307,7 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
 
         let has_guards = self.exist().await.map_err(lost)?;
         if has_guards {
-            self.write_bar(region, by, SeenReports::default())
+            self.write_bar(region, by, SeenGuards::default())
                 .await
                 .map_err(lost)?;
         }
@@ -325,19 +411,48 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
             })
     }
 
-    /// Returns the revision of the bar; `None` if a report has changed.
+    /// Advice if a guard of a region has a lease that does not suit the database's `failover_after`.
+    /// A longer lease may be due to `--stops-within`, which etcd does not know.
+    pub(crate) async fn unsuitable_lease(
+        &self,
+        region: &str,
+        setting: FailoverAfter,
+    ) -> Option<ReadinessFinding> {
+        let registered = self.read(region).await.ok()?.longest();
+        let usual = setting.guard_lease(DEFAULT_STOP_TIME);
+        if registered.is_zero() || registered == usual {
+            return None;
+        }
+
+        let effect = if registered < usual {
+            "a shorter partition may stop the writer"
+        } else {
+            "a failover takes longer"
+        };
+        Some(ReadinessFinding::advice(format!(
+            "the guard in {region} has a lease of {}, but `failover_after: {}` needs {}, so \
+             {effect}. Unless that is intended, update the configuration on its host, and repeat \
+             `pointsman guard {} {region} --install` without `--lease`",
+            show_span(registered),
+            show_span(setting.get()),
+            show_span(usual),
+            self.cluster
+        )))
+    }
+
+    /// Returns the revision of the bar; `None` if a report or a lease has changed.
     async fn write_bar(
         &self,
         region: &str,
         by: &str,
-        seen: SeenReports,
+        seen: SeenGuards,
     ) -> Result<Option<i64>, String> {
         // The read finds a connection that works.
         self.read(region).await?;
 
         let put = Operation::put(self.bar_key(region), by.to_owned(), 0);
         let transaction = Transaction {
-            when: seen.0,
+            when: seen.conditions,
             ..Transaction::of([put])
         };
         let done = write(self.agents, transaction).await?;
@@ -379,11 +494,16 @@ pub(crate) fn store_of<P: Platform>(agents: &P) -> Result<&P::Etcd, String> {
 
 /// Reads a range from whichever member answers first.
 pub(crate) async fn read<P: Platform>(agents: &P, range: Range) -> Result<Found, String> {
+    Ok(ask(agents, EtcdRequest::Range(range)).await?.found()?)
+}
+
+/// Sends a request that changes nothing, and takes the first answer of any member.
+async fn ask<P: Platform>(agents: &P, request: EtcdRequest) -> Result<EtcdResponse, String> {
     let store = store_of(agents)?;
     let timer = agents.timer();
     let deadline = TimeLimit::after(timer, READ_MAX);
     let send = |connection| {
-        let request = EtcdRequest::Range(range.clone());
+        let request = request.clone();
         async move { (connection, store.send(connection, request).await) }
     };
 
@@ -399,7 +519,7 @@ pub(crate) async fn read<P: Platform>(agents: &P, range: Range) -> Result<Found,
         let wake_at = repetition.due_at(OVERDUE_AFTER).min(deadline.at());
         let pause = pin!(timer.sleep(wake_at.since(timer.mono())));
         match select(attempts.next(), pause).await {
-            Either::Left((Some((_, Ok(response))), _)) => return Ok(response.found()?),
+            Either::Left((Some((_, Ok(response))), _)) => return Ok(response),
             Either::Left((Some((connection, Err(error))), _)) => {
                 repetition.failed(connection, error);
             }

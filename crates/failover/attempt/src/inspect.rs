@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use pointsman_base::TimeLimit;
+use pointsman_config::FailoverAfter;
 use pointsman_promotion::{self as promotion, ObservedServer, RegionGuards, WriteRole};
 use pointsman_workflow::{DatabaseOp, Fence, NodeFenceRecord, ReadinessFinding};
 
@@ -44,6 +45,9 @@ pub async fn readiness<S: ServerSession>(
     for (id, state) in survey.snapshot().reachable() {
         let writes = state.role != WriteRole::Standby;
         findings.extend(guards.trouble(&op.nodes[id].region, writes).await);
+        if let Some(setting) = op.context.failover_after.map(FailoverAfter::new) {
+            findings.extend(guards.unsuitable_lease(&op.nodes[id].region, setting).await);
+        }
     }
     findings.extend(S::Platform::test_poolers(task).await);
 

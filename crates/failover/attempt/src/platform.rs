@@ -162,6 +162,9 @@ pub trait GuardStore {
 pub enum Depth {
     /// Role, log, record and replication.
     State,
+    /// Like [`Self::Defects`], but a recent inspection of a server still counts if the server has
+    /// kept its session and its role.
+    Changes,
     /// Also what could prevent a move.
     Defects,
     /// Also what only a readiness test reports.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use pointsman_base::{Failure, FailureClass};
+use pointsman_base::{Failure, FailureClass, Mono};
 use pointsman_promotion::{
     self as promotion, Absence, Concern, Defect, ReportedState, ServerId, ServerProfile, Snapshot,
     Stuck, WriteRole,
@@ -29,6 +29,10 @@ const TRY_AGAIN_AFTER: Duration = Duration::from_millis(700);
 const PATIENCE_MAX: Duration = Duration::from_secs(9);
 /// Time limit of a single try at a server that clients should not wait for.
 const QUICK_TRY: Duration = Duration::from_secs(1);
+/// Time limit of the first try at a writer that has been absent for its `failover_after`.
+const LOST_WRITER_TRY: Duration = Duration::from_millis(1500);
+/// For this long, [`Depth::Changes`] relies on an inspection. It covers the wait for a guard.
+const INSPECTION_LASTS: Duration = Duration::from_secs(10);
 
 /// The sessions of one call, and what it has observed through them.
 pub struct Survey<'a, S: ServerSession> {
@@ -49,6 +53,10 @@ struct Slot<S> {
     pulse: Option<Pulse>,
     /// It has refused the last login only because it is starting, or has no free connection.
     may_open_soon: bool,
+    /// When a series of unanswered tries has ended, during which the attempt waited for a guard.
+    silent_until: Option<Mono>,
+    /// When it was last inspected for defects.
+    inspected_at: Option<Mono>,
     /// Why it cannot commit, and where its log ended then.
     stuck: Option<(Stuck, u64)>,
 }
@@ -63,6 +71,8 @@ impl<'a, S: ServerSession> Survey<'a, S> {
             seen: Err(Failure::unmeasured("it was not asked")),
             pulse: None,
             may_open_soon: false,
+            silent_until: None,
+            inspected_at: None,
             stuck: None,
         };
 
@@ -349,7 +359,7 @@ impl<S: ServerSession> Slot<S> {
             self.session = None;
             self.locked = false;
         }
-        if passive || self.session.is_some() {
+        if passive || self.session.is_some() || self.was_just_silent(task) {
             return;
         }
 
@@ -362,6 +372,16 @@ impl<S: ServerSession> Slot<S> {
         let node = &task.op.nodes[id];
         let has_failed =
             node.region != task.op.region && task.op.refusing.contains(&node.target.address);
+
+        // A triggered failover tries the lost writer again just before it bars its region, and from
+        // then on. A long try now would only make clients wait.
+        let is_first_try = patient && task.call.attempt == 1 && task.op.lost_writer.is_some();
+        let budget = if has_failed && is_first_try && task.op.context.failover_after.is_some() {
+            budget.min(LOST_WRITER_TRY)
+        } else {
+            budget
+        };
+
         let is_silent = has_failed
             || self
                 .seen
@@ -420,6 +440,7 @@ impl<S: ServerSession> Slot<S> {
                 Err(error) => {
                     self.session = None;
                     self.locked = false;
+                    self.inspected_at = None;
                     self.seen = Err(error.failure);
                 }
             }
@@ -432,7 +453,14 @@ impl<S: ServerSession> Slot<S> {
     }
 
     async fn observe(&mut self, task: Task<'_, S::Platform>, id: ServerId, depth: Depth) {
+        let role_before = self.seen.as_ref().ok().map(|state| state.role);
         self.read_state(task, id).await;
+
+        let has_same_role = self.seen.as_ref().ok().map(|state| state.role) == role_before;
+        let is_recent = |at| task.mono().since(at) < INSPECTION_LASTS;
+        if depth == Depth::Changes && has_same_role && self.inspected_at.is_some_and(is_recent) {
+            return;
+        }
 
         // Some queries of an inspection would hang with the commits.
         let inspects = depth > Depth::State && self.still_stuck().is_none();
@@ -458,13 +486,16 @@ impl<S: ServerSession> Slot<S> {
 
         let inspected = async {
             Ok((
-                session.inspect(task, state, depth).await?,
+                session
+                    .inspect(task, state, depth.max(Depth::Defects))
+                    .await?,
                 session.profile(task).await?,
             ))
         };
-        (state.defects, state.profile) = inspected
-            .await
-            .unwrap_or_else(|error| (failed(error), ServerProfile::default()));
+        let inspected = inspected.await;
+        self.inspected_at = inspected.is_ok().then(|| task.mono());
+        (state.defects, state.profile) =
+            inspected.unwrap_or_else(|error| (failed(error), ServerProfile::default()));
     }
 }
 

@@ -1,13 +1,14 @@
 //! The results of a decision, each with its evidence.
 
 use std::fmt;
+use std::time::Duration;
 
-use pointsman_base::{Health, Mono, Timestamp};
+use pointsman_base::{Health, Mono, Now, Timestamp};
 use pointsman_policy::Override;
 use pointsman_region::Why;
 use pointsman_workflow::{Direction, ExecutionId, Plan};
 
-use crate::{UnfitRegion, Veto, WriterRecovery};
+use crate::{UnfitRegion, WriterRecovery};
 
 /// The result of [`decide`](crate::decide).
 #[derive(Clone, Debug)]
@@ -22,9 +23,15 @@ pub struct FailoverDecision<'a> {
 
 impl<'a> FailoverDecision<'a> {
     /// When the decision changes even if no fact does; `None` if only new facts change it.
-    pub fn changes_at(&self) -> Option<Mono> {
+    pub fn changes_at(&self, now: Now) -> Option<Mono> {
         match &self.action {
             MoveDecision::Wait(Wait::HoldDown(until)) => Some(*until),
+            MoveDecision::Wait(Wait::WriterRecovers(recovery)) => Some(recovery.awaited_until()),
+            MoveDecision::Wait(Wait::Cooldown(until))
+            | MoveDecision::Ask(FailoverQuestion::Cooldown { until, .. }) => {
+                let left = Duration::try_from(until.duration_since(now.wall)).ok()?;
+                Some(now.mono + left)
+            }
             _ => None,
         }
     }
@@ -103,6 +110,30 @@ pub enum Wait<'a> {
     Behind(String),
     /// A blocker prevents the move. Operators are notified if it outlasts the hold-down.
     Blocked(Blocker<'a>),
+}
+
+/// A condition that prevents a start.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Veto {
+    /// Which kind of condition it is.
+    pub kind: VetoKind,
+    /// The condition, for operators.
+    pub why: String,
+}
+
+/// The kinds of [`Veto`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum VetoKind {
+    /// No workflow can start now, for example because automation is off or the store is lost.
+    Closed,
+    /// Another execution holds the workflow or one of its databases.
+    Busy,
+    /// A server that an earlier promotion has replaced must be fenced first.
+    OwedFence,
+    /// The target cannot serve what the plan moves there.
+    UnfitTarget,
+    /// The plan would do other harm, such as overloading the target.
+    Harmful,
 }
 
 /// What prevents an automatic move for as long as it lasts.

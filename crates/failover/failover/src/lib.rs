@@ -17,6 +17,7 @@
 //! health never ends an execution. Whether a promotion is safe is not decided here, but by the crate
 //! `promotion`.
 
+mod bounds;
 mod case;
 mod choice;
 mod decide;
@@ -30,6 +31,7 @@ mod target;
 mod trigger;
 mod vetoes;
 
+pub use bounds::RecoveryBounds;
 pub use case::{
     Case, FlipCase, FollowerCase, Precedent, RunningCase, ScopeFacts, SourceRegion, SwitchoverCase,
     TargetRegion,
@@ -37,11 +39,12 @@ pub use case::{
 pub use choice::{TargetFacts, choose_direction};
 pub use decide::decide;
 pub use decision::{
-    Blocker, FailoverDecision, FailoverQuestion, LossDoubt, MoveDecision, Stay, Wait,
+    Blocker, FailoverDecision, FailoverQuestion, LossDoubt, MoveDecision, Stay, Veto, VetoKind,
+    Wait,
 };
 pub use forecast::TriggerForecast;
 pub use recovery::{RecoveryKind, WriterRecovery};
 pub use repair::{NeededPromotion, Repair, TargetFailure};
 pub use target::{ServiceHealth, UnfitRegion, service_against_move, unfit};
 pub use trigger::{TriggerState, WriterOutlook, has_outlasted_hold_down};
-pub use vetoes::{HiddenDatabase, StartPlanner, Veto, VetoKind};
+pub use vetoes::{HiddenDatabase, StartPlanner};

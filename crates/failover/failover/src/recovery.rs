@@ -14,8 +14,8 @@ pub struct WriterRecovery<'a> {
     pub kind: RecoveryKind,
     /// Since when the writer is known to be down, or to be back.
     pub since: Mono,
-    /// The database's `time_to_truth`.
-    pub time_to_truth: Duration,
+    /// How long a restart of the database is expected to take at most.
+    pub restart_time: Duration,
 }
 
 /// What is happening to a writer that is down.
@@ -34,7 +34,7 @@ pub enum RecoveryKind {
 impl WriterRecovery<'_> {
     /// How long the writer may be down without being replaced.
     fn grace(&self) -> Duration {
-        self.time_to_truth * 5 / 2
+        self.restart_time * 5 / 2
     }
 
     /// Whether a failover still waits for this writer. `overdue_for`: how long ago the trigger's
@@ -43,12 +43,16 @@ impl WriterRecovery<'_> {
     /// A server that starts and stops again and again gets a new grace each time, so the delay of
     /// the failover has its own limit.
     pub(crate) fn is_awaited(&self, overdue_for: Duration, now: Mono) -> bool {
-        let limit = if self.kind == RecoveryKind::Started {
-            self.time_to_truth
+        now < self.awaited_until() && overdue_for < self.grace()
+    }
+
+    /// When the wait for this restart ends at the latest.
+    pub(crate) fn awaited_until(&self) -> Mono {
+        if self.kind == RecoveryKind::Started {
+            self.since + self.restart_time
         } else {
-            self.grace()
-        };
-        now.since(self.since) < limit && overdue_for < self.grace()
+            self.since + self.grace()
+        }
     }
 }
 
@@ -77,7 +81,7 @@ mod tests {
             database: "db",
             kind: RecoveryKind::Starting,
             since: Mono(seconds(100)),
-            time_to_truth: seconds(10),
+            restart_time: seconds(10),
         };
 
         assert!(recovery.is_awaited(seconds(24), Mono(seconds(124))));

@@ -20,19 +20,57 @@
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now};
-use pointsman_config::Trigger;
+use pointsman_config::{FailoverAfter, Trigger};
 use pointsman_region::{Agreed, Known};
 
 use crate::Wait;
 
+/// After a writer's time is up, the sites get this long to find it either lost or back. A round of
+/// probes that is under way must end first.
+const VERDICT_TIME: Duration = Duration::from_secs(6);
+
 /// What is known about the writers of the databases in a trigger's region.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum WriterOutlook {
     /// Nothing that changes the trigger's hold-down.
     #[default]
     Unremarkable,
+    /// A writer has just returned. Checks that depend on the database have yet to notice that.
+    Returned {
+        /// When they have had the time for that.
+        noticed_at: Mono,
+        /// The database's setting.
+        setting: FailoverAfter,
+    },
+    /// A writer is absent, but not yet for its database's `failover_after`. Checks that depend on
+    /// the database may already fail, and must not start the failover sooner.
+    Absent {
+        /// When the writer counts as lost, unless it returns.
+        lost_at: Mono,
+        /// The database's setting.
+        setting: FailoverAfter,
+    },
     /// A writer is lost, and waiting would not bring it back.
     Lost,
+}
+
+impl WriterOutlook {
+    /// The outlook for a workflow that moves several writers. One lost writer suffices.
+    pub fn of_all(outlooks: impl Iterator<Item = Self>) -> Self {
+        outlooks.max().unwrap_or_default()
+    }
+
+    /// Records the newest facts, and remembers for a while that a writer was absent.
+    pub fn update(&mut self, newest: Self, now: Mono) {
+        *self = match (*self, newest) {
+            (Self::Absent { setting, .. }, Self::Unremarkable) => Self::Returned {
+                noticed_at: now + setting.get(),
+                setting,
+            },
+            (Self::Returned { noticed_at, .. }, Self::Unremarkable) if now < noticed_at => *self,
+            _ => newest,
+        };
+    }
 }
 
 /// The state of a trigger.
@@ -233,9 +271,11 @@ impl TriggerState {
     }
 
     /// The time from now until the hold-down is over; `None` if the trigger is not holding.
-    pub fn due_in(&self, trigger: &Trigger, now: Mono) -> Option<Duration> {
+    pub fn due_in(&self, trigger: &Trigger, writers: WriterOutlook, now: Mono) -> Option<Duration> {
         match self {
-            Self::Holding { since, .. } => Some(trigger.hold.saturating_sub(now.since(*since))),
+            Self::Holding { since, .. } => {
+                Some(hold_down_ends(trigger, writers, *since).since(now))
+            }
             _ => None,
         }
     }
@@ -243,10 +283,23 @@ impl TriggerState {
 
 /// When the hold-down ends that began at `since`.
 fn hold_down_ends(trigger: &Trigger, writers: WriterOutlook, since: Mono) -> Mono {
-    match writers {
-        WriterOutlook::Unremarkable => since + trigger.hold,
-        WriterOutlook::Lost => since,
-    }
+    let usual_end = since + trigger.hold;
+    let (until, setting) = match writers {
+        WriterOutlook::Unremarkable => return usual_end,
+        WriterOutlook::Lost => return since,
+        WriterOutlook::Absent { lost_at, setting } => (lost_at + VERDICT_TIME, setting),
+        WriterOutlook::Returned {
+            noticed_at,
+            setting,
+        } => (noticed_at, setting),
+    };
+
+    // The limit allows for one absence and one return. A writer that keeps coming and going must
+    // not postpone the failover for ever.
+    until.clamp(
+        usual_end,
+        usual_end + setting.time_to_loss() + setting.get(),
+    )
 }
 
 /// Whether a trigger that leaves its region has seen that region in one of its `turns` states for
@@ -346,6 +399,11 @@ mod tests {
                     wall: Timestamp::UNIX_EPOCH,
                 },
             }
+        }
+
+        fn due_in(&self) -> Option<Duration> {
+            self.state
+                .due_in(&self.trigger, WriterOutlook::Unremarkable, self.now.mono)
         }
 
         /// Takes one letter per second for the region's health: `h`ealthy, `d`egraded, `n`o_quorum,
@@ -503,11 +561,7 @@ mod tests {
         };
 
         assert_eq!(why, "the store fails");
-        assert_eq!(
-            bench.state.due_in(&bench.trigger, bench.now.mono),
-            None,
-            "nothing to wake up for"
-        );
+        assert_eq!(bench.due_in(), None, "nothing to wake up for");
 
         // When the reason is gone, the trigger does not hold again; when the region is healthy, it
         // is not blocked any more.
@@ -521,21 +575,40 @@ mod tests {
     fn says_when_it_is_due() {
         let mut bench = Bench::new();
         bench.run("hn");
-        assert_eq!(
-            bench.state.due_in(&bench.trigger, bench.now.mono),
-            Some(2 * SECOND)
-        );
+        assert_eq!(bench.due_in(), Some(2 * SECOND));
         bench.run("n");
-        assert_eq!(
-            bench.state.due_in(&bench.trigger, bench.now.mono),
-            Some(SECOND)
-        );
+        assert_eq!(bench.due_in(), Some(SECOND));
         bench.run("nn");
-        assert_eq!(
-            bench.state.due_in(&bench.trigger, bench.now.mono),
-            None,
-            "it ran"
-        );
+        assert_eq!(bench.due_in(), None, "it ran");
+    }
+
+    #[test]
+    fn the_clock_of_a_database_can_both_prolong_and_end_the_hold_down() {
+        let mut bench = Bench::new();
+        bench.run("hn");
+        let now = bench.now.mono;
+        let absent = |seconds| WriterOutlook::Absent {
+            lost_at: now + SECOND * seconds,
+            setting: FailoverAfter::USUAL,
+        };
+        let due_in = |writers: &[WriterOutlook]| {
+            let writers = WriterOutlook::of_all(writers.iter().copied());
+            bench.state.due_in(&bench.trigger, writers, now).unwrap()
+        };
+
+        assert_eq!(due_in(&[]), 2 * SECOND);
+        assert_eq!(due_in(&[absent(1)]), 7 * SECOND);
+        assert_eq!(due_in(&[absent(9), absent(7)]), 15 * SECOND);
+        assert_eq!(due_in(&[absent(9), WriterOutlook::Lost]), Duration::ZERO);
+        assert_eq!(due_in(&[absent(600)]), 24 * SECOND);
+
+        // After the writer's return, the application's checks get time to pass.
+        let mut writers = absent(9);
+        writers.update(WriterOutlook::Unremarkable, now + SECOND * 5);
+        writers.update(WriterOutlook::Unremarkable, now + SECOND * 14);
+        assert_eq!(due_in(&[writers]), 15 * SECOND);
+        writers.update(WriterOutlook::Unremarkable, now + SECOND * 15);
+        assert_eq!(writers, WriterOutlook::Unremarkable);
     }
 
     const CONFIG: &str = "\

@@ -5,7 +5,7 @@ use std::time::Duration;
 use pointsman_base::{Now, Timestamp, listed};
 use pointsman_workflow::{Direction, Plan};
 
-use crate::Blocker;
+use crate::{Blocker, Veto, VetoKind};
 
 /// Makes the plan of a start, and finds what speaks against it.
 pub trait StartPlanner {
@@ -20,30 +20,6 @@ pub trait StartPlanner {
 
     /// The plan's databases of which other sites see more than this site does.
     fn hidden_databases(&self, plan: &Plan) -> Vec<HiddenDatabase>;
-}
-
-/// A condition that prevents a start.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Veto {
-    /// Which kind of condition it is.
-    pub kind: VetoKind,
-    /// The condition, for operators.
-    pub why: String,
-}
-
-/// The kinds of [`Veto`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum VetoKind {
-    /// No workflow can start now, for example because automation is off or the store is lost.
-    Closed,
-    /// Another execution holds the workflow or one of its databases.
-    Busy,
-    /// A server that an earlier promotion has replaced must be fenced first.
-    OwedFence,
-    /// The target cannot serve what the plan moves there.
-    UnfitTarget,
-    /// The plan would do other harm, such as overloading the target.
-    Harmful,
 }
 
 /// A database that other sites reach in a region in which this site does not.

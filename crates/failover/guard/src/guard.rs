@@ -14,12 +14,15 @@ use super::reading;
 use super::renewal::{Leases, Next, Renewal, State};
 use super::restarts::Restarts;
 use super::role::{GuardedRole, ServerPlacement, ServerSighting};
-use super::rules::{Held, MAY_RUN, Verdict, judge, overdue_after};
+use super::rules::{Held, MAY_RUN, Verdict, judge, overdue_after, watchdog_at};
 use super::terms::{ASK_MAX, GuardTerms};
 use super::trust::{Permission, Trust};
 
 /// How often to check the server's role and to notify systemd's watchdog.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// The guard stops a writer this long before the watchdog would, so that it can record why. The
+/// next check falls within this time.
+const AHEAD_OF_WATCHDOG: Duration = Duration::from_millis(300);
 /// How often the sites are asked while the lease is not renewed. They take some seconds to notice
 /// that etcd is lost.
 const ASK_SITES_EVERY: Duration = Duration::from_millis(500);
@@ -346,11 +349,39 @@ impl Guard {
 
     /// Whether a writer could run now, and nobody is stopping the guard.
     fn may_restart(&self, now: Mono) -> bool {
-        let State { terms, held, .. } = &self.state;
-        let verdict = judge(&GuardedRole::Writer, held, now + terms.stops_within);
-        let is_ending = held.is_leaving || self.shutdown_until.is_some();
+        let held = &self.state.held;
+        let verdict = judge(&GuardedRole::Writer, held, self.stopped_by(now));
 
-        verdict == Verdict::Runs && held.vouches && !self.trust.obeys_bar() && !is_ending
+        verdict == Verdict::Runs && held.vouches && !self.trust.obeys_bar() && !self.is_ending()
+    }
+
+    fn is_ending(&self) -> bool {
+        self.state.held.is_leaving || self.shutdown_until.is_some()
+    }
+
+    /// When the server would have stopped at the latest, if the guard let it run now and then hung.
+    /// systemd has no watchdog for a unit that is stopping, only a fixed time limit.
+    fn stopped_by(&self, now: Mono) -> Mono {
+        let terms = &self.state.terms;
+        let noticed_within = if self.is_ending() {
+            terms.watchdog.max(AHEAD_OF_WATCHDOG)
+        } else {
+            AHEAD_OF_WATCHDOG
+        };
+        now + noticed_within + terms.stops_within
+    }
+
+    fn report(&mut self, may_run: bool, status: String, now: Mono) {
+        let State {
+            terms, held, role, ..
+        } = &self.state;
+        let runs_as_writer = may_run && role.writes(held.latest);
+
+        self.exchange.output(GuardOutput::Report {
+            may_run,
+            status,
+            watchdog_at: watchdog_at(terms, held, runs_as_writer, now),
+        });
     }
 
     /// While the guard arms or disarms, it does not know whether its end would stop the server. The
@@ -366,7 +397,6 @@ impl Guard {
     /// Lets the server run, or stops it.
     fn check_server(&mut self, now: Mono) {
         let State {
-            terms,
             held,
             role,
             placement,
@@ -384,7 +414,7 @@ impl Guard {
         } else {
             role
         };
-        let verdict = judge(role, held, now + terms.stops_within);
+        let verdict = judge(role, held, self.stopped_by(now));
 
         // A renewal lets the server start, too, when it gets the first permission.
         self.state.may_have_started |= verdict == Verdict::Runs || held.latest != Mono::default();
@@ -414,11 +444,9 @@ impl Guard {
             }
         }
 
-        self.exchange.output(GuardOutput::Report {
-            may_run: verdict == Verdict::Runs,
-            status: status(&verdict, held, placement),
-        });
-        if held.is_leaving || self.shutdown_until.is_some() {
+        let status = status(&verdict, held, placement);
+        self.report(verdict == Verdict::Runs, status, now);
+        if self.is_ending() {
             self.exchange.output(GuardOutput::DelayStop);
         }
     }
@@ -561,10 +589,7 @@ impl Guard {
             }
             Next::StartWatchdogAndArm => {
                 self.state.may_have_started = true;
-                self.exchange.output(GuardOutput::Report {
-                    may_run: true,
-                    status: MAY_RUN.to_owned(),
-                });
+                self.report(true, MAY_RUN.to_owned(), now);
                 self.exchange.output(GuardOutput::Arm(true));
             }
             Next::Arm(is_armed) => self.exchange.output(GuardOutput::Arm(is_armed)),
@@ -634,7 +659,7 @@ impl Guard {
     }
 
     fn overdue_after(&self, now: Mono) -> Duration {
-        overdue_after(&self.state.held, now + self.state.terms.stops_within)
+        overdue_after(&self.state.held, self.stopped_by(now))
     }
 
     fn exit(&mut self, result: Result<(), String>) {

@@ -34,6 +34,8 @@ pub enum GuardOutput {
         may_run: bool,
         /// The line that `systemctl status` shows.
         status: String,
+        /// The watchdog must end the guard at this time, unless it has reported again.
+        watchdog_at: Mono,
     },
     /// Show the service manager that the guard is alive although it was asked to stop.
     DelayStop,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use pointsman_base::Mono;
 
 use super::role::{GuardedRole, ServerPlacement};
+use super::terms::GuardTerms;
 use super::trust::{Doubt, Permission};
 
 /// How long a request to etcd may take before it is also sent over new connections.
@@ -115,6 +116,22 @@ pub(super) fn judge(role: &GuardedRole, held: &Held, by: Mono) -> Verdict {
     }
 }
 
+/// When systemd must end a guard that hangs from now on. That is as late as is safe, because the
+/// end of the guard kills the server.
+pub(super) fn watchdog_at(
+    terms: &GuardTerms,
+    held: &Held,
+    runs_as_writer: bool,
+    now: Mono,
+) -> Mono {
+    match held.until.map(|until| until - terms.stops_within) {
+        Some(last_moment) if runs_as_writer => last_moment,
+        Some(last_moment) => last_moment.max(now + terms.watchdog),
+        // etcd may hold a lease whose grant the guard has not heard of, and a promotion may rely on it.
+        None => now + terms.watchdog,
+    }
+}
+
 /// How long to wait for etcd before trying new connections. `by`: as for [`judge`].
 ///
 /// Only a guard that can still save its writer hurries. Otherwise all guards together would flood
@@ -206,6 +223,45 @@ mod tests {
                 runs,
                 "{writes} {held:?} {by}"
             );
+        }
+    }
+
+    #[test]
+    fn the_watchdog_allows_every_pause_after_which_the_writer_still_stops_in_time() {
+        let second = |seconds| Mono(Duration::from_secs(seconds));
+        let terms = GuardTerms {
+            store_prefix: String::new(),
+            region_prefix: String::new(),
+            name: "server".to_owned(),
+            members: 3,
+            lease: Duration::from_secs(18),
+            site_lease: Duration::from_secs(5),
+            stops_within: Duration::from_secs(5),
+            watchdog: Duration::from_secs(3),
+            asks_sites: false,
+            can_withdraw: true,
+            is_under_patroni: false,
+        };
+        let permitted = Held {
+            until: Some(second(100)),
+            ..Held::default()
+        };
+        let barred = Held {
+            barred: Some("move-7".to_owned()),
+            ..Held::default()
+        };
+
+        // What is held, whether the server is the writer, the time → when the watchdog acts.
+        let table = [
+            (&permitted, true, 83, 95),
+            (&permitted, true, 94, 95),
+            (&permitted, false, 83, 95),
+            (&permitted, false, 200, 203),
+            (&barred, false, 200, 203),
+            (&Held::default(), false, 200, 203),
+        ];
+        for (held, writes, now, acts) in table {
+            assert_eq!(watchdog_at(&terms, held, writes, second(now)), second(acts));
         }
     }
 

@@ -23,8 +23,10 @@ pub struct GuardTerms {
     pub lease: Duration,
     /// Length of the sites' leases.
     pub site_lease: Duration,
-    /// How long the server may run after the guard has hung or has decided to stop it.
+    /// How long the server may run after the guard or systemd has decided to stop it.
     pub stops_within: Duration,
+    /// The watchdog of the guard's unit. It applies while no permission allows a longer pause.
+    pub watchdog: Duration,
     /// The guard knows the addresses of all sites.
     pub asks_sites: bool,
     /// The guard can end without stopping its server. It cannot if the server's unit has

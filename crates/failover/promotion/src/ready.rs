@@ -13,14 +13,16 @@ use super::verdict::{AttemptVerdict, ChangeRefusal};
 use super::{amount, assess};
 use crate::compare_histories::newest_primary;
 
-/// A standby that waits longer than this for a silent writer delays a failover needlessly.
+/// A standby that waits longer than this for a silent writer delays a failover needlessly. A
+/// database's `failover_after` takes its place.
 const TIMEOUT_ADVISED: Duration = Duration::from_secs(10);
 /// A standby that delays its replay by more than this may not replay a fence within an attempt.
 const DELAY_MAX: Duration = Duration::from_secs(10);
 
 impl Stream {
     /// The defect if the timeout of standby `name` would hold up a failover, and the advised value.
-    pub fn slow_timeout(&self, name: &str) -> Option<(Defect, Duration)> {
+    pub fn slow_timeout(&self, name: &str, op: &DatabaseOp) -> Option<(Defect, Duration)> {
+        let advised = op.context.failover_after.unwrap_or(TIMEOUT_ADVISED);
         let setting = self.setting;
         let timeout = show_span(self.timeout);
         let defect = if self.timeout.is_zero() {
@@ -29,7 +31,7 @@ impl Stream {
                  {setting} is 0 there"
             );
             Defect::new(Concern::Readiness, what)
-        } else if self.timeout > TIMEOUT_ADVISED {
+        } else if self.timeout > advised {
             let what = format!(
                 "a promotion past a writer that falls silent waits until {name} gives up on it, \
                  for up to {timeout}: {setting}"
@@ -39,7 +41,7 @@ impl Stream {
             return None;
         };
 
-        Some((defect, TIMEOUT_ADVISED))
+        Some((defect, advised))
     }
 }
 

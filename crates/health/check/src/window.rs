@@ -130,6 +130,12 @@ impl Window {
         self.verdict() != before
     }
 
+    /// Records a failure that has already lasted long enough, so that `fall` does not apply.
+    pub fn record_lasting_failure(&mut self, description: &str, now: Mono) {
+        self.contradictions = self.contradictions.max(self.fall);
+        self.record(&Finding::Fail(description.to_owned()), now);
+    }
+
     fn record_conclusive(&mut self, result: Conclusion, description: &str) {
         self.unknown_since = None;
 

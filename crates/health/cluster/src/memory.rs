@@ -85,6 +85,14 @@ impl Memory {
         matches!(&self.family, Family::Writer(history) if history.presumes_loss)
     }
 
+    /// Since when the last writer of a database has been silent, or has not accepted writes.
+    pub fn writer_absent_since(&self) -> Option<Mono> {
+        match &self.family {
+            Family::Writer(history) => history.silent_since.or(self.past.leaderless_since),
+            _ => None,
+        }
+    }
+
     /// Whether the writer of a database is in a crash loop.
     pub fn has_crashing_writer(&self) -> bool {
         match &self.family {

@@ -67,6 +67,11 @@ impl GroupState {
         self.memory.has_crashing_writer()
     }
 
+    /// Since when the last writer of a database has been silent, or has not accepted writes.
+    pub fn writer_absent_since(&self) -> Option<Mono> {
+        self.memory.writer_absent_since()
+    }
+
     /// The endpoints under which the group was seen to work, if the store does not have them yet.
     /// The caller must store them.
     pub fn take_working_endpoints(&mut self, group: &Group) -> Option<Vec<String>> {

@@ -111,6 +111,7 @@ impl HealthTracker {
                 reason,
                 silent_means,
                 loss,
+                is_loss_final: cluster.failover_after.is_some(),
                 lag_bound: if judges_lag { cluster.lag } else { None },
                 lag: group_state.lags.get(&region).copied(),
             };

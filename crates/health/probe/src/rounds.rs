@@ -59,6 +59,8 @@ struct Silence {
     counted_at: Mono,
     /// End and description of the last timeout.
     last: Option<(Mono, String)>,
+    /// When the newest probe that was answered had begun.
+    answer_asked_at: Mono,
     /// The last probe was answered.
     has_answered: bool,
     /// A probe that no round waits for is in flight.
@@ -67,6 +69,14 @@ struct Silence {
 
 impl Silence {
     fn record(&mut self, view: &NodeView, started: Mono, now: Mono) {
+        // The timeout of a probe says nothing if a later probe has been answered.
+        if matches!(view, NodeView::Silent(_)) && started < self.answer_asked_at {
+            return;
+        }
+        if view.passed() {
+            self.answer_asked_at = self.answer_asked_at.max(started);
+        }
+
         // Probes that overlap may have met the same stall.
         match view {
             NodeView::Silent(_) if started < self.counted_at => {}
@@ -214,12 +224,14 @@ impl Rounds {
         let mut views: Vec<Option<NodeView>> = self.members.iter().map(known).collect();
 
         // Only where the verdict rests on what the remaining members report, and not on the silence
-        // itself.
+        // itself. With `failover_after`, it rests on a standby or a guard, and on the time.
         let has_witness = self
             .members
             .iter()
             .any(|member| lock(&member.silence).has_answered);
-        if !(has_witness && cluster.kind.profile().family.decides_by_majority()) {
+        let may_proceed =
+            cluster.kind.profile().family.decides_by_majority() || cluster.failover_after.is_some();
+        if !(has_witness && may_proceed) {
             views.fill(None);
         }
 
@@ -340,12 +352,15 @@ impl Rounds {
         }
     }
 
-    /// Probes a silent member, unless an earlier round's probe is still waiting for it.
+    /// Probes a silent member, unless an earlier round's probe is still waiting for it. With
+    /// `failover_after`, every round probes it: a connection that was begun during a partition
+    /// succeeds late, and a writer that has returned just in time would then count as lost.
     fn ask_in_background(
         &self,
         member: &Arc<Member>,
     ) -> Option<oneshot::Receiver<(usize, NodeView)>> {
-        if std::mem::replace(&mut lock(&member.silence).is_probed, true) {
+        let was_probed = std::mem::replace(&mut lock(&member.silence).is_probed, true);
+        if was_probed && parts(&self.config, self.id).0.failover_after.is_none() {
             return None;
         }
 

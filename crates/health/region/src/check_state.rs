@@ -76,6 +76,8 @@ pub struct StandingReport<'a> {
     pub silent_means: SilentMeans,
     /// The kind of loss, if the standing is a failure.
     pub loss: Loss,
+    /// A loss of quorum counts at once, because `failover_after` has already passed.
+    pub is_loss_final: bool,
     /// The bound on the replica's lag; `None` if this check does not judge the lag.
     pub lag_bound: Option<LagBound>,
     /// The replica's lag, if it is known.
@@ -221,7 +223,11 @@ impl CheckState {
             self.replies_needed = REPLIES_NEEDED;
         }
 
-        self.window.record(&finding, now);
+        if report.is_loss_final && report.standing == Standing::NoQuorum {
+            self.window.record_lasting_failure(report.reason, now);
+        } else {
+            self.window.record(&finding, now);
+        }
     }
 
     /// The verdict on the newest results.

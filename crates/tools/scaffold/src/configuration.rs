@@ -2,7 +2,8 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use pointsman_config::HostPort;
+use pointsman_base::show_span;
+use pointsman_config::{FailoverAfter, HostPort};
 
 use crate::answers::Etcd;
 use crate::blueprint::{API_PORT, Agent, ApplicationKind, Blueprint, DnsListen};
@@ -303,6 +304,12 @@ fn cluster(plan: &Blueprint, database: &DatabaseServers) -> String {
             .iter()
             .map(|it| it.yaml(&database.writer.region)),
     );
+    if database.patroni.is_none() && database.sentinels.is_none() {
+        out += &format!(
+            "      failover_after: {}   # a writer that is cut off or stalled for longer is replaced\n",
+            show_span(FailoverAfter::USUAL.get())
+        );
+    }
     out += "      hold_connection: true   # notices a dead server at once; takes one more session \
             for each site\n";
     out += "      silent_means: no_quorum   # a writer that neither the sites nor its standbys \

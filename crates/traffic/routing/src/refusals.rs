@@ -46,6 +46,18 @@ impl ConnectionFailures {
             .or_default();
         let earlier = std::mem::take(servers);
 
+        // A round that waits for a silent server may take longer than two intervals.
+        let schedule = &cluster.schedule;
+        let longest_gap =
+            (schedule.interval * INTERVALS_MAX).max(schedule.interval + schedule.timeout);
+
+        // `failover_after` counts from the answers of the other servers, not from the timeout. The
+        // sites' votes show that all of it has passed; this site's own rounds may lag behind.
+        let (answered_at, lasting) = match cluster.failover_after {
+            Some(setting) => (now - round.waited, setting.get() / 2),
+            None => (now, cluster.time_to_truth),
+        };
+
         for (member, view) in group.members.iter().zip(&round.views) {
             if !matches!(view, NodeView::Refused(_) | NodeView::Silent(_)) {
                 continue;
@@ -57,17 +69,17 @@ impl ConnectionFailures {
             };
 
             let continued = earlier.get(address).filter(|series| now <= series.expires);
-            let began = continued.map_or(now, |series| series.began);
+            let began = continued.map_or(answered_at, |series| series.began);
             let series = Series {
                 began,
-                expires: now + cluster.schedule.interval * INTERVALS_MAX,
-                is_lasting: now.since(began) >= cluster.time_to_truth.max(LASTING_MIN),
+                expires: now + longest_gap,
+                is_lasting: now.since(began) >= lasting.max(LASTING_MIN),
             };
             servers.insert(address.clone(), series);
         }
     }
 
-    /// The servers of a cluster that have failed every check for its `time_to_truth`, up to now.
+    /// The servers of a cluster that have failed every check for a long time, up to now.
     pub fn lasting(&self, cluster: &str, now: Mono) -> Vec<HostPort> {
         let Some(servers) = self.0.get(cluster) else {
             return Vec::new();

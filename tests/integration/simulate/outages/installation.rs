@@ -64,9 +64,12 @@ impl<W> DerefMut for Installation<W> {
 }
 
 impl<W: World> Installation<W> {
-    /// `edits`: replacements in the configuration.
+    /// `edits`: replacements in the configuration. The database has the timers that apply without
+    /// `failover_after`; that setting has tests of its own.
     pub fn in_world(world: W, layout: Layout, edits: &[(&str, &str)]) -> Self {
-        let mut text = layout.configuration();
+        let mut text = layout
+            .configuration()
+            .replace("failover_after:", "# failover_after:");
         for (from, to) in edits {
             assert!(text.contains(from), "{from}");
             text = text.replace(from, to);

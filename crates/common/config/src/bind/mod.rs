@@ -685,6 +685,46 @@ mod tests {
     }
 
     #[test]
+    fn the_timers_of_a_database_follow_from_failover_after_if_it_is_valid() {
+        let text = |system: &str, members: &str, keys: &str| {
+            format!(
+                "version: 1\nmode: observe\nsite: {{name: fra1}}\nlisten: {{dns: ['127.0.0.1:53']}}\n\
+                 store: {{etcd: {{endpoints: ['http://127.0.0.1:2379']}}}}\n\
+                 regions: {{eu: {{layers: {{quorum: [db]}}}}}}\n\
+                 clusters: {{db: {{{system}: {{across: {{eu: [{members}]}}, {keys}}}}}}}"
+            )
+        };
+        let postgres = |keys| load(&text("postgres", "host=a user=u", keys));
+
+        let (config, _) = postgres("failover_after: 10s").unwrap();
+        let database = config.clusters.get("db").unwrap();
+        let timers = [
+            database.schedule.interval,
+            database.time_to_truth,
+            database.guard_lease(crate::DEFAULT_STOP_TIME),
+        ];
+        assert_eq!(timers.map(|it| it.as_secs()), [2, 12, 18]);
+        assert!(postgres("failover_after: 7s").is_ok());
+
+        let refusals = [
+            (postgres("failover_after: 6s"), "must be at least 7"),
+            (postgres("failover_after: 2h"), "between 1s and 1h"),
+            (
+                postgres("failover_after: 10s, time_to_truth: 5s"),
+                "replaces",
+            ),
+            (
+                load(&text("etcd", "'http://a:2379'", "failover_after: 10s")),
+                "does not apply",
+            ),
+        ];
+        for (result, expected) in refusals {
+            let printed = result.map(drop).unwrap_err().render(false);
+            assert!(printed.contains(expected), "{printed}");
+        }
+    }
+
+    #[test]
     fn patroni_gets_the_time_for_an_election_within_a_region() {
         for (second, patroni, seconds) in [
             (", host=c user=u", ", patroni: {}", 45),

@@ -158,14 +158,11 @@ impl Daemon {
 
     /// The earliest time at which something becomes due without an input.
     fn next_wake(&self, now: Now) -> Option<Mono> {
-        // A trigger that is due and has not started waits for something other than time.
         let trigger = self
             .triggers
             .all()
             .iter()
-            .filter_map(|watch| watch.state.due_in(watch.trigger(&self.setup), now.mono))
-            .filter(|remaining| !remaining.is_zero())
-            .map(|remaining| now.mono + remaining)
+            .filter_map(|watch| watch.next_wake(&self.setup, now.mono))
             .min();
         let notice = if self.stopping {
             None

@@ -53,7 +53,7 @@ impl<'a> Situation<'a> {
                     database,
                     kind,
                     since,
-                    time_to_truth: clusters[id].time_to_truth,
+                    restart_time: clusters[id].restart_time(),
                 });
             }
         }

@@ -71,6 +71,7 @@ impl SiteReporter<'_> {
             scopes: ScopeSightings::of(config, health_tracker, &regions),
             regions,
             databases: self.oversight.reported_roles(),
+            lost_writers: self.situation.lost_writers(),
             first_passes: health_tracker.first_passes(),
             misses_target: self.misses_target(),
             answers,

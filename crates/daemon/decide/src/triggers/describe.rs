@@ -213,7 +213,7 @@ impl Situation<'_> {
                 )
             }
             TriggerState::Holding { .. } => {
-                let left = state.due_in(trigger, now).unwrap_or_default();
+                let left = watch.due_in(self.setup, now).unwrap_or_default();
                 if left.is_zero() {
                     format!(
                         "{region} changed health; the workflow starts as soon as {region} can be \

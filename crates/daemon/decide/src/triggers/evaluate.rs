@@ -12,7 +12,7 @@ use pointsman_workflow::{
 };
 
 use super::start::WorkflowPlanner;
-use super::{NOTIFY_BLOCKED_AFTER, Watch};
+use super::{LastForecast, NOTIFY_BLOCKED_AFTER, Watch};
 use crate::Event;
 use crate::events::notice::{Notice, Output};
 use crate::safety::harmful_orders::PlanProgress;
@@ -86,15 +86,17 @@ impl Triggers {
         let watch = &mut self.watches[position];
         let Some(turn) = watch.state.turn() else {
             watch.forecast.clear();
+            watch.last_forecast = None;
             return true;
         };
 
-        if let Some((last_forecast, at, may_start)) = watch.last_forecast
-            && last_forecast == turn
+        if let Some(last) = watch.last_forecast
+            && last.turn == turn
             && (!is_due || watch.forecast.awaited().is_some())
-            && now.mono.since(at) < FORECAST_EVERY
+            && now.mono.since(last.at) < FORECAST_EVERY
+            && last.changes_at.is_none_or(|at| now.mono < at)
         {
-            return may_start;
+            return last.may_start;
         }
 
         let watch = &self.watches[position];
@@ -121,7 +123,12 @@ impl Triggers {
             .forecast
             .record(&mut watch.state, &decision.action, advice, now.mono);
 
-        watch.last_forecast = Some((turn, now.mono, may_start));
+        watch.last_forecast = Some(LastForecast {
+            turn,
+            at: now.mono,
+            changes_at: decision.changes_at(now),
+            may_start,
+        });
         may_start
     }
 
@@ -199,18 +206,20 @@ impl Triggers {
         let trigger = self.watches[position].trigger(setup);
         let region = situation.agreed(trigger.region);
 
-        // Waiting is useful only if the failure may end by itself.
         let watch = &mut self.watches[position];
-        let is_final = watch.state.waits()
-            && trigger.leaves()
-            && situation.has_failed_writer(&setup.workflows[watch.workflow], trigger.region);
-        watch.writers = if is_final {
+        watch.state.observe(trigger, region, now.mono);
+
+        // Waiting is useful only if the failure may end by itself.
+        let workflow = &setup.workflows[watch.workflow];
+        let writers = if !trigger.leaves() {
+            WriterOutlook::Unremarkable
+        } else if watch.state.waits() && situation.has_failed_writer(workflow, trigger.region) {
             WriterOutlook::Lost
         } else {
-            WriterOutlook::Unremarkable
+            situation.writer_outlook(watch.workflow, trigger.region)
         };
+        watch.writers.update(writers, now.mono);
 
-        watch.state.observe(trigger, region, now.mono);
         let due = watch.state.due(trigger, watch.writers, region, now.mono);
         if situation.sites.is_some_and(|sites| !sites.leads()) {
             // The leader starts the workflow, and reports what prevents it.
@@ -239,23 +248,15 @@ impl Triggers {
         setup: &Setup,
         now: Mono,
     ) -> impl Iterator<Item = (ServiceId, Approach)> {
-        self.watches
+        let approaching = self
+            .watches
             .iter()
-            .filter(|watch| watch.state.waits())
-            .flat_map(move |watch| {
-                let may_start =
-                    watch.forecast.cooldown_ends().is_none() && !watch.state.was_bad_from_start();
-                let due = if may_start {
-                    watch.state.due_in(watch.trigger(setup), now)
-                } else {
-                    None
-                };
-                let services = setup.workflows[watch.workflow]
-                    .stages
-                    .iter()
-                    .flat_map(|stage| stage.spec.services());
-                services.map(move |id| (*id, due.map_or(Approach::Held, Approach::In)))
-            })
+            .filter_map(move |watch| Some((watch, watch.approach(setup, now)?)));
+        approaching.flat_map(move |(watch, approach)| {
+            let stages = setup.workflows[watch.workflow].stages.iter();
+            let services = stages.flat_map(|stage| stage.spec.services());
+            services.map(move |id| (*id, approach))
+        })
     }
 
     /// Takes the engine's reply to a start.
@@ -360,6 +361,40 @@ impl Triggers {
             why: known.why.to_string(),
         };
         Ok((plan, cause))
+    }
+}
+
+impl Watch {
+    /// How near the start of the workflow is; `None` if nothing suggests that it will start.
+    fn approach(&self, setup: &Setup, now: Mono) -> Option<Approach> {
+        // The writer's loss starts the workflow, however much of the hold-down is left.
+        let until_loss = match self.writers {
+            WriterOutlook::Absent { lost_at, .. } if now < lost_at => Some(lost_at.since(now)),
+            _ => None,
+        };
+        if !self.state.waits() {
+            return until_loss.map(Approach::In);
+        }
+        if self.forecast.cooldown_ends().is_some() || self.state.was_bad_from_start() {
+            return Some(Approach::Held);
+        }
+
+        let due_in = self.due_in(setup, now);
+        Some(due_in.map_or(Approach::Held, |it| Approach::In(until_loss.unwrap_or(it))))
+    }
+
+    /// The time from now until the hold-down is over; `None` if the trigger is not holding.
+    pub(crate) fn due_in(&self, setup: &Setup, now: Mono) -> Option<Duration> {
+        self.state.due_in(self.trigger(setup), self.writers, now)
+    }
+
+    /// When time alone next changes what the trigger does. A trigger that is due and has not
+    /// started may wait for something other than time.
+    pub(crate) fn next_wake(&self, setup: &Setup, now: Mono) -> Option<Mono> {
+        let due_at = self.due_in(setup, now).map(|left| now + left);
+        let changes_at = self.last_forecast.and_then(|it| it.changes_at);
+        let times = due_at.into_iter().chain(changes_at);
+        times.filter(|at| *at > now).min()
     }
 }
 

@@ -50,7 +50,7 @@ impl GuardSettings {
         let patroni = supervisor
             .server_command()
             .and_then(|it| Patronictl::of_command(&it));
-        let terms = self.terms(is_armed.is_some(), patroni.is_some());
+        let terms = self.terms(supervisor.watchdog(), is_armed.is_some(), patroni.is_some());
         let (note, predecessor) =
             Note::take(supervisor.runtime_directory(), is_armed != Some(false));
 
@@ -208,7 +208,14 @@ impl Keeper {
                     });
                 }
                 GuardOutput::AskPatroni => self.ask_patroni(),
-                GuardOutput::Report { may_run, status } => self.supervisor.report(may_run, &status),
+                GuardOutput::Report {
+                    may_run,
+                    status,
+                    watchdog_at,
+                } => {
+                    self.supervisor
+                        .report(may_run, &status, watchdog_at.since(now()));
+                }
                 GuardOutput::DelayStop => self.supervisor.delay_stop(),
                 GuardOutput::Arm(is_armed) => {
                     let result = self.supervisor.set_armed(is_armed);

@@ -38,7 +38,12 @@ pub struct GuardSettings {
 }
 
 impl GuardSettings {
-    pub(super) fn terms(&self, can_withdraw: bool, is_under_patroni: bool) -> GuardTerms {
+    pub(super) fn terms(
+        &self,
+        watchdog: Duration,
+        can_withdraw: bool,
+        is_under_patroni: bool,
+    ) -> GuardTerms {
         GuardTerms {
             store_prefix: self.store.prefix.clone(),
             region_prefix: self.below(),
@@ -47,6 +52,7 @@ impl GuardSettings {
             lease: self.lease,
             site_lease: self.store.lease,
             stops_within: self.stops_within,
+            watchdog,
             asks_sites: !self.sites.is_empty(),
             can_withdraw,
             is_under_patroni,

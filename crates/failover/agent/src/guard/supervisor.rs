@@ -2,14 +2,18 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use pointsman_guard::UnitStatus;
 
 /// The service manager, which stops the server if the guard dies or hangs.
 pub trait Supervisor: Send + Sync + 'static {
     /// Shows that the guard is alive. The first `may_run` lets the server start, and starts the
-    /// watchdog.
-    fn report(&self, may_run: bool, status: &str);
+    /// watchdog, which must end the guard if no report follows within `next_within`.
+    fn report(&self, may_run: bool, status: &str, next_within: Duration);
+
+    /// The watchdog's time in the guard's unit.
+    fn watchdog(&self) -> Duration;
 
     /// Shows that the guard is alive although it was asked to stop.
     fn delay_stop(&self);

@@ -1,13 +1,11 @@
 //! Has the guards stop a writer that does not answer, unless that writer is coming back.
 
-use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::future::{Either, select};
 use pointsman_promotion::{ServerId, Step};
 
 use super::Attempt;
-use crate::guards::{Closure, ClusterGuards, SeenReports};
+use crate::guards::{Closure, ClusterGuards, SeenGuards};
 use crate::outcome::CallResult;
 use crate::server::ServerSession;
 
@@ -20,7 +18,7 @@ const STARTS_WITHIN: Duration = Duration::from_secs(10);
 /// What an attempt knows about the reports of the old writer's guards.
 #[derive(Debug, Default)]
 pub(super) struct Barring {
-    seen: SeenReports,
+    seen: SeenGuards,
     refusals: usize,
     is_refused: bool,
 }
@@ -39,12 +37,14 @@ impl<S: ServerSession> Attempt<'_, S> {
     /// A server may finish its start between that try and the bar. Its guard reports that, so the
     /// reports are read first, and the bar's transaction compares them.
     pub(super) async fn find_returned(&mut self, step: &Step) -> bool {
-        let op = self.task.op;
+        let task = self.task;
         if let Step::StopByGuard(id) = step
             && self.barring.refusals < REFUSALS_MAX
         {
-            let guards = ClusterGuards::new(self.task.agents, &op.cluster);
-            self.barring.seen = guards.reports(&op.nodes[*id].region).await;
+            let guards = ClusterGuards::new(task.agents, &task.op.cluster);
+            let region = task.op.nodes[*id].region.as_str();
+            let seen = guards.await_silent(region, task.before_promotion());
+            self.barring.seen = self.survey.look_out_during(region, seen).await;
         }
 
         self.survey.find_returned().await
@@ -62,11 +62,8 @@ impl<S: ServerSession> Attempt<'_, S> {
 
         // A writer that starts just after the bar commits until its guard has read the bar. The
         // second check then finds it stopped, and must still know what it has committed.
-        let closed = pin!(guards.close(region, &self.key, seen, task.before_promotion()));
-        let closure = match select(closed, Box::pin(self.survey.watch_barred(region))).await {
-            Either::Left((closure, _)) => closure?,
-            Either::Right((never, _)) => match never {},
-        };
+        let closed = guards.close(region, &self.key, seen, task.before_promotion());
+        let closure = self.survey.watch_barred_during(region, closed).await?;
 
         if closure == Closure::ReportChanged {
             if !was_barred {

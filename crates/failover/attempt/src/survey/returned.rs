@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::{Either, join, join_all, select};
 use pointsman_base::FailureClass;
 use pointsman_cluster::LogMark;
 use pointsman_promotion::{LatePosition, ServerId, WriteRole};
@@ -47,17 +47,73 @@ impl<S: ServerSession> Survey<'_, S> {
         has_returned
     }
 
-    /// Records how far the unreachable servers of a barred region get, if they return before their
-    /// guards act.
-    pub(crate) async fn watch_barred(&self, region: &str) -> Infallible {
+    /// Awaits `wait`, and meanwhile keeps trying the unreachable servers of a region. A host that
+    /// stays silent throughout needs no further try afterwards, for which clients would wait.
+    pub(crate) async fn look_out_during<T>(
+        &mut self,
+        region: &str,
+        wait: impl Future<Output = T>,
+    ) -> T {
         let task = self.task;
-        let is_unreachable =
-            |id: &ServerId| task.op.nodes[*id].region == region && self.slots[*id].seen.is_err();
-        let unreachable: Vec<ServerId> = (0..self.slots.len()).filter(is_unreachable).collect();
+        let unreachable = self.unreachable_in(region);
+        let began = task.mono();
+        let mut has_accepted = vec![false; unreachable.len()];
 
-        join_all(unreachable.into_iter().map(|id| watch_log::<S>(task, id))).await;
-        std::future::pending().await
+        let lookouts = unreachable.iter().zip(&mut has_accepted);
+        let lookouts = join_all(lookouts.map(|(id, accepted)| look_out(task, *id, accepted)));
+        let result = alongside(wait, lookouts).await;
+
+        // A refusal is noticed at once, so only the tries at a silent host are worth saving.
+        let now = task.mono();
+        for (id, accepted) in unreachable.into_iter().zip(has_accepted) {
+            let slot = &mut self.slots[id];
+            let is_silent = slot.failure_class() == Some(FailureClass::Silent) && !accepted;
+            slot.silent_until = (is_silent && now.since(began) >= QUICK_TRY).then_some(now);
+        }
+        result
     }
+
+    /// Like [`Self::look_out_during`]. It also records how far the unreachable servers of a barred
+    /// region get, if they return before their guards act.
+    pub(crate) async fn watch_barred_during<T>(
+        &mut self,
+        region: &str,
+        wait: impl Future<Output = T>,
+    ) -> T {
+        let task = self.task;
+        let unreachable = self.unreachable_in(region).into_iter();
+        let watches = join_all(unreachable.map(|id| watch_log::<S>(task, id)));
+        alongside(self.look_out_during(region, wait), watches).await
+    }
+
+    fn unreachable_in(&self, region: &str) -> Vec<ServerId> {
+        let is_unreachable = |id: &ServerId| {
+            self.task.op.nodes[*id].region == region && self.slots[*id].seen.is_err()
+        };
+        (0..self.slots.len()).filter(is_unreachable).collect()
+    }
+}
+
+/// Awaits `main`, and runs `background` until then.
+async fn alongside<T>(main: impl Future<Output = T>, background: impl Future) -> T {
+    match select(Box::pin(main), Box::pin(background)).await {
+        Either::Left((result, _)) => result,
+        Either::Right((_, main)) => main.await,
+    }
+}
+
+/// Tries to connect to a server until it accepts.
+async fn look_out<P: Platform>(task: Task<'_, P>, id: ServerId, has_accepted: &mut bool) {
+    let address = &task.op.nodes[id].target.address;
+    while task
+        .agents
+        .time_to_connect(address, QUICK_TRY)
+        .await
+        .is_none()
+    {
+        task.sleep(WATCH_EVERY).await;
+    }
+    *has_accepted = true;
 }
 
 async fn watch_log<S: ServerSession>(task: Task<'_, S::Platform>, id: ServerId) -> Infallible {
@@ -91,13 +147,19 @@ impl<S: ServerSession> Slot<S> {
         self.seen.is_ok() && self.still_stuck().is_none()
     }
 
+    /// Whether continuous tries have failed until a moment ago. They stand in for one more try.
+    pub(super) fn was_just_silent(&mut self, task: Task<'_, S::Platform>) -> bool {
+        let until = self.silent_until.take();
+        until.is_some_and(|until| task.mono().since(until) < WATCH_EVERY)
+    }
+
     fn failure_class(&self) -> Option<FailureClass> {
         self.seen.as_ref().err().map(|failure| failure.class)
     }
 
     async fn has_returned(&mut self, task: Task<'_, S::Platform>, id: ServerId) -> bool {
         let before = self.failure_class();
-        if self.session.is_none() {
+        if self.session.is_none() && !self.was_just_silent(task) {
             self.open_if_listening(task, id).await;
         }
 

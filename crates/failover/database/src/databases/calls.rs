@@ -47,11 +47,10 @@ impl Databases {
             .map(|database| database.succession.local_upstreams().clone())
             .unwrap_or_default();
         op.context.semi_sync = database.and_then(DatabaseModel::semi_sync).cloned();
-        op.context.timeout = config
-            .clusters
-            .get(&op.cluster)
-            .map(|cluster| cluster.schedule.timeout)
-            .unwrap_or_default();
+
+        let cluster = config.clusters.get(&op.cluster);
+        op.context.timeout = cluster.map(|it| it.schedule.timeout).unwrap_or_default();
+        op.context.failover_after = cluster.and_then(|it| Some(it.failover_after?.get()));
     }
 
     /// Adds the token of the database's last promotion to an operation.

@@ -34,8 +34,12 @@ const PATRONI_KEEP: &str =
   remove_data_directory_on_diverged_timelines: false
 ";
 
-const MYSQL: &str =
-    "# In the option file of every server:\nread_only = ON\nlog_slave_updates = ON\n";
+const MYSQL: &str = "\
+# In the option file of every server. A promotion can wait as long as the timeout.
+read_only = ON
+log_slave_updates = ON
+slave_net_timeout = 10
+";
 
 const MYSQL_DATA: &str = "\
 # A rejoin renames the data directory, so `mysql` must be able to write its parent. If it cannot, move the data to:
@@ -50,6 +54,9 @@ const MARIADB_BACKUP: &str = "\
 const REDIS: &str = "\
 # In the configuration file of every server. The primary also needs the replicas' `masterauth`.
 appendonly yes
+# A promotion can wait as long as the timeout.
+repl-timeout 10
+repl-ping-replica-period 1
 ";
 
 const REDIS_REJOIN: &str = "\

@@ -81,12 +81,16 @@ impl<'a> History<'a> {
         };
         let mut it = Installation::new(scenario.conditions.clone(), edits);
 
-        let setup = it.daemon().setup();
+        // The bounds of `failover_after` hold for one fault of the writer. Histories combine faults
+        // of all kinds, so both kinds of timers get the same limit: the bound without that setting.
+        let text = scenario.conditions.layout.configuration();
+        let text = text.replace("failover_after:", "# failover_after:");
+        let setup = crate::installation::setup("nyc1", &text, crate::installation::WORKFLOW);
         let guarantee = setup
             .guarantees()
             .into_iter()
             .find(|guarantee| guarantee.service == "shop");
-        let times = guarantee.and_then(|guarantee| pointsman_report::power_cut(setup, &guarantee));
+        let times = guarantee.and_then(|guarantee| pointsman_report::power_cut(&setup, &guarantee));
         let times = times.expect("a trigger covers the writer");
         let mut bound = times
             .guarded_outage_max

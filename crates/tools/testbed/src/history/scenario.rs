@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fastrand::Rng;
+use pointsman_config::FailoverAfter;
 
 use crate::installation::{Conditions, Direction, Fault, Layout, Moment, Node, Partition};
 
@@ -342,6 +343,13 @@ impl Scenario {
         if rng.bool() {
             let episode = Episode::routine(&mut rng, &theme);
             scenario.episodes.push(episode);
+        }
+
+        // The setting assumes that standbys give up no later.
+        let conditions = &mut scenario.conditions;
+        conditions.has_failover_after = rng.bool();
+        if conditions.has_failover_after {
+            conditions.stream_timeout = conditions.stream_timeout.min(FailoverAfter::USUAL.get());
         }
         scenario
     }

@@ -9,7 +9,7 @@ use pointsman_guard::{
     ASK_MAX, Guard, GuardOutput, GuardPredecessor, GuardRequestId, GuardTerms, GuardedRole,
     ServerPlacement, ServerSighting,
 };
-use pointsman_store_protocol::guards::{DEFAULT_LEASE, GuardStop, of_region};
+use pointsman_store_protocol::guards::{GuardStop, of_region};
 
 use super::layout::{REGIONS, SITES};
 use super::network::Node;
@@ -23,6 +23,8 @@ const RESTART_AFTER: Duration = Duration::from_secs(2);
 const STOPS_WITHIN: Duration = Duration::from_secs(5);
 /// How long the path unit takes to pass a request for a start on.
 const START_REQUEST_TAKES: Duration = Duration::from_millis(300);
+/// How long before the watchdog a guard stops its writer itself.
+const ACTS_AHEAD: Duration = Duration::from_millis(300);
 /// How long before its guard must act a writer is about to be stopped.
 const JUST_BEFORE: Duration = Duration::from_millis(20);
 /// The round trips of a question to a site.
@@ -48,6 +50,8 @@ struct Running {
     is_ready: bool,
     is_stopping: bool,
     reported_at: Mono,
+    /// When the watchdog acts, on the host's clock.
+    watchdog_at: Mono,
 }
 
 #[derive(PartialEq)]
@@ -72,6 +76,13 @@ impl GuardUnit {
 }
 
 impl Installation {
+    fn guard_lease(&self) -> Duration {
+        let database = self.sites[0].setup.config.clusters.get("db");
+        database
+            .expect("the example has it")
+            .guard_lease(STOPS_WITHIN)
+    }
+
     pub(super) fn start_guard(&mut self, region: usize) {
         if !self.conditions.has_guards {
             return;
@@ -82,7 +93,7 @@ impl Installation {
             region_prefix: of_region(PREFIX, "db", REGIONS[region]),
             name: "server".to_owned(),
             members: SITES.len(),
-            lease: DEFAULT_LEASE,
+            lease: self.guard_lease(),
             site_lease: self.sites[0]
                 .setup
                 .config
@@ -90,7 +101,8 @@ impl Installation {
                 .etcd
                 .as_ref()
                 .map_or(Duration::ZERO, |etcd| etcd.lease),
-            stops_within: STOPS_WITHIN + WATCHDOG,
+            stops_within: STOPS_WITHIN,
+            watchdog: WATCHDOG,
             asks_sites: self.conditions.guards_ask_sites,
             can_withdraw: true,
             is_under_patroni: false,
@@ -117,6 +129,7 @@ impl Installation {
             is_ready: false,
             is_stopping: false,
             reported_at: self.now,
+            watchdog_at: Mono::default(),
         });
         self.report_placement(region);
     }
@@ -319,10 +332,19 @@ impl Installation {
                     .await;
                 Answer::Sites((are_alone == Ok(true)).then_some(asked_at))
             }),
-            GuardOutput::Report { may_run, .. } => {
+            GuardOutput::Report {
+                may_run,
+                watchdog_at,
+                ..
+            } => {
                 running.reported_at = self.now;
+                running.watchdog_at = if running.is_stopping {
+                    now + WATCHDOG
+                } else {
+                    watchdog_at
+                };
                 if may_run && !std::mem::replace(&mut running.is_ready, true) {
-                    self.watch_guard(region, shared.id, WATCHDOG);
+                    self.watch_guard(region, shared.id, Duration::ZERO);
                     self.continue_start(region);
                 }
             }
@@ -387,12 +409,13 @@ impl Installation {
             else {
                 return;
             };
-            let silence = it
-                .now
-                .since(running.reported_at)
-                .mul_f64(running.process.drift.rate);
-            if silence < WATCHDOG {
-                return it.watch_guard(region, id, WATCHDOG - silence + Duration::from_millis(1));
+
+            // A later report may set an earlier time.
+            let drift = &running.process.drift;
+            let left = running.watchdog_at.since(drift.read(it.now).mono);
+            if !left.is_zero() {
+                let wait = left.div_f64(drift.rate).min(Duration::from_secs(1));
+                return it.watch_guard(region, id, wait + Duration::from_millis(1));
             }
 
             it.note(format_args!(
@@ -460,7 +483,7 @@ impl Installation {
 
         // The guard counts from the read that came before this renewal.
         let renewal_took = self.conditions.round_trip * 2;
-        let time_left = DEFAULT_LEASE - STOPS_WITHIN - WATCHDOG - renewal_took - JUST_BEFORE;
+        let time_left = self.guard_lease() - STOPS_WITHIN - ACTS_AHEAD - renewal_took - JUST_BEFORE;
         self.on_host(region, time_left, move |it| {
             if it.hosts[region].guard.renewed_at == now && it.is_open(region) {
                 it.announce(Moment::GuardAboutToStop);

@@ -117,6 +117,8 @@ pub struct Conditions {
     pub layout: Layout,
     /// The database is MariaDB, not PostgreSQL.
     pub is_mariadb: bool,
+    /// The database has the example's `failover_after`. Without it, the released timers apply.
+    pub has_failover_after: bool,
     /// Each database server has a guard.
     pub has_guards: bool,
     /// The guards run in the units of an earlier release, so they report and restart nothing.
@@ -154,6 +156,7 @@ impl Conditions {
             layout,
             has_guards,
             is_mariadb: false,
+            has_failover_after: false,
             has_released_units: false,
             guards_ask_sites: true,
             web_needs_writer: false,
@@ -196,6 +199,7 @@ impl Conditions {
             layout,
             has_guards: layout != Layout::OneSite && rng.u8(..4) > 0,
             is_mariadb: false,
+            has_failover_after: false,
             has_released_units: false,
             guards_ask_sites: rng.u8(..4) > 0,
             web_needs_writer: rng.bool(),
@@ -226,7 +230,12 @@ pub(super) fn configuration(conditions: &Conditions, edits: &[(&str, &str)]) -> 
         assert!(text.contains(from), "the configuration lacks {from:?}");
         text = text.replace(from, to);
     }
-    text
+
+    if conditions.has_failover_after {
+        text
+    } else {
+        text.replace("failover_after:", "# failover_after:")
+    }
 }
 
 /// Reads a site's configuration. `workflow`: the files, separated by lines of `---`.

@@ -15,6 +15,8 @@ use super::{Fault, Installation};
 
 /// The round trips of a probe: TCP, TLS and a request.
 const ROUND_TRIPS: u32 = 3;
+/// How long a round waits for a server that is known to be silent.
+const ROUND_GRACE: Duration = Duration::from_millis(250);
 /// A heartbeat that has waited this long counts as hanging.
 const HANGS_AFTER: Duration = Duration::from_secs(15);
 
@@ -86,13 +88,23 @@ impl Installation {
         let last_answer = answering
             .map(|region| self.probe_takes(site, Node::Database(region)))
             .max();
-        let timeout = config.clusters[config.groups[group].cluster]
-            .schedule
-            .timeout;
-        let took = if [EU, US].iter().any(is_silent) {
-            timeout
-        } else {
-            last_answer.unwrap_or_default()
+        let cluster = &config.clusters[config.groups[group].cluster];
+        let timeout = cluster.schedule.timeout;
+
+        // With `failover_after`, a round does not wait for a server that has timed out twice.
+        let mut is_awaited = false;
+        for region in [EU, US] {
+            let since = &mut self.sites[site].silent_since[region];
+            *since = is_silent(&region).then(|| since.unwrap_or(self.now));
+            is_awaited |= since.is_some_and(|since| {
+                let is_known = self.now.since(since) > 2 * timeout + cluster.schedule.interval;
+                !is_known || cluster.failover_after.is_none()
+            });
+        }
+        let took = match last_answer {
+            Some(last) if !is_awaited && [EU, US].iter().any(is_silent) => last + ROUND_GRACE,
+            Some(last) if !is_awaited => last,
+            _ => timeout,
         };
 
         for region in [EU, US] {

@@ -37,6 +37,8 @@ pub(super) struct Site {
     pub running: Option<Running>,
     /// The last heartbeat of the current process.
     pub heartbeat: Option<Linearizable>,
+    /// Since when its probes of each server have gone unanswered.
+    pub silent_since: [Option<Mono>; 2],
     /// The embedded store while no process runs.
     store: SimulatedStore,
     drift: Drift,
@@ -77,6 +79,7 @@ impl Site {
             setup,
             running: None,
             heartbeat: None,
+            silent_since: [None; 2],
             store: SimulatedStore::default(),
             drift,
         }

@@ -72,10 +72,9 @@ impl Cluster {
     }
 
     /// The length of the guards' leases, unless `guard --lease` sets another one.
-    pub fn guard_lease(&self) -> Duration {
-        self.failover_after.map_or(DEFAULT_GUARD_LEASE, |setting| {
-            setting.guard_lease(DEFAULT_STOP_TIME)
-        })
+    pub fn guard_lease(&self, stop_time: Duration) -> Duration {
+        self.failover_after
+            .map_or(DEFAULT_GUARD_LEASE, |it| it.guard_lease(stop_time))
     }
 
     /// The longest time without a leader before the cluster counts as lost.

@@ -220,7 +220,7 @@ async fn readiness(
         let slow = node
             .stream(task)
             .await?
-            .and_then(|(stream, _)| stream.slow_timeout(name));
+            .and_then(|(stream, _)| stream.slow_timeout(name, task.op));
         defects.extend(slow.map(|(defect, advised)| {
             defect.fix([format!("SET GLOBAL {setting} = {};", advised.as_secs())])
         }));

@@ -199,7 +199,7 @@ async fn standby(node: &Node, task: Task<'_>, name: &str) -> Result<Vec<Defect>,
         .facts
         .receiver
         .as_ref()
-        .and_then(|(stream, _)| stream.slow_timeout(name))
+        .and_then(|(stream, _)| stream.slow_timeout(name, task.op))
     {
         defects.push(defect.fix(set("wal_receiver_timeout", &show_span(advised))));
     }

@@ -213,7 +213,7 @@ async fn notes(
         state
             .stream
             .as_ref()
-            .and_then(|stream| stream.slow_timeout(name))
+            .and_then(|stream| stream.slow_timeout(name, task.op))
             .map(|(defect, _)| defect),
     );
     Ok(defects)

@@ -104,6 +104,9 @@ pub struct DatabaseContext {
     /// The `timeout` of the cluster's checks, which suffices for a login at its most distant
     /// server.
     pub timeout: Duration,
+    /// The database's `failover_after`, if it has that setting.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failover_after: Option<Duration>,
     /// The regions to which an operator could not run the workflow instead.
     pub closed_regions: Vec<String>,
     /// Asks a readiness test to report [`Takeovers`](crate::Takeovers). An agent sends them only on

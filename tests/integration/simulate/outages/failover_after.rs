@@ -1,0 +1,150 @@
+//! With `failover_after: 10s`, a shorter interruption is harmless, and a longer one ends soon. The
+//! times are virtual, so they follow from the timers alone.
+
+use std::time::Duration;
+
+use pointsman_base::Diagnostics;
+use pointsman_testbed::installation::Layout::{self, ThreeSites, TwoDataCentres};
+use pointsman_testbed::installation::{
+    CONFIGURATION, Conditions, EU, Fault, Installation, Moment, Partition, US, WORKFLOW, setup,
+};
+
+const LAYOUTS: [Layout; 2] = [ThreeSites, TwoDataCentres];
+/// Faults begin this much later, to meet the probes and renewals in different phases.
+const PHASES: [u64; 4] = [0, 550, 1100, 1650];
+
+fn conditions(layout: Layout) -> Conditions {
+    Conditions {
+        has_failover_after: true,
+        ..Conditions::usual(layout, true)
+    }
+}
+
+/// An installation for each layout and phase, with and without an application that fails while
+/// there is no writer.
+fn installations(edits: &[(&str, &str)]) -> Vec<Installation> {
+    let mut all = Vec::new();
+    for layout in LAYOUTS {
+        for (position, phase) in PHASES.into_iter().enumerate() {
+            let mut conditions = conditions(layout);
+            conditions.web_needs_writer = position % 2 == 1;
+
+            let mut it = Installation::new(conditions, edits);
+            it.run_for(Duration::from_millis(phase)).unwrap();
+            all.push(it);
+        }
+    }
+    all
+}
+
+fn has_moved(it: &Installation) -> bool {
+    it.writer() == US && it.serves()
+}
+
+#[test]
+fn a_lost_writer_is_replaced_without_waiting_for_the_hold_down() {
+    let faults = [
+        (Fault::PowerCut(EU), 25),
+        (Fault::cut(Partition::Host(EU)), 25),
+        (Fault::RegionPowerCut(EU), 28),
+        (Fault::ServerFreeze(EU), 30),
+    ];
+    for (fault, seconds) in faults {
+        for mut it in installations(&[("for: 10s", "for: 5m")]) {
+            it.begin(fault);
+            it.within(seconds, has_moved);
+        }
+    }
+}
+
+#[test]
+fn a_failing_application_still_gets_the_whole_hold_down() {
+    let mut it = Installation::new(conditions(ThreeSites), &[("for: 10s", "for: 1m")]);
+    it.begin(Fault::ApplicationFails(EU));
+    it.pass(60);
+    assert!(it.executions().is_empty(), "{:#?}", it.story);
+    it.within(30, has_moved);
+}
+
+#[test]
+fn an_interruption_of_ten_seconds_stops_and_starts_nothing() {
+    let faults = [
+        Fault::cut(Partition::Host(EU)),
+        Fault::ServerFreeze(EU),
+        Fault::HostPause(EU),
+        Fault::GuardFreeze(EU),
+    ];
+    for fault in faults {
+        for mut it in installations(&[]) {
+            it.begin(fault);
+            it.pass(10);
+            it.end(fault);
+
+            // A server that its guard had killed would be closed for some seconds.
+            for _ in 0..60 {
+                it.run_for(Duration::from_millis(500)).unwrap();
+                assert!(it.is_open(EU), "{:#?}", it.story);
+            }
+            assert!(it.executions().is_empty(), "{:#?}", it.story);
+        }
+    }
+}
+
+#[test]
+fn an_application_that_fails_with_its_database_does_not_start_the_failover_sooner() {
+    let mut conditions = conditions(ThreeSites);
+    conditions.web_needs_writer = true;
+    let mut it = Installation::new(conditions, &[("for: 10s", "for: 3s")]);
+
+    it.begin(Fault::ServerFreeze(EU));
+    it.run_for(Duration::from_millis(11_900)).unwrap();
+    assert!(it.executions().is_empty(), "{:#?}", it.story);
+    it.within(20, has_moved);
+}
+
+#[test]
+fn an_application_gets_time_to_recover_after_its_database_has_returned() {
+    for mut it in installations(&[("for: 10s", "for: 6s")]) {
+        it.begin(Fault::ServerFreeze(EU));
+        it.begin(Fault::ApplicationFails(EU));
+        it.pass(10);
+        it.end(Fault::ServerFreeze(EU));
+        it.pass(2);
+        it.end(Fault::ApplicationFails(EU));
+
+        it.pass(30);
+        assert!(it.executions().is_empty(), "{:#?}", it.story);
+    }
+}
+
+#[test]
+fn a_writer_whose_guard_returns_before_its_lease_ends_keeps_its_role() {
+    let cut = Fault::cut(Partition::Host(EU));
+    let mut it = Installation::new(conditions(ThreeSites), &[]);
+    it.at_moment(Moment::BeforeBar, move |it| {
+        it.after(Duration::from_millis(500), move |it| it.end(cut));
+    });
+
+    it.begin(cut);
+    it.pass(90);
+    assert_eq!(it.executions().len(), 1, "{:#?}", it.story);
+    assert!(it.serves() && it.promotions() == 0, "{:#?}", it.story);
+}
+
+#[test]
+fn check_warns_if_a_failover_may_take_longer_than_the_rto() {
+    let warnings = |rto: &str, setting: &str| {
+        let objective = format!("objectives: {{rto: {rto}}}\n    switched_by:");
+        let text = CONFIGURATION
+            .replace("switched_by:", &objective)
+            .replace("failover_after: 10s", setting);
+
+        let mut diagnostics = Diagnostics::default();
+        pointsman_report::warn_of_slow_failovers(&setup("nyc1", &text, WORKFLOW), &mut diagnostics);
+        diagnostics.render(false)
+    };
+
+    assert_eq!(warnings("45s", "failover_after: 10s"), "");
+    assert!(warnings("30s", "failover_after: 10s").contains("a failure of the writer's disk"));
+    assert!(warnings("45s", "").contains("a power cut of the writer's host"));
+}
