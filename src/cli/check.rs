@@ -596,12 +596,13 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
             );
         }
 
-        for (fault, outage) in &times.guarded_outages {
-            line(
-                "with guards, clients can commit again within",
-                rounded_up_span(*outage),
-                &format!("after {fault}"),
-            );
+        for (position, (fault, outage)) in times.guarded_outages.iter().enumerate() {
+            let what = if position == 0 {
+                "with guards, clients can commit again within"
+            } else {
+                "and they commit again within"
+            };
+            line(what, rounded_up_span(*outage), &format!("after {fault}"));
         }
         if !times.guarded_outages.is_empty() {
             let note =

@@ -174,6 +174,6 @@ class Failback:
 
 def printed_bound(check_output: str, guards: bool) -> float | None:
     """The longest bound of any fault. Without guards a person must act, so it is that for the start of the workflow."""
-    label = "clients can commit again" if guards else "a silent writer starts the workflow"
+    label = "commit again" if guards else "a silent writer starts the workflow"
     found = re.findall(rf"{label} within +(?=\d)(?:(\d+) min ?)?(?:([\d.]+) s)?", check_output)
     return max((60 * int(minutes or 0) + float(seconds or 0) for minutes, seconds in found), default=None)
