@@ -92,7 +92,7 @@ pub enum Stay<'a> {
 /// Why the scope must not move yet.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Wait<'a> {
-    /// The failure may still end by itself. Otherwise the workflow starts at this time.
+    /// The failure may be temporary. Otherwise the workflow starts at this time.
     HoldDown(Mono),
     /// The region cannot be measured, or its newest results contradict its health.
     Uncertain,

@@ -209,7 +209,7 @@ impl Triggers {
         let watch = &mut self.watches[position];
         watch.state.observe(trigger, region, now.mono);
 
-        // Waiting is useful only if the failure may end by itself.
+        // Waiting is useful only if the failure may be temporary.
         let workflow = &setup.workflows[watch.workflow];
         let writers = if !trigger.leaves() {
             WriterOutlook::Unremarkable
