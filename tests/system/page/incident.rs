@@ -3,6 +3,7 @@
 use super::chromium::{Browser, PHONE};
 use super::world::{TWO, paste, report, service, start};
 use crate::common::etcd::Etcd;
+use crate::common::{PATIENCE, until};
 
 const REGIONS: [&str; 2] = ["eu-west", "us-east"];
 const FAILOVER: &str = "version: 1\nstages:\n  \
@@ -62,9 +63,17 @@ fn a_question_is_shown_with_its_commands_and_ends_with_its_execution() {
     report(&daemon, "eu-west", "fail", "status 500");
     browser.open(&daemon, "");
 
-    // The blocked trigger, or later its stall.
     browser.wait_for(".problems li:has(.critical)", "automation is off");
+    browser.wait_for(".problems li:has(.critical)", "has not failed over");
+
+    // The stall ends as soon as the workflow starts.
     paste(&daemon, "pointsman automation on --reason test");
+    until("the workflow to start", PATIENCE, || {
+        !daemon.executions().is_empty()
+    });
+    let problems = daemon.cli(&["status", "--problems"]);
+    assert!(!problems.out.contains("has not failed over"), "{problems}");
+
     browser.wait_for(".waits", "Give up eu-west?");
     browser.assert_fits();
     assert_eq!(

@@ -241,12 +241,15 @@ impl Triggers {
 
     /// The failovers that should have started and have not.
     pub fn stalls(&self, situation: Situation<'_>, now: Now) -> Vec<StallView> {
-        let watches = self.all().iter();
-        watches
-            .filter_map(|watch| {
-                Some(self.stall_view(situation, watch, watch.stalled_since()?, now))
-            })
-            .collect()
+        let view = |watch: &Watch| {
+            let since = watch.stalled_since()?;
+
+            // Stalls are updated once a second. If the workflow has started meanwhile, the stall's
+            // command would compete with the execution's own question.
+            let is_current = watch.narrow(situation).is_stalled(watch);
+            is_current.then(|| self.stall_view(situation, watch, since, now))
+        };
+        self.all().iter().filter_map(view).collect()
     }
 
     fn stall_view(
