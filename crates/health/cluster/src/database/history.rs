@@ -1,11 +1,17 @@
 //! What is known about a database's writer apart from the round that is judged.
 
+use std::time::Duration;
+
 use pointsman_base::Mono;
 use pointsman_config::Group;
 
 use super::crashes::Crashes;
 use crate::NodeView;
 use crate::case::Case;
+use crate::past::Past;
+
+/// How late a process that runs normally may judge a round again.
+const RECHECK_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// What the caller knows about a database's writer from other sources than the judged rounds.
 /// Servers are given by their position.
@@ -66,9 +72,30 @@ pub(crate) struct WriterHistory {
     pub stuck_writer: Option<usize>,
     /// See [`Memory::presumes_loss`](crate::Memory::presumes_loss).
     pub presumes_loss: bool,
+    /// When the last round was judged.
+    judged_at: Option<Mono>,
 }
 
 impl WriterHistory {
+    /// Starts the wait for an absent writer again if this process has missed the wait's end.
+    ///
+    /// Suppose that the writer restarts, this process is paused for 20 s, and the writer restarts
+    /// once more. The two absences would look like one, and with `failover_after` nothing else
+    /// delays the failover.
+    pub(super) fn discount_pause(&mut self, case: &Case<'_>, past: &mut Past) {
+        let Some(judged_at) = self.judged_at.replace(case.now) else {
+            return;
+        };
+
+        let wait = case.cluster.time_to_truth;
+        let was_paused = case.now.since(judged_at) > wait + RECHECK_DELAY_MAX;
+        if was_paused && case.cluster.failover_after.is_some() {
+            let was_running = |since: &mut Mono| judged_at.since(*since) <= wait;
+            self.silent_since.take_if(was_running);
+            past.leaderless_since.take_if(was_running);
+        }
+    }
+
     /// Fills in from `clues` what this process has not seen itself, and times the writer's silence.
     pub(super) fn begin_round(&mut self, case: &Case<'_>, clues: &WriterClues) {
         let is_silent =

@@ -53,6 +53,7 @@ pub(super) fn judge(
     history: &mut WriterHistory,
     clues: &WriterClues,
 ) -> Judgement {
+    history.discount_pause(case, past);
     history.begin_round(case, clues);
 
     let answered = case.answers(Facts::as_database);

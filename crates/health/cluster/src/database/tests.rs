@@ -820,3 +820,18 @@ fn a_standby_beside_the_lost_writer_does_not_bring_its_region_back_after_a_resta
         assert_eq!(regions[&RegionId(2)].0, Standing::Degraded, "{states}");
     }
 }
+
+#[test]
+fn a_pause_of_this_process_does_not_join_two_short_absences_of_the_writer() {
+    let mut bench = well(2);
+    bench.cluster.failover_after = Some(pointsman_config::FailoverAfter::new(3 * SECOND));
+    assert_eq!(bench.round("xs").verdict, Standing::Electing);
+
+    bench.now = bench.now + 20 * SECOND;
+    assert_eq!(bench.round("xs").verdict, Standing::Electing);
+    assert_eq!(bench.settled("xs").verdict, Standing::NoQuorum);
+
+    // A loss that was observed for long enough stays one.
+    bench.now = bench.now + 20 * SECOND;
+    assert_eq!(bench.round("xs").verdict, Standing::NoQuorum);
+}
