@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 
+use futures_util::FutureExt as _;
 use ring::digest::{Context, Digest, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -30,6 +31,7 @@ use pointsman_config::HostPort;
 
 use super::stream::{Wire, metered, secured, talk};
 use super::{Close, Contact, Failure, Meter, Net, TrustFiles, read_secret};
+use crate::Ending;
 
 /// Bytes accepted for the login, and for each answer.
 const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
@@ -124,13 +126,39 @@ impl fmt::Debug for Session {
     }
 }
 
+/// The connection of a finished session. It sends `COM_QUIT` when it is dropped, because MariaDB
+/// would otherwise log a warning about each check.
+struct IdleWire(Wire);
+
+impl IdleWire {
+    async fn closed(&mut self) -> Ending {
+        crate::held::closed(&mut self.0).await
+    }
+}
+
+impl Drop for IdleWire {
+    fn drop(&mut self) {
+        const QUIT: [u8; 5] = [1, 0, 0, 0, 1];
+
+        // One try is enough, because the send buffer of an idle connection is empty.
+        let send = async {
+            self.0.write_all(&QUIT).await?;
+            self.0.flush().await
+        };
+        let _ = send.now_or_never();
+    }
+}
+
 impl Session {
     /// Ends the session, or leaves it open and idle if `net` holds connections.
     pub fn finish(self, contact: &Contact, net: &Net) {
-        if !self.unanswered
-            && let Some(offer) = net.offer()
-        {
-            offer.hold(contact.peer, crate::held::closed(self.wire));
+        if self.unanswered {
+            return;
+        }
+
+        let mut idle = IdleWire(self.wire);
+        if let Some(offer) = net.offer() {
+            offer.hold(contact.peer, async move { idle.closed().await });
         }
     }
 
