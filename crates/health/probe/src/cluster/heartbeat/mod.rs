@@ -28,7 +28,7 @@ pub(crate) async fn commit(
         hangs_after: cluster.time_to_truth,
     };
     let login = cluster.kind.heartbeat()?;
-    let contact = &mut Contact::new(2 * cluster.schedule.timeout);
+    let contact = &mut Contact::new(time_limit(cluster));
     Some(match &cluster.kind {
         ClusterKind::Postgres(options) => {
             postgres::commit(contact, net, options, writer.postgres()?, login, beat).await
@@ -38,6 +38,16 @@ pub(crate) async fn commit(
         }
         _ => return None,
     })
+}
+
+/// A hang is reported by the third heartbeat, after two have timed out. With `failover_after`, that
+/// must be possible by the time that the writer counts as lost.
+fn time_limit(cluster: &Cluster) -> Duration {
+    let timeout = cluster.schedule.timeout;
+    match cluster.failover_after {
+        Some(_) => (cluster.time_to_truth / 3).clamp(timeout, 2 * timeout),
+        None => 2 * timeout,
+    }
 }
 
 #[derive(Clone, Copy)]
