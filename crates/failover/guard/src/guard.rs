@@ -404,11 +404,11 @@ impl Guard {
         } = &self.state;
 
         // MySQL starts read-only, but an operator may make it the writer again as soon as it
-        // answers.
+        // answers. A start would also keep the guard from confirming the stop to a promotion.
         let is_about_to_start = matches!(role, GuardedRole::ReaderAt(_))
             && !self.state.may_have_started
             && !placement.has_process()
-            && held.awaits_confirmation();
+            && (held.awaits_confirmation() || held.owes_stop());
         let role = if is_about_to_start {
             &GuardedRole::Writer
         } else {
@@ -567,6 +567,7 @@ impl Guard {
         let (stored, reading) = reading::interpret(&self.state.terms, &done);
         let permission = self.trust.judge(&reading, read.is_permitted(), now);
 
+        self.state.note_leases(&stored);
         let (renewal, next) = Renewal::begin(&mut self.state, stored, read, permission);
         self.phase = Phase::Renewing {
             renewal: Box::new(renewal),
@@ -621,7 +622,9 @@ impl Guard {
             _ if self.state.held.is_leaving && !is_last => Duration::ZERO,
             // Without a permission, each read includes the sites' large reports, and a bar can last
             // for months.
-            Ok(Permission::Barred(_)) if !is_last => terms.idle_beat(),
+            Ok(Permission::Barred(_)) if !is_last && !self.state.held.has_earlier_lease => {
+                terms.idle_beat()
+            }
             Ok(_) => terms.beat(),
             Err(_) => self.overdue_after(now),
         };

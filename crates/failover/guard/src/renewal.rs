@@ -40,6 +40,12 @@ pub(super) struct Leases {
 }
 
 impl State {
+    /// Records whether etcd still has the lease of an earlier process.
+    pub fn note_leases(&mut self, stored: &StoredGuards) {
+        self.held.has_earlier_lease =
+            self.leases.writer.is_none() && stored.leases.contains_key(&self.terms.name);
+    }
+
     /// The circumstances of a request that is sent now.
     pub fn sent_at(&self, now: Mono) -> Sent {
         Sent {

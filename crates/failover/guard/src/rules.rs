@@ -37,6 +37,8 @@ pub(super) struct Held {
     pub doubt: Option<Doubt>,
     /// Why the last renewal failed.
     pub trouble: Option<String>,
+    /// The last read has shown a lease that an earlier process has left.
+    pub has_earlier_lease: bool,
 }
 
 impl Held {
@@ -44,6 +46,11 @@ impl Held {
     pub fn awaits_confirmation(&self) -> bool {
         let is_undecided = self.until.is_none() && self.barred.is_none() && self.trouble.is_none();
         is_undecided && matches!(self.doubt, None | Some(Doubt::Unconfirmed(_)))
+    }
+
+    /// Whether a promotion may be waiting until this guard confirms that its server has stopped.
+    pub fn owes_stop(&self) -> bool {
+        self.barred.is_some() && self.has_earlier_lease
     }
 
     /// Lets a writer run at least until `until`.

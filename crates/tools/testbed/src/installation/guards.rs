@@ -19,7 +19,10 @@ use crate::faulty_store::PREFIX;
 
 /// The settings of the guard's unit, and the default of `--stops-within`.
 const WATCHDOG: Duration = Duration::from_secs(3);
-const RESTART_AFTER: Duration = Duration::from_secs(2);
+const RESTART_AFTER: Duration = Duration::from_millis(200);
+/// The unit adds this pause if the previous process has run for less than [`BRIEF_RUN`].
+const RESTART_PAUSE: Duration = Duration::from_secs(2);
+const BRIEF_RUN: Duration = Duration::from_secs(6);
 const STOPS_WITHIN: Duration = Duration::from_secs(5);
 /// How long the path unit takes to pass a request for a start on.
 const START_REQUEST_TAKES: Duration = Duration::from_millis(300);
@@ -40,6 +43,7 @@ pub(super) struct GuardUnit {
     last_stop: Option<GuardStop>,
     /// When etcd last got a renewal.
     renewed_at: Mono,
+    started_at: Mono,
 }
 
 struct Running {
@@ -113,6 +117,7 @@ impl Installation {
             wall_offset: Duration::ZERO,
         };
         let unit = &mut self.hosts[region].guard;
+        unit.started_at = self.now;
         let predecessor = GuardPredecessor {
             is_armed: !unit.is_disarmed,
             permitted_until: unit.permitted_until.take(),
@@ -447,6 +452,8 @@ impl Installation {
 
         let wait = if running.is_stopping {
             Duration::from_millis(100)
+        } else if self.now.since(self.hosts[region].guard.started_at) < BRIEF_RUN {
+            RESTART_AFTER + RESTART_PAUSE
         } else {
             RESTART_AFTER
         };
