@@ -10,7 +10,7 @@ use crate::NodeView;
 use crate::case::Case;
 use crate::past::Past;
 
-/// How late a process that runs normally may judge a round again.
+/// How late a process that runs normally may judge the round at the end of a wait.
 const RECHECK_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// What the caller knows about a database's writer from other sources than the judged rounds.
@@ -74,6 +74,8 @@ pub(crate) struct WriterHistory {
     pub presumes_loss: bool,
     /// When the last round was judged.
     judged_at: Option<Mono>,
+    /// The wait for the present absence of the writer has already started again.
+    has_restarted_wait: bool,
 }
 
 impl WriterHistory {
@@ -87,12 +89,21 @@ impl WriterHistory {
             return;
         };
 
+        let Some(absent_since) = self.silent_since.or(past.leaderless_since) else {
+            self.has_restarted_wait = false;
+            return;
+        };
+
         let wait = case.cluster.time_to_truth;
+        let was_waiting = judged_at.since(absent_since) <= wait;
         let was_paused = case.now.since(judged_at) > wait + RECHECK_DELAY_MAX;
-        if was_paused && case.cluster.failover_after.is_some() {
-            let was_running = |since: &mut Mono| judged_at.since(*since) <= wait;
-            self.silent_since.take_if(was_running);
-            past.leaderless_since.take_if(was_running);
+
+        // Only once, because rounds that are always this late must still lead to a failover.
+        let may_restart = case.cluster.failover_after.is_some() && !self.has_restarted_wait;
+        if was_waiting && was_paused && may_restart {
+            self.has_restarted_wait = true;
+            self.silent_since = None;
+            past.leaderless_since = None;
         }
     }
 

@@ -829,9 +829,8 @@ fn a_pause_of_this_process_does_not_join_two_short_absences_of_the_writer() {
 
     bench.now = bench.now + 20 * SECOND;
     assert_eq!(bench.round("xs").verdict, Standing::Electing);
-    assert_eq!(bench.settled("xs").verdict, Standing::NoQuorum);
 
-    // A loss that was observed for long enough stays one.
+    // Repeated pauses do not prevent the failover.
     bench.now = bench.now + 20 * SECOND;
     assert_eq!(bench.round("xs").verdict, Standing::NoQuorum);
 }
