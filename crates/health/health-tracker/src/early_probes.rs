@@ -102,9 +102,10 @@ impl HealthTracker {
         }
 
         // Start a round early enough that the members answer just when the time to truth ends.
+        // They may answer sooner than last time, and a round that ends too early costs another one.
         if let Some(deadline) = state.memory.decides_at() {
             let answer_time = round.took.saturating_sub(round.waited);
-            let start = (deadline - answer_time).max(now + gap);
+            let start = (deadline - answer_time * 2 / 3).max(now + gap);
             self.early_probes.add_retry(target, start + DEADLINE_MARGIN);
         }
 
