@@ -97,9 +97,12 @@ class Mariadb(System):
         return manual.edited(command, {" -p ": f" -p{PASSWORD} "})
 
     def apply_settings(self, settings: str) -> None:
-        """The settings take effect at the next start. No site runs yet that would reopen a restarted writer."""
+        """The file takes effect at the next start. Its comments have the statements for the running servers."""
+        statements = dict(re.findall(r"^#   on (every server|each replica): (.*)$", settings, re.MULTILINE))
         for host in self.server_hosts:
             host.write(f"{SETTINGS}/90-failover.cnf", f"[mysqld]\n{settings}")
+            host.shell("mariadb", stdin=statements["every server"])
+        self.hosts[STANDBY].shell("mariadb", stdin=statements["each replica"])
 
     def orders(self, server: Node) -> set[int]:
         return set(map(int, self.hosts[server].shell("mariadb -N", stdin="SELECT id FROM shop.orders").split()))

@@ -41,6 +41,18 @@ log_slave_updates = ON
 slave_net_timeout = 10
 ";
 
+const MYSQL_TIMEOUT: &str = "\
+# A running server needs the timeout too, and a replica must then ask for more frequent heartbeats:
+#   on every server: SET GLOBAL slave_net_timeout = 10;
+#   on each replica: STOP REPLICA; CHANGE REPLICATION SOURCE TO SOURCE_HEARTBEAT_PERIOD = 5; START REPLICA;
+";
+
+const MARIADB_TIMEOUT: &str = "\
+# A running server needs the timeout too, and a replica must then ask for more frequent heartbeats:
+#   on every server: SET GLOBAL slave_net_timeout = 10;
+#   on each replica: STOP REPLICA; CHANGE MASTER TO MASTER_HEARTBEAT_PERIOD = 5; START REPLICA;
+";
+
 const MYSQL_DATA: &str = "\
 # A rejoin renames the data directory, so `mysql` must be able to write its parent. If it cannot, move the data to:
 # datadir = /var/lib/mysql/data
@@ -112,11 +124,14 @@ impl Blueprint {
             (System::Mariadb, _) => (MYSQL, &[MYSQL_DATA, MARIADB_BACKUP]),
             (System::Redis, _) => (REDIS, &[REDIS_REJOIN]),
         };
-        if self.rejoins() {
-            always.to_owned() + &for_rejoin.concat()
-        } else {
-            always.to_owned()
-        }
+        let for_running = match database.system {
+            System::Mysql => MYSQL_TIMEOUT,
+            System::Mariadb => MARIADB_TIMEOUT,
+            System::Postgres | System::Redis => "",
+        };
+
+        let for_rejoin = if self.rejoins() { for_rejoin } else { &[] };
+        [always, for_running, &for_rejoin.concat()].concat()
     }
 
     /// The agents come before the sites, which would otherwise report them as missing.

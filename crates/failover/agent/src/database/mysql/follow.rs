@@ -114,13 +114,7 @@ pub(super) fn change_source(
     (user, password): (&str, &str),
     more: &[(String, String)],
 ) -> String {
-    // Before MySQL 8.0.23 the keywords are those of MariaDB.
-    let (statement, prefix) =
-        if node.state.product == Product::Mariadb || node.version() < (8, 0, 23) {
-            ("CHANGE MASTER TO", "MASTER")
-        } else {
-            ("CHANGE REPLICATION SOURCE TO", "SOURCE")
-        };
+    let (statement, prefix) = node.source_keywords();
     let host = quoted(&to.host);
     let port = to.port;
     let encrypted = task

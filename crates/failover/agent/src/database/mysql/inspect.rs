@@ -222,7 +222,16 @@ async fn readiness(
             .await?
             .and_then(|(stream, _)| stream.slow_timeout(name, task.op));
         defects.extend(slow.map(|(defect, advised)| {
-            defect.fix([format!("SET GLOBAL {setting} = {};", advised.as_secs())])
+            // A replica keeps both values until it connects again. With its old heartbeat period,
+            // it would lose the connection whenever the writer is idle.
+            let (change, prefix) = node.source_keywords();
+            let period = advised.as_secs_f64() / 2.0;
+            defect.fix([
+                format!("SET GLOBAL {setting} = {};", advised.as_secs()),
+                node.of_replica("STOP REPLICA;"),
+                format!("{change} {prefix}_HEARTBEAT_PERIOD = {period};"),
+                node.of_replica("START REPLICA;"),
+            ])
         }));
     }
 

@@ -64,14 +64,7 @@ impl Node {
             );
         }
 
-        // An abandoned session must time out, and a statement must not wait for a lock
-        // indefinitely.
-        let longest = (task.call.timeout + Duration::from_secs(10)).as_secs();
-        let settings = format!(
-            "SET SESSION autocommit = 1, sql_mode = 'STRICT_ALL_TABLES', lock_wait_timeout = 5, \
-             innodb_lock_wait_timeout = 5, wait_timeout = {longest}"
-        );
-        session.query(&contact, &settings).await?;
+        session.query(&contact, &session_settings(task)).await?;
         let state = session.state(&contact).await?;
         if let Some(source) = state
             .source
@@ -208,6 +201,16 @@ impl Node {
         }
     }
 
+    /// The statement that changes a replica's source, and the prefix of its options. Before MySQL
+    /// 8.0.23 they are those of MariaDB.
+    pub(super) fn source_keywords(&self) -> (&'static str, &'static str) {
+        if self.state.product == Product::Mariadb || self.version() < (8, 0, 23) {
+            ("CHANGE MASTER TO", "MASTER")
+        } else {
+            ("CHANGE REPLICATION SOURCE TO", "SOURCE")
+        }
+    }
+
     /// The version, as far as statements depend on it.
     pub(super) fn version(&self) -> (u32, u32, u32) {
         self.session.version_number()
@@ -218,6 +221,15 @@ impl Node {
         contact.phases = self.phases;
         contact
     }
+}
+
+/// An abandoned session must time out, and a statement must not wait for a lock indefinitely.
+pub(super) fn session_settings(task: Task<'_>) -> String {
+    let longest = (task.call.timeout + Duration::from_secs(10)).as_secs();
+    format!(
+        "SET SESSION autocommit = 1, sql_mode = 'STRICT_ALL_TABLES', lock_wait_timeout = 5, \
+         innodb_lock_wait_timeout = 5, wait_timeout = {longest}"
+    )
 }
 
 /// Logs in as this user.
