@@ -699,6 +699,48 @@ async fn a_stopped_writer_is_replaced_without_approval_if_the_policy_allows_it()
     );
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn commits_that_arrive_just_before_the_promotion_do_not_count_as_lost() {
+    const SLOW_PROMOTION: &str = "
+        ALTER FUNCTION pg_promote RENAME TO promote_now;
+        CREATE FUNCTION pg_catalog.pg_promote(boolean, integer) RETURNS boolean SECURITY DEFINER
+        LANGUAGE sql AS 'SELECT pg_sleep(5); SELECT promote_now($1, $2)'";
+    const PROMOTING: &str =
+        "SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SELECT pg_promote%'";
+    const ORDER: &str = "INSERT INTO orders (note) VALUES (md5(random()::text))";
+    let pair = Pair::start();
+    gives_up_after(&pair.west, "4s");
+    pair.east.sql(SLOW_PROMOTION);
+    pair.east.wait_for(&pair.west);
+
+    // Only the agent cannot reach the writer.
+    let mut op = unasked(pair.writer("west"), &pair.east);
+    let port = std::mem::replace(
+        &mut op.nodes[0].target.address.port,
+        crate::common::ports::free(),
+    );
+    let question = asks_about(apply(PROMOTE, op.clone()).await, |_| true);
+    let promotion = tokio::spawn(perform(approved(call(PROMOTE, op), &question)));
+
+    until("the promotion", crate::common::PATIENCE, || {
+        pair.west.sql(PROMOTING) == "1"
+    });
+    pair.east.sql(ORDER);
+    pair.east.wait_for(&pair.west);
+    let done = promoted(promotion.await.unwrap(), "west");
+    pair.east.sql(ORDER);
+
+    let Op::Database(mut fence) = done.owed.unwrap().op else {
+        panic!("a fence is owed")
+    };
+    fence.nodes[0].target.address.port = port;
+    if let Some(owed) = &mut fence.owed {
+        owed.server = Some(fence.nodes[0].target.address.clone());
+    }
+    let paid = fenced(apply("owed", fence).await, "east");
+    assert_eq!(paid.outputs["lost_transactions"], "1", "{}", paid.detail);
+}
+
 /// Sets how long a standby waits for a silent writer before it closes the connection.
 pub(crate) fn gives_up_after(standby: &Postgres, span: &str) {
     standby.sql(&format!("ALTER SYSTEM SET wal_receiver_timeout = '{span}'"));

@@ -4,6 +4,7 @@
 
 mod installed;
 mod partition;
+mod prepared;
 mod returned;
 mod standby;
 

@@ -1,16 +1,15 @@
 //! A client for PostgreSQL. Its sessions are bounded in time and memory, and end when dropped.
 
-use std::collections::HashMap;
 use std::fmt;
 use std::future::Future;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
-use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::BytesMut;
 use pointsman_base::SecretRef;
 use pointsman_config::{HostPort, PostgresTls};
 use rustls::pki_types::ServerName;
@@ -20,10 +19,8 @@ use tokio::sync::oneshot;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::error::{DbError, SqlState};
 use tokio_postgres::tls::{ChannelBinding, TlsConnect};
-use tokio_postgres::types::ToSql;
-use tokio_postgres::{
-    Client, Connection, NoTls, Row, SimpleQueryMessage, SimpleQueryRow, Statement,
-};
+use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::{Client, Connection, NoTls, Row, SimpleQueryMessage, SimpleQueryRow};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -233,10 +230,22 @@ fn classify_query(code: &SqlState, peer: &HostPort, description: &str) -> Failur
     }
 }
 
+/// The SQL type of a parameter; `None` if it has none of the common ones.
+fn type_of(parameter: &(dyn ToSql + Sync)) -> Option<Type> {
+    const COMMON: [Type; 6] = [
+        Type::TEXT,
+        Type::INT8,
+        Type::INT4,
+        Type::BOOL,
+        Type::TEXT_ARRAY,
+        Type::INT8_ARRAY,
+    ];
+    let fits = |it: &Type| parameter.to_sql_checked(it, &mut BytesMut::new()).is_ok();
+    COMMON.into_iter().find(fits)
+}
+
 /// A session on a PostgreSQL server. Dropping it ends it, even in the middle of a statement.
 pub struct Session {
-    /// Dropped before the client, which closes them. A pooler would keep them otherwise.
-    statements: Mutex<HashMap<String, Statement>>,
     client: Client,
     address: HostPort,
     peer: SocketAddr,
@@ -378,7 +387,6 @@ impl Session {
             Ok(Err(error)) => Err(SqlFailure::of_login(&error, login, meter.heard())),
             Ok(Ok(client)) => Ok(Self {
                 client,
-                statements: Mutex::default(),
                 address: login.address.clone(),
                 peer,
                 alive,
@@ -388,7 +396,6 @@ impl Session {
 
     /// Ends the session, or leaves it open and idle if `net` holds connections.
     pub fn finish(mut self, net: &Net) {
-        self.statements = Mutex::default();
         if let Some(offer) = net.offer() {
             offer.hold(Some(self.peer), async move {
                 self.alive.closed().await;
@@ -396,6 +403,11 @@ impl Session {
                 Ending::Closed
             });
         }
+    }
+
+    /// Whether the server is known to have ended the session.
+    pub fn is_closed(&self) -> bool {
+        self.client.is_closed()
     }
 
     /// Address that the session is connected to.
@@ -437,9 +449,12 @@ impl Session {
         deadline: Deadline,
     ) -> Result<Vec<Row>, SqlFailure> {
         let rows = async {
-            match params {
-                [] => self.client.query_typed(sql, &[]).await,
-                _ => self.client.query(&self.prepared(sql).await?, params).await,
+            // Without the types, the server must describe the statement first. That takes another
+            // round trip, and clients wait while a promotion sends its statements.
+            let typed = params.iter().map(|it| Some((*it, type_of(*it)?)));
+            match typed.collect::<Option<Vec<_>>>() {
+                Some(typed) => self.client.query_typed(sql, &typed).await,
+                None => self.client.query(sql, params).await,
             }
         };
         self.wait(rows, deadline).await
@@ -467,22 +482,6 @@ impl Session {
                 ))
             })?;
         Ok(row)
-    }
-
-    /// Preparing takes a round trip, and a promotion repeats its queries while clients wait.
-    async fn prepared(&self, sql: &str) -> Result<Statement, tokio_postgres::Error> {
-        let cache = || {
-            self.statements
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-        };
-        if let Some(statement) = cache().get(sql) {
-            return Ok(statement.clone());
-        }
-
-        let statement = self.client.prepare(sql).await?;
-        cache().insert(sql.to_owned(), statement.clone());
-        Ok(statement)
     }
 
     async fn is_aurora(&self, deadline: Deadline) -> bool {

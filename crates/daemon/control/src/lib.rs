@@ -28,7 +28,7 @@
 //! - `rehearsals`: simulates the next outage, with the results of those tests
 //! - `fences`: reads the fencing state kept in databases, and rebuilds the bars of guards
 //! - `promotions`: reads the same state at a site that has lost etcd
-//! - `returned_sessions`: ends the sessions of applications at an old writer
+//! - `chores`: prepares promotions, removes unneeded bars, and ends sessions at an old writer
 //! - `pending_upgrade`: decides when a new process may take over
 //! - `updates`, `schedules`: turn dynamic updates and schedules into orders
 //! - `history`, `reports`: read the past from the store, outside the loop
@@ -40,6 +40,7 @@ mod calls;
 mod catch_up;
 mod change;
 mod channels;
+mod chores;
 mod event_log;
 mod exposed;
 mod feed;
@@ -61,7 +62,6 @@ mod reload;
 mod reports;
 mod resolver;
 mod restore;
-mod returned_sessions;
 mod run;
 mod schedules;
 mod shared_keys;

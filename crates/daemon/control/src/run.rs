@@ -43,12 +43,12 @@ use self::upgrade::PendingUpgrade;
 use super::beacon::{Beacon, SocketTests};
 use super::calls::Calls;
 use super::catch_up::CatchUp;
+use super::chores::Chores;
 use super::feed::Feed;
 use super::fences::Fences;
 use super::handle::{ControlMessage, Handle, MESSAGES_MAX, ReplySender, TraceEvent};
 use super::notices::Notices;
 use super::promotions::Promotions;
-use super::returned_sessions::ReturnedSessions;
 use super::signatures::Signatures;
 use super::stale_load::StaleLoad;
 use super::telemetry::Durations;
@@ -223,7 +223,7 @@ struct Control {
     notices: Notices,
     fences: Fences,
     promotions: Promotions,
-    returned_sessions: ReturnedSessions,
+    chores: Chores,
     signatures: Signatures,
     unmeasured: Unmeasured,
     stale_load: StaleLoad,

@@ -48,7 +48,7 @@ use futures_util::future::BoxFuture;
 use pointsman_attempt::{CallResult, StageMemory, not_applied, unknown};
 use pointsman_config::{Config, DatabaseHost, OutboundProxy};
 use pointsman_io::{Clock, Net};
-use pointsman_promotion::WriterHistory;
+use pointsman_promotion::{MissedWriter, WriterHistory};
 use pointsman_workflow::{Call, DatabaseOp, NodeFenceRecord, Op, Outcome, Provider, RetryAdvice};
 
 /// All agents of this process.
@@ -57,6 +57,7 @@ pub struct Agents {
     net: Net,
     proxy: Option<Arc<OutboundProxy>>,
     memory: StageMemory,
+    shelves: Arc<database::Shelves>,
     mails: notify::mail::UnfinishedMails,
     guards: Guards,
     host: Option<Arc<DatabaseHost>>,
@@ -71,6 +72,7 @@ impl Agents {
         Self {
             net,
             memory: StageMemory::default(),
+            shelves: Arc::default(),
             mails: notify::mail::UnfinishedMails::default(),
             guards: Guards::default(),
             host: None,
@@ -188,6 +190,25 @@ impl Agents {
         site: &'a str,
     ) -> BoxFuture<'a, Result<Vec<NodeFenceRecord>, String>> {
         Box::pin(database::read_fences(self, op, history, site))
+    }
+
+    /// See [`pointsman_attempt::prepare`]. The calls of these agents and their clones profit from it.
+    pub fn prepare<'a>(
+        &'a self,
+        op: &'a DatabaseOp,
+        missed: &'a MissedWriter,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(database::prepare(self, op, missed))
+    }
+
+    /// See [`pointsman_attempt::lift_unneeded_bar`].
+    pub fn lift_unneeded_bar<'a>(
+        &'a self,
+        op: &'a DatabaseOp,
+        region: &'a str,
+        site: &'a str,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(database::lift_unneeded_bar(self, op, region, site))
     }
 
     /// Performs a call. Ends by the call's timeout, plus its [`Call::undo_time`] and a short time

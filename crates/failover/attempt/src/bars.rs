@@ -1,22 +1,24 @@
-//! Writes the bars of a cluster again, after etcd may have lost them.
+//! Maintains the bars of a cluster between its moves: writes them again after etcd may have lost
+//! them, and removes one that is no longer needed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join;
-use pointsman_base::Timer as _;
+use pointsman_base::{TimeLimit, Timer as _};
 use pointsman_etcd_protocol::below;
 use pointsman_etcd_protocol::messages::{Compare, Expected, Operation, Range, Transaction};
 use pointsman_guard::{BARRED, Bar};
-use pointsman_promotion::{BarPlan, WriterHistory};
+use pointsman_promotion::{BarPlan, WriterHistory, may_lift_bar};
 use pointsman_store_protocol::Leader;
 use pointsman_store_protocol::guards::of_cluster;
 use pointsman_workflow::{DatabaseOp, NodeFenceRecord};
 
 use crate::guards::{ClusterGuards, read, store_of, write};
 use crate::inspect::{observed, remembered};
-use crate::platform::{AttemptProgress, GuardStore, Platform};
+use crate::platform::{AttemptProgress, GuardStore, Platform, Task, inspection};
 use crate::server::ServerSession;
+use crate::survey::Survey;
 
 /// Time that one server has to answer, unless the cluster's `timeout` is longer. After a start,
 /// role changes wait for these answers.
@@ -59,6 +61,38 @@ pub async fn read_fences<S: ServerSession>(
         .await
         .map_err(describe_failure)?;
     Ok(memories)
+}
+
+/// Removes the bar of a region whose servers all follow the writer, on behalf of `site`, which is
+/// the leader. The region's guards then hold leases again, so that the next promotion there need
+/// not wait for them.
+///
+/// # Errors
+/// etcd does not answer, or `site` does not lead.
+pub async fn lift_unneeded_bar<S: ServerSession>(
+    agents: &S::Platform,
+    op: &DatabaseOp,
+    region: &str,
+    site: &str,
+) -> Result<(), String> {
+    // The bar is read before the servers are observed, and its removal compares the revision. So a
+    // bar that a promotion writes meanwhile stays.
+    let bars = Bars::read(agents, &op.cluster, site).await?;
+
+    let deadline = TimeLimit::after(agents.timer(), ANSWER_WAIT.max(op.context.timeout) * 4);
+    let call = inspection("bar", op, deadline);
+    let task = Task {
+        agents,
+        call: &call,
+        op,
+        deadline,
+    };
+    let survey = Box::pin(Survey::<S>::open(task, |_| false)).await;
+
+    if may_lift_bar(survey.snapshot(), op, region) {
+        bars.lift(region).await?;
+    }
+    Ok(())
 }
 
 /// The bars of one cluster, as the leader site has read them.
@@ -109,6 +143,32 @@ impl<'a, P: Platform> Bars<'a, P> {
             leads,
             by_region,
         })
+    }
+
+    /// Removes a bar, unless that or the leader has changed since they were read.
+    async fn lift(self, region: &str) -> Result<(), String> {
+        let Some(bar) = self.by_region.get(region) else {
+            return Ok(());
+        };
+
+        let key = ClusterGuards::new(self.agents, self.cluster).bar_key(region);
+        let transaction = Transaction {
+            when: vec![
+                Compare::new(&key, Expected::Revision(bar.revision)),
+                self.leads,
+            ],
+            ..Transaction::of([Operation::Delete(Range::key(key.clone()))])
+        };
+
+        // The read finds a connection that works.
+        read(self.agents, Range::key(key)).await?;
+        if write(self.agents, transaction).await?.succeeded {
+            self.agents.note(AttemptProgress::BarLifted {
+                cluster: self.cluster,
+                region,
+            });
+        }
+        Ok(())
     }
 
     /// Adds the bars that are missing and removes one that is out of date, all or nothing. From now

@@ -163,22 +163,29 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
 
     /// Whether there are leases, and all of their guards have ceased to renew them.
     async fn are_silent(&self, stored: &StoredGuards) -> bool {
+        !stored.leases.is_empty() && self.count_renewed(stored).await == 0
+    }
+
+    /// The number of leases whose guards are not known to have ceased to renew them.
+    async fn count_renewed(&self, stored: &StoredGuards) -> usize {
+        let mut renewed = 0;
         for (name, lease) in &stored.leases {
-            let (Some(guard), Ok(lease)) = (stored.guards.get(name), lease.parse()) else {
-                return false;
-            };
-
-            // Guards of earlier releases renew four times per lease. etcd rounds the time down.
-            let length = Duration::from_secs(guard.lease);
-            let usual_min = (length - length / 4).saturating_sub(Duration::from_secs(1));
-            let answer = ask(self.agents, EtcdRequest::TimeToLive(lease)).await;
-            let time_left = answer.ok().and_then(|it| it.time_left().ok());
-            if time_left.is_none_or(|left| left >= usual_min) {
-                return false;
-            }
+            renewed += usize::from(!self.is_silent(stored, name, lease).await);
         }
+        renewed
+    }
 
-        !stored.leases.is_empty()
+    async fn is_silent(&self, stored: &StoredGuards, name: &str, lease: &str) -> bool {
+        let (Some(guard), Ok(lease)) = (stored.guards.get(name), lease.parse()) else {
+            return false;
+        };
+
+        // Guards of earlier releases renew four times per lease. etcd rounds the time down.
+        let length = Duration::from_secs(guard.lease);
+        let usual_min = (length - length / 4).saturating_sub(Duration::from_secs(1));
+        let answer = ask(self.agents, EtcdRequest::TimeToLive(lease)).await;
+        let time_left = answer.ok().and_then(|it| it.time_left().ok());
+        time_left.is_some_and(|left| left < usual_min)
     }
 
     /// Waits while a guard reports that its server is starting.
@@ -333,9 +340,14 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
         // Any of several guards may be the new writer's. One that has no lease after two of its
         // renewals does not run.
         let renewed = TimeLimit::after(self.agents.timer(), stored.longest() / 2);
-        while stored.leases.len() < stored.guards.len()
-            && (stored.leases.is_empty() || !renewed.over())
-        {
+        loop {
+            // After a reboot, etcd still has the lease of the previous guard process. The new
+            // process has none yet, and would kill the server as soon as that is promoted.
+            let leases = self.count_renewed(&stored).await;
+            if leases >= stored.guards.len() || (leases > 0 && renewed.over()) {
+                return Ok(());
+            }
+
             if until.sleep(POLL_INTERVAL).await.is_err() {
                 let why = format!(
                     "the guard in {region} has no lease, and would stop the new writer at once"
@@ -344,8 +356,6 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
             }
             stored = self.read(region).await.map_err(lost)?;
         }
-
-        Ok(())
     }
 
     /// Removes the bar of a region.

@@ -29,13 +29,16 @@ mod late_positions;
 mod memory;
 mod outcome;
 mod platform;
+mod preparation;
 mod pulse;
 mod reopen;
 mod report;
 mod server;
+mod shelf;
+mod silences;
 mod survey;
 
-pub use bars::{Bars, read_fences};
+pub use bars::{Bars, lift_unneeded_bar, read_fences};
 pub use driver::{ended_by, perform};
 pub use guards::ClusterGuards;
 pub use host_messages::{Description, HostAnswer, HostFailure, HostOrder, HostRequest};
@@ -46,7 +49,9 @@ pub use platform::{
     AttemptProgress, CallDeadline, Depth, GuardStore, Platform, RegionLeaders, STATEMENT_TIME_MAX,
     Task, inspection, pause,
 };
+pub use preparation::prepare;
 pub use pulse::Pulse;
 pub use reopen::reopen;
 pub use server::{Fencing, NoAnswer, ProvenFence, ServerSession, WriterEntry};
+pub use shelf::SessionShelf;
 pub use survey::Survey;

@@ -205,6 +205,13 @@ pub enum AttemptProgress<'a> {
         /// The region.
         region: &'a str,
     },
+    /// It has removed the bar of a region whose servers follow the writer.
+    BarLifted {
+        /// The database.
+        cluster: &'a str,
+        /// The region.
+        region: &'a str,
+    },
     /// It has written the bars that etcd had lost.
     BarsRebuilt {
         /// The database.

@@ -13,6 +13,7 @@ use pointsman_workflow::{DatabaseNode, TookOver};
 use super::pulse::Pulse;
 use crate::outcome::CallResult;
 use crate::platform::{CallDeadline, Depth, Platform, Task};
+use crate::shelf::SessionShelf;
 
 /// A session at one server.
 pub trait ServerSession: Sized {
@@ -25,6 +26,22 @@ pub trait ServerSession: Sized {
         spec: &DatabaseNode,
         budget: Duration,
     ) -> Result<Self, NoAnswer>;
+
+    /// Where a process keeps the sessions that it has opened ahead of a promotion; `None` if it
+    /// opens none.
+    fn shelf(_agents: &Self::Platform) -> Option<&SessionShelf<Self>> {
+        None
+    }
+
+    /// Does the slow parts of an inspection and a promotion in advance. It changes nothing.
+    async fn warm_up(&mut self, _task: Task<'_, Self::Platform>) -> Result<(), NoAnswer> {
+        Ok(())
+    }
+
+    /// Makes a session from the shelf equal to one that this task has opened.
+    async fn adopt(&mut self, _task: Task<'_, Self::Platform>) -> Result<(), NoAnswer> {
+        Ok(())
+    }
 
     /// Reads the fence record.
     async fn record(

@@ -20,6 +20,7 @@ use super::pulse::Pulse;
 use super::server::{NoAnswer, ServerSession};
 use crate::outcome::{CallResult, not_applied};
 use crate::platform::{AttemptProgress, Depth, Platform, RegionLeaders, Task};
+use crate::preparation::take_prepared;
 
 /// A server counts as unreachable after this many tries, so that one lost packet decides nothing.
 const TRIES: u32 = 3;
@@ -363,20 +364,28 @@ impl<S: ServerSession> Slot<S> {
             return;
         }
 
+        let node = &task.op.nodes[id];
+        if let Some(session) = Box::pin(take_prepared::<S>(task, node)).await {
+            return self.session = Some(session);
+        }
+
         let patience = (task.call.timeout / 4).min(PATIENCE_MAX);
         let until = task.deadline.within(patience);
         let budget = if patient { patience / TRIES } else { QUICK_TRY };
 
         // The daemon's checks stand in for the earlier tries. The call cannot succeed without its
         // own region, so more tries there delay no client.
-        let node = &task.op.nodes[id];
         let has_failed =
             node.region != task.op.region && task.op.refusing.contains(&node.target.address);
 
         // A triggered failover tries the lost writer again just before it bars its region, and from
         // then on. A long try now would only make clients wait.
         let is_first_try = patient && task.call.attempt == 1 && task.op.lost_writer.is_some();
-        let budget = if has_failed && is_first_try && task.op.context.failover_after.is_some() {
+        let is_lost = has_failed && is_first_try && task.op.context.failover_after.is_some();
+        if is_lost && let Some(silence) = task.agents.memory().silences.of(node, task.mono()) {
+            return self.seen = Err(silence.failure);
+        }
+        let budget = if is_lost {
             budget.min(LOST_WRITER_TRY)
         } else {
             budget

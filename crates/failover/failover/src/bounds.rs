@@ -61,6 +61,11 @@ impl RecoveryBounds {
         })
     }
 
+    /// The longest time from the end of a guard's lease until clients can commit again.
+    pub fn after_lease(lease: Duration) -> Duration {
+        margin(lease) + PROMOTION
+    }
+
     /// Each kind of fault, as the end of a sentence, with its bound.
     pub fn by_fault(&self) -> [(&'static str, Duration); 4] {
         [

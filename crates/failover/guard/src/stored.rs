@@ -162,10 +162,13 @@ impl StoredGuards {
         if self.guards.is_empty() || !self.leases.is_empty() {
             return false;
         }
-        if writes || self.barred.is_none() {
+        if writes {
             return true;
         }
-        self.present.is_empty() && self.guards.values().all(|guard| guard.shows_presence)
+
+        // A guard that is still present after the removal of its bar is about to take a lease.
+        let would_show = |guard: &GuardRecord| self.barred.is_none() || guard.shows_presence;
+        self.present.is_empty() && self.guards.values().all(would_show)
     }
 
     /// Whether every guard has confirmed its server's stop for the bar with this revision.
@@ -214,6 +217,10 @@ mod tests {
             present: [name()].into(),
             ..barred.clone()
         };
+        let just_lifted = StoredGuards {
+            barred: None,
+            ..present.clone()
+        };
         let of_earlier_release = GuardRecord {
             shows_presence: false,
             ..record
@@ -230,6 +237,7 @@ mod tests {
             (&held, [false, false]),
             (&barred, [true, true]),
             (&present, [true, false]),
+            (&just_lifted, [true, false]),
             (&earlier, [true, false]),
         ];
         for (stored, lacks) in table {

@@ -6,9 +6,25 @@
 
 use std::collections::BTreeSet;
 
-use pointsman_workflow::{ExecutionId, NodeFenceRecord, Promotion};
+use pointsman_workflow::{DatabaseOp, ExecutionId, NodeFenceRecord, Promotion};
 
-use crate::{WriteRole, execution_of};
+use crate::{Snapshot, WriteRole, execution_of};
+
+/// Whether a region needs its bar no longer, because each of its servers is a standby that streams
+/// from the only writer, directly or through other standbys.
+pub fn may_lift_bar(snapshot: &Snapshot, op: &DatabaseOp, region: &str) -> bool {
+    let writers = snapshot
+        .reachable()
+        .filter(|(_, state)| state.role == WriteRole::Writer);
+    let follows_writer = |id| {
+        snapshot.state(id).is_some_and(|state| {
+            state.role == WriteRole::Standby && snapshot.gains_commits((id, state))
+        })
+    };
+
+    let mut servers = (0..op.nodes.len()).filter(|id| op.nodes[*id].region == region);
+    writers.count() == 1 && servers.all(follows_writer)
+}
 
 /// What the daemon has recorded about the writer of one cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

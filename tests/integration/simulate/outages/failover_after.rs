@@ -47,7 +47,7 @@ fn a_lost_writer_is_replaced_without_waiting_for_the_hold_down() {
         (Fault::PowerCut(EU), 25),
         (Fault::cut(Partition::Host(EU)), 25),
         (Fault::RegionPowerCut(EU), 28),
-        (Fault::ServerFreeze(EU), 30),
+        (Fault::ServerFreeze(EU), 22),
     ];
     for (fault, seconds) in faults {
         for mut it in installations(&[("for: 10s", "for: 5m")]) {
@@ -129,6 +129,65 @@ fn a_writer_whose_guard_returns_before_its_lease_ends_keeps_its_role() {
     it.pass(90);
     assert_eq!(it.executions().len(), 1, "{:#?}", it.story);
     assert!(it.serves() && it.promotions() == 0, "{:#?}", it.story);
+}
+
+#[test]
+fn a_frozen_writer_that_resumes_while_its_replacement_is_prepared_keeps_its_role() {
+    let freeze = Fault::ServerFreeze(EU);
+    for millis in (11_000..15_000).step_by(500) {
+        let mut it = Installation::new(conditions(TwoDataCentres), &[]);
+        it.begin(freeze);
+        it.run_for(Duration::from_millis(millis)).unwrap();
+        it.end(freeze);
+
+        // A login takes less than a second.
+        it.pass(1);
+        let was_too_late = it.has_guard_key(EU, "barred");
+        assert!(millis > 12_000 || !was_too_late, "{:#?}", it.story);
+
+        it.pass(60);
+        assert!(it.serves(), "{:#?}", it.story);
+        assert_eq!(it.writer() == US, was_too_late, "{:#?}", it.story);
+    }
+}
+
+#[test]
+fn a_region_stays_barred_until_its_server_follows_the_new_writer() {
+    let mut it = Installation::new(conditions(ThreeSites), &[]);
+    it.begin(Fault::PowerCut(EU));
+    it.within(30, has_moved);
+    it.end(Fault::PowerCut(EU));
+    it.pass(60);
+    assert!(it.has_guard_key(EU, "barred"), "{:#?}", it.story);
+
+    // A standby that receives nothing proves too little.
+    let cut = Fault::cut(Partition::Replication);
+    it.begin(cut);
+    it.rebuild(EU);
+    it.pass(60);
+    assert!(it.is_standby(EU), "{:#?}", it.story);
+    assert!(it.has_guard_key(EU, "barred"), "{:#?}", it.story);
+
+    it.end(cut);
+    it.within(30, |it| {
+        !it.has_guard_key(EU, "barred") && it.has_guard_key(EU, "lease/")
+    });
+}
+
+#[test]
+fn a_standby_whose_host_has_just_rebooted_is_promoted_only_when_its_new_guard_has_a_lease() {
+    let mut it = Installation::new(conditions(ThreeSites), &[]);
+    it.begin(Fault::PowerCut(US));
+    it.pass(6);
+    it.end(Fault::PowerCut(US));
+    it.within(30, |it| it.is_standby(US) && it.is_server_responding(US));
+
+    it.order(Installation::move_to(US));
+    it.within(60, |it| it.is_open(US));
+    for _ in 0..40 {
+        it.run_for(Duration::from_millis(250)).unwrap();
+        assert!(it.is_open(US), "{:#?}", it.story);
+    }
 }
 
 #[test]

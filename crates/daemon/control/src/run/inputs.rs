@@ -178,7 +178,7 @@ impl Control {
         self.daemon.store_log_positions(false, now);
 
         self.promotions.ask(&self.daemon);
-        self.returned_sessions.end_if_due(&mut self.daemon, now);
+        self.chores.begin_due(&mut self.daemon, now);
         if self.daemon.wants_fences() {
             self.fences.start_round_if_due(&self.daemon);
         }

@@ -20,11 +20,11 @@ use tokio::task::JoinSet;
 use super::{Control, DaemonOptions, Inputs, LOG_TARGET, Links, RunningServer, publish_table};
 use crate::calls::Calls;
 use crate::catch_up::{self, CatchUp};
+use crate::chores::Chores;
 use crate::fences::Fences;
 use crate::notices::Notices;
 use crate::promotions::Promotions;
 use crate::restore::{self, INSTANCE, Opened};
-use crate::returned_sessions::ReturnedSessions;
 use crate::signatures::Signatures;
 use crate::stale_load::StaleLoad;
 use crate::telemetry::Durations;
@@ -122,6 +122,7 @@ impl Control {
             (Some(shared), Some(etcd)) => Guards::at(etcd.clone(), shared.joined_since()),
             _ => Guards::default(),
         };
+        let agents = Agents::new(net.clone()).guarded(guards.clone());
         let durations = Durations::of(&setup.config);
         telemetry::start_counters(&setup);
         let (probes, reports) = Probes::start_with(&net, &links.inbox, &setup.config);
@@ -142,9 +143,9 @@ impl Control {
             durations,
             notices: Notices::new(Agents::new(net.clone())),
             promotions: Promotions::new(Agents::new(net.clone())),
-            returned_sessions: ReturnedSessions::new(Agents::new(net.clone())),
-            fences: Fences::new(Agents::new(net.clone()).guarded(guards.clone())),
-            calls: Calls::new(Agents::new(net).guarded(guards)),
+            chores: Chores::new(agents.clone()),
+            fences: Fences::new(Agents::new(net).guarded(guards)),
+            calls: Calls::new(agents),
             signatures,
             unmeasured: Unmeasured::default(),
             stale_load: StaleLoad::default(),

@@ -4,13 +4,12 @@ use pointsman_base::Now;
 use pointsman_config::Mode;
 
 use crate::daemon::Daemon;
-use crate::databases::{AlertKind, Enforcement, FormerWriter};
+use crate::databases::{AlertKind, DatabaseChore, Enforcement};
 
 impl Daemon {
-    /// The old writers at which the caller must end the applications' sessions now. Call this about
-    /// once a second.
-    pub fn take_former_writers(&mut self, now: Now) -> Vec<FormerWriter> {
-        self.oversight.take_former_writers(situation!(self), now)
+    /// The work at databases that the caller must begin now. Call this about once a second.
+    pub fn take_database_chores(&mut self, now: Now) -> Vec<DatabaseChore> {
+        self.oversight.take_chores(situation!(self), now)
     }
 
     /// Acts on the probes of databases, and on the outcomes of calls, since the last conclusion.

@@ -22,6 +22,10 @@ pub(crate) struct Database {
     pub scope: DatabaseConfig,
     pub alerts: Alerts,
     pub(super) returned_sessions: SessionSchedule,
+    /// The beginning of the writer's last absence for which a promotion was prepared.
+    pub(super) prepared_for: Option<Mono>,
+    /// When the removal of a bar may be tried again.
+    pub(super) next_lift_at: Option<Mono>,
     /// The attempts to reopen the writer after its newest restart.
     pub(super) reopen_attempts: Option<ReopenAttempts>,
     /// The state of each server in the newest round; empty before the first round.
@@ -125,6 +129,8 @@ impl Database {
             scope,
             alerts: Alerts::default(),
             returned_sessions: SessionSchedule::default(),
+            prepared_for: None,
+            next_lift_at: None,
             reopen_attempts: None,
             probed: Vec::new(),
             views: Arc::default(),

@@ -12,6 +12,7 @@
 pub(crate) mod alerts;
 mod bars;
 mod call_context;
+mod chores;
 pub(crate) mod database;
 pub(crate) mod describe;
 mod differences;
@@ -41,6 +42,7 @@ use serde_json::Value;
 
 pub use self::alerts::AlertView;
 pub(crate) use self::call_context::add_rejoins;
+pub use self::chores::{ChoreKind, DatabaseChore};
 pub(crate) use self::reopen::report_reopening;
 pub(crate) use self::watch::Enforcement;
 pub use crate::events::database::{AlertKind, DatabaseEvent};
@@ -50,7 +52,6 @@ pub use pointsman_promotion::oversight::{
 };
 pub use protection::{ProtectionView, Unprotected};
 pub(super) use returned::AfterPromotion;
-pub use returned_sessions::FormerWriter;
 
 use self::database::Database;
 use self::guard_stops::NOTIFIED_STOPS;

@@ -6,50 +6,19 @@
 
 use pointsman_base::{Now, RegionId};
 use pointsman_config::{Records, Service};
-use pointsman_workflow::{DatabaseOp, Gate};
 
-use super::Oversight;
 use super::database::DatabaseConfig;
 use super::session_schedule::SessionSchedule;
 use crate::situation::Situation;
 
-/// The old writer of a database, at which application sessions must be ended.
-#[derive(Clone, Debug)]
-pub struct FormerWriter {
-    /// The database.
-    pub op: DatabaseOp,
-    /// The position of the server.
-    pub server: usize,
-}
-
-impl Oversight {
-    /// The old writers at which this site must end the applications' sessions now.
-    pub(crate) fn take_former_writers(
-        &mut self,
-        situation: Situation<'_>,
-        now: Now,
-    ) -> Vec<FormerWriter> {
-        let mut due = Vec::new();
-        for database in self.databases.values_mut() {
-            let sessions = &mut database.returned_sessions;
-            due.extend(situation.step_returned_sessions(&database.scope, sessions, now));
-        }
-
-        // All sites keep track, so that a new leader continues.
-        if !due.is_empty() && situation.gate() != Gate::Open {
-            due.clear();
-        }
-        due
-    }
-}
-
 impl Situation<'_> {
-    fn step_returned_sessions(
+    /// The position of the old writer, if the sessions there must be ended now.
+    pub(super) fn step_returned_sessions(
         &self,
         scope: &DatabaseConfig,
         sessions: &mut SessionSchedule,
         now: Now,
-    ) -> Option<FormerWriter> {
+    ) -> Option<usize> {
         let model = self.databases.get(&scope.op.cluster)?;
         let last_move = model.last_move().filter(|last| !last.is_within_region)?;
         if scope.services.is_empty() || sessions.has_handled(last_move.at) {
@@ -77,9 +46,7 @@ impl Situation<'_> {
             return None;
         }
 
-        let mut op = scope.op.clone();
-        self.databases.add_context(config, &mut op);
-        Some(FormerWriter { op, server })
+        Some(server)
     }
 
     /// Whether no service of the database names this region any more; `None` before the first

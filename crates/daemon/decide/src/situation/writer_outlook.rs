@@ -43,7 +43,7 @@ impl Situation<'_> {
         }
     }
 
-    fn writer_absent_since(&self, cluster: ClusterId) -> Option<Mono> {
+    pub(crate) fn writer_absent_since(&self, cluster: ClusterId) -> Option<Mono> {
         let group = &self.health_tracker.groups[self.servers(cluster)?];
         group.writer_absent_since()
     }

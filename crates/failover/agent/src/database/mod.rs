@@ -21,10 +21,10 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use pointsman_attempt::{self as attempt, Platform as _};
+use pointsman_attempt::{self as attempt, Platform as _, SessionShelf};
 use pointsman_config::{DatabaseHost, HostProduct};
 use pointsman_io::Deadline;
-use pointsman_promotion::WriterHistory;
+use pointsman_promotion::{MissedWriter, WriterHistory};
 use pointsman_workflow::{
     Call, DatabaseOp, DatabaseProduct, NodeFenceRecord, Outcome, ReadinessFinding, RejoinOp,
 };
@@ -41,6 +41,13 @@ pub(super) use redis::rejoin::{perform as rejoin_redis, ready as rejoin_redis_re
 
 /// Time limit for ending the sessions at one server.
 const END_SESSIONS_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// The sessions that were opened ahead of a promotion. A login at Redis is too quick to need that.
+#[derive(Debug, Default)]
+pub(super) struct Shelves {
+    postgres: SessionShelf<postgres::Node>,
+    mysql: SessionShelf<mysql::Node>,
+}
 
 pub(super) async fn perform(
     agents: &Agents,
@@ -226,5 +233,34 @@ pub(super) async fn read_fences(
             ))
             .await
         }
+    }
+}
+
+/// Prepares the replacement of a writer. Changes nothing.
+pub(super) async fn prepare(agents: &Agents, op: &DatabaseOp, missed: &MissedWriter) {
+    match op.product {
+        DatabaseProduct::Mysql(_) => {
+            Box::pin(attempt::prepare::<mysql::Node>(agents, op, missed)).await;
+        }
+        DatabaseProduct::Redis(_) => {
+            Box::pin(attempt::prepare::<redis::Node>(agents, op, missed)).await;
+        }
+        _ => Box::pin(attempt::prepare::<postgres::Node>(agents, op, missed)).await,
+    }
+}
+
+/// Removes the bar of a region whose servers all follow the writer.
+pub(super) async fn lift_unneeded_bar(
+    agents: &Agents,
+    op: &DatabaseOp,
+    region: &str,
+    site: &str,
+) -> Result<(), String> {
+    use attempt::lift_unneeded_bar as lift;
+
+    match op.product {
+        DatabaseProduct::Mysql(_) => Box::pin(lift::<mysql::Node>(agents, op, region, site)).await,
+        DatabaseProduct::Redis(_) => Box::pin(lift::<redis::Node>(agents, op, region, site)).await,
+        _ => Box::pin(lift::<postgres::Node>(agents, op, region, site)).await,
     }
 }

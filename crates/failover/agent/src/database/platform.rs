@@ -137,6 +137,12 @@ fn log(progress: AttemptProgress<'_>) {
             cluster,
             "no server there may be the writer any more"
         ),
+        AttemptProgress::BarLifted { cluster, region } => info!(
+            event = "guard.bar_lifted",
+            cluster,
+            region,
+            "{region} may get the writer of `{cluster}` again, because its servers are standbys"
+        ),
         AttemptProgress::BarsRebuilt {
             cluster,
             plan,

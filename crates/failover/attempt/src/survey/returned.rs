@@ -11,9 +11,8 @@ use pointsman_promotion::{LatePosition, ServerId, WriteRole};
 use super::{QUICK_TRY, Slot, Survey};
 use crate::platform::{Platform, Task};
 use crate::server::{NoAnswer, ServerSession};
+use crate::silences::login_time;
 
-/// The round trips of a login with TLS, and of the first statements.
-const LOGIN_ROUND_TRIPS: u32 = 12;
 /// How often a barred server is asked. Its guard stops it within about a second.
 const WATCH_EVERY: Duration = Duration::from_millis(200);
 
@@ -181,7 +180,14 @@ impl<S: ServerSession> Slot<S> {
             return;
         };
 
-        let budget = QUICK_TRY + round_trip * LOGIN_ROUND_TRIPS;
+        // A login that is already waiting at a frozen server would be answered before a new one.
+        let silence = task.agents.memory().silences.of(node, task.mono());
+        let is_frozen = silence.is_some_and(|silence| silence.is_frozen(task.mono()));
+        if is_frozen && self.failure_class() == Some(FailureClass::Silent) {
+            return;
+        }
+
+        let budget = login_time(round_trip);
         let NoAnswer { failure, soon } = match S::open(task, node, budget).await {
             Ok(session) => return self.session = Some(session),
             Err(error) => error,

@@ -327,6 +327,10 @@ impl<'a> Platform for Agents<'a> {
                 self.report(move |it, call| it.check_bar(region, call));
                 self.announce(Moment::Barred);
             }
+            AttemptProgress::BarLifted { region, .. } => {
+                let note = format!("the leader has lifted the bar of {region}");
+                self.process.post(move |it| it.note(note));
+            }
             AttemptProgress::BarsRebuilt { .. } => self.process.post(|it| {
                 it.note("the leader has rebuilt the bars");
                 it.reach("the bars are rebuilt");

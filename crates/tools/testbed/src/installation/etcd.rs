@@ -67,7 +67,7 @@ impl Installation {
     }
 
     /// Whether etcd has a key about a region's guard, such as `barred` or `lease/`.
-    pub(super) fn has_guard_key(&self, region: usize, kind: &str) -> bool {
+    pub fn has_guard_key(&self, region: usize, kind: &str) -> bool {
         let key = format!("{PREFIX}guards/db/{}/{kind}", REGIONS[region]);
         let range = if kind.ends_with('/') {
             below(&key)

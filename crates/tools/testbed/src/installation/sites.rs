@@ -7,10 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_attempt::{
-    Task, perform, read_fences, readiness, readiness_time_limit, remembered, reopen, unknown,
+    Task, lift_unneeded_bar, perform, prepare, read_fences, readiness, readiness_time_limit,
+    remembered, reopen, unknown,
 };
 use pointsman_base::{Mono, Now, TimeLimit};
 use pointsman_cluster::Linearizable;
+use pointsman_decide::databases::{ChoreKind, DatabaseChore};
 use pointsman_decide::{Daemon, Event, OrderId, Reply, Setup};
 use pointsman_sim::{SimulatedSite, SimulatedStore, SiteInput, SiteOutput, SiteTimer, TICK, World};
 use pointsman_workflow::{
@@ -57,6 +59,7 @@ pub(super) struct Running {
 
 pub(super) enum Purpose {
     Call(Rc<RunningCall>),
+    Chore,
     Fences,
     Promotions,
     Readiness,
@@ -64,6 +67,7 @@ pub(super) enum Purpose {
 
 pub(super) enum Finished {
     Call(Outcome),
+    Chore,
     Records(Result<Vec<NodeFenceRecord>, String>),
     Readiness(Vec<ReadinessFinding>),
 }
@@ -121,6 +125,9 @@ impl Running {
     /// The periodic work of the control loop.
     fn tick(&mut self, now: Now) {
         self.site.daemon.store_log_positions(false, now);
+        for chore in self.site.daemon.take_database_chores(now) {
+            self.begin_chore(chore);
+        }
 
         if !self
             .process
@@ -151,6 +158,25 @@ impl Running {
         {
             self.read_fences(now);
         }
+    }
+
+    fn begin_chore(&mut self, DatabaseChore { op, kind }: DatabaseChore) {
+        let site = self.site.daemon.setup().config.site.name.clone();
+        self.spawn(Purpose::Chore, async move |agents| {
+            match kind {
+                // The simulated clients keep no sessions.
+                ChoreKind::EndSessions(_) => {}
+                ChoreKind::Prepare(missed) => {
+                    prepare::<Session<Agents<'_>>>(agents, &op, &missed).await;
+                }
+                // The daemon tries again after a failure.
+                ChoreKind::LiftBar(region) => {
+                    let lift = lift_unneeded_bar::<Session<Agents<'_>>>;
+                    let _ = lift(agents, &op, &region, &site).await;
+                }
+            }
+            Finished::Chore
+        });
     }
 
     fn read_fences(&mut self, now: Now) {
@@ -487,7 +513,7 @@ impl Installation {
                 running.process.abort(|purpose| match purpose {
                     Purpose::Call(call) => !call.call.outlasts_leadership(),
                     Purpose::Fences => true,
-                    Purpose::Promotions | Purpose::Readiness => false,
+                    Purpose::Chore | Purpose::Promotions | Purpose::Readiness => false,
                 });
             }
             SiteOutput::Reply(order, reply) => drop(running.replies.insert(order, reply)),

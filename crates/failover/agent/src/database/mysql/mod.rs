@@ -47,7 +47,9 @@ use self::settings::Settings;
 use super::task::Task;
 use crate::CallResult;
 use pointsman_attempt::Pulse;
-use pointsman_attempt::{Depth, Fencing, NoAnswer, ProvenFence, ServerSession, WriterEntry};
+use pointsman_attempt::{
+    Depth, Fencing, NoAnswer, ProvenFence, ServerSession, SessionShelf, WriterEntry,
+};
 
 /// Too many connections, of all users or of this one.
 const NO_ROOM: [u16; 3] = [1040, 1203, 1226];
@@ -121,6 +123,15 @@ impl ServerSession for Node {
         let mut node = Self::connect(task, spec, budget).await.map_err(no_answer)?;
         node.record = record::read(&mut node, task).await.map_err(no_answer)?;
         Ok(node)
+    }
+
+    fn shelf(agents: &crate::Agents) -> Option<&SessionShelf<Self>> {
+        Some(&agents.shelves.mysql)
+    }
+
+    async fn adopt(&mut self, task: Task<'_>) -> Result<(), NoAnswer> {
+        let settings = node::session_settings(task);
+        self.sql(task, &settings).await.map(drop).map_err(no_answer)
     }
 
     async fn record(&mut self, task: Task<'_>) -> Result<Option<FenceRecord>, NoAnswer> {

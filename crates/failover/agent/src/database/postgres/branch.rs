@@ -120,11 +120,8 @@ impl Recorder {
             deadline: task.deadline.within(DELAY_MAX),
             ..task
         };
-        end_recorders(node, task).await;
-        let session = node
-            .another_session(task, &node.spec.target.database)
-            .await
-            .ok()?;
+        let ((), session) = tokio::join!(end_recorders(node, task), node.spare_session(task));
+        let session = session.ok()?;
         session
             .simple("SET search_path = pg_catalog", task.statement())
             .await

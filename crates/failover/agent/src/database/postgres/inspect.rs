@@ -32,8 +32,12 @@ pub(super) async fn defects(
         return Ok(vec![Defect::new(Concern::Access, what)]);
     }
 
-    let mut defects = node.lacking(task).await?;
-    defects.extend(super::operators::interference(node, task).await?);
+    // The queries share one round trip.
+    let (mut defects, interference) = tokio::try_join!(
+        node.lacking(task),
+        super::operators::interference(node, task)
+    )?;
+    defects.extend(interference);
     if state.is_primary() {
         defects.extend(
             record::foreign_owner(node, task)
@@ -93,7 +97,7 @@ pub(super) async fn defects(
 /// Whether two sessions are answered by the same server process, or one session by different ones.
 /// Locks, settings and names of sessions mean nothing behind such a pooler, so a fence would not
 /// hold.
-async fn is_pooled(node: &mut Node, task: Task<'_>) -> Result<bool, SqlFailure> {
+pub(super) async fn is_pooled(node: &mut Node, task: Task<'_>) -> Result<bool, SqlFailure> {
     async fn process(session: &Session, task: Task<'_>) -> Result<Option<String>, SqlFailure> {
         // The simple query protocol works with every pooler.
         let rows = session
@@ -204,13 +208,11 @@ async fn standby(node: &Node, task: Task<'_>, name: &str) -> Result<Vec<Defect>,
         defects.push(defect.fix(set("wal_receiver_timeout", &show_span(advised))));
     }
 
-    let delay = Duration::from_millis(
-        node.session
-            .row(DELAY, &[], task.statement())
-            .await?
-            .get::<_, i64>(0)
-            .unsigned_abs(),
-    );
+    let (delay, is_read_only) = tokio::try_join!(
+        node.session.row(DELAY, &[], task.statement()),
+        written::is_read_only(node, task)
+    )?;
+    let delay = Duration::from_millis(delay.get::<_, i64>(0).unsigned_abs());
     let delayed = Defect::of_delay(name, delay, "recovery_min_apply_delay");
     defects.extend(delayed.map(|defect| defect.fix(set("recovery_min_apply_delay", "0"))));
 
@@ -222,7 +224,7 @@ async fn standby(node: &Node, task: Task<'_>, name: &str) -> Result<Vec<Defect>,
         defects.extend(waits.map(|waits| hang(name, &waits, &[])));
     }
 
-    if written::is_read_only(node, task).await? {
+    if is_read_only {
         let what = format!(
             "applications would get read-only transactions on {name}: \
              default_transaction_read_only is on"

@@ -41,7 +41,9 @@ use pointsman_workflow::{Act, DatabaseNode, TookOver};
 use super::task::{Task, stopped};
 use crate::CallResult;
 use pointsman_attempt::Pulse;
-use pointsman_attempt::{Depth, Fencing, NoAnswer, ProvenFence, ServerSession, WriterEntry};
+use pointsman_attempt::{
+    Depth, Fencing, NoAnswer, ProvenFence, ServerSession, SessionShelf, WriterEntry,
+};
 
 fn no_answer(error: SqlFailure) -> NoAnswer {
     // The server is starting up, or has no free connection.
@@ -58,6 +60,22 @@ impl ServerSession for Node {
 
     async fn open(task: Task<'_>, spec: &DatabaseNode, budget: Duration) -> Result<Self, NoAnswer> {
         Self::connect(task, spec, budget).await.map_err(no_answer)
+    }
+
+    fn shelf(agents: &crate::Agents) -> Option<&SessionShelf<Self>> {
+        Some(&agents.shelves.postgres)
+    }
+
+    async fn warm_up(&mut self, task: Task<'_>) -> Result<(), NoAnswer> {
+        let is_pooled = inspect::is_pooled(self, task).await.map_err(no_answer)?;
+        if self.facts.in_recovery && !is_pooled {
+            self.open_spares(task).await;
+        }
+        Ok(())
+    }
+
+    async fn adopt(&mut self, task: Task<'_>) -> Result<(), NoAnswer> {
+        self.reassign(task).await.map_err(no_answer)
     }
 
     async fn record(&mut self, task: Task<'_>) -> Result<Option<FenceRecord>, NoAnswer> {

@@ -1,6 +1,7 @@
 //! One database node: a session there, and what the node reports about itself.
 
 use std::net::SocketAddr;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use pointsman_io::postgres::{Login, Session, SqlFailure};
@@ -26,6 +27,8 @@ const VERSION_MIN: i32 = 120_000;
 pub(in crate::database) struct Node {
     pub(super) spec: DatabaseNode,
     pub(super) session: Session,
+    /// Further sessions that were opened in advance, and have not been used.
+    spares: Mutex<Vec<Session>>,
     pub(super) facts: Facts,
     /// Standby: the newest timeline from which it has received any log.
     received_timeline: u32,
@@ -121,14 +124,7 @@ impl Node {
         let mut contact = Contact::for_login(task.deadline.left().min(budget));
         let session = log_in(&mut contact, task, spec, None).await?;
 
-        // A little longer than the attempt, so that the server never gives up first.
-        let longest = format!(
-            "{}ms",
-            (task.call.timeout + Duration::from_secs(10)).as_millis()
-        );
-        session
-            .query(SETTINGS, &[&longest], contact.deadline())
-            .await?;
+        configure(&session, task, contact.deadline()).await?;
         let mut facts = read_facts(&session, spec, contact.deadline()).await?;
         let received_timeline = if facts.in_recovery {
             received_timeline(&session, contact.deadline()).await?
@@ -139,6 +135,7 @@ impl Node {
         Ok(Self {
             spec: spec.clone(),
             session,
+            spares: Mutex::default(),
             facts,
             received_timeline,
             record: None,
@@ -146,6 +143,55 @@ impl Node {
             has_awaited_restart: false,
             restarts: 0,
         })
+    }
+
+    /// Gives a session that was opened in advance the name and the time limits of an attempt. The
+    /// name has the attempt's token, by which other attempts judge the holder of the lock.
+    pub(super) async fn reassign(&mut self, task: Task<'_>) -> Result<(), SqlFailure> {
+        const RENAME: &str = "SELECT set_config('application_name', $1, false)";
+        let until = task.statement();
+        let name = session_name(task);
+        let rename = async { self.session.query(RENAME, &[&name], until).await };
+
+        let (_, (), timeline) = tokio::try_join!(
+            rename,
+            configure(&self.session, task, until),
+            received_timeline(&self.session, until)
+        )?;
+        if self.facts.in_recovery {
+            self.received_timeline = timeline;
+        }
+        Ok(())
+    }
+
+    /// Opens the two further sessions of a promotion in advance. If that fails, the promotion opens
+    /// them itself.
+    pub(super) async fn open_spares(&mut self, task: Task<'_>) {
+        // The server must notice if this site is lost while the sessions are idle.
+        const KEEPALIVES: &str = "SET tcp_keepalives_idle = 5; SET tcp_keepalives_interval = 2; \
+                                  SET tcp_keepalives_count = 3";
+        let open = || async {
+            let database = &self.spec.target.database;
+            let session = self.another_session(task, database).await?;
+            session.simple(KEEPALIVES, task.statement()).await?;
+            Ok::<_, SqlFailure>(session)
+        };
+
+        let (one, other) = tokio::join!(open(), open());
+        self.spares = Mutex::new([one, other].into_iter().flatten().collect());
+    }
+
+    /// Like [`Self::another_session`] for this session's database, but it prefers a spare one.
+    pub(super) async fn spare_session(&self, task: Task<'_>) -> Result<Session, SqlFailure> {
+        let spare = self
+            .spares
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .pop();
+        match spare {
+            Some(session) if !session.is_closed() => Ok(session),
+            _ => self.another_session(task, &self.spec.target.database).await,
+        }
     }
 
     /// Opens one more session at the same server, without settings of its own.
@@ -177,6 +223,17 @@ impl Node {
     }
 }
 
+async fn configure(session: &Session, task: Task<'_>, until: Deadline) -> Result<(), SqlFailure> {
+    // A little longer than the attempt, so that the server never gives up first.
+    let longest = task.call.timeout + Duration::from_secs(10);
+    let longest = format!("{}ms", longest.as_millis());
+    session.query(SETTINGS, &[&longest], until).await.map(drop)
+}
+
+fn session_name(task: Task<'_>) -> String {
+    format!("{NAME} {}", task.call.token)
+}
+
 async fn log_in(
     contact: &mut Contact,
     task: Task<'_>,
@@ -193,7 +250,7 @@ async fn log_in(
         ca: task.op.ca.as_deref(),
         identity: task.op.identity.as_deref(),
         password: task.op.password.as_ref(),
-        application_name: &format!("{NAME} {}", task.call.token),
+        application_name: &session_name(task),
     };
     Session::open(contact, task.agents.net(), &login).await
 }

@@ -107,13 +107,15 @@ pub(super) async fn prepare(node: &Node, task: Task<'_>) -> CallResult<()> {
         format!("CREATE TABLE {FENCE_TABLE}"),
         format!("CREATE TABLE {FENCED_ROLE_TABLE}"),
     ];
-    for (n, create) in creations.iter().enumerate() {
-        if !there.get::<_, bool>(n) {
-            node.session
-                .simple(create, task.statement())
-                .await
-                .map_err(failed)?;
-        }
+    let missing: Vec<&str> = (0..creations.len())
+        .filter(|n| !there.get::<_, bool>(*n))
+        .map(|n| creations[n].as_str())
+        .collect();
+    if !missing.is_empty() {
+        node.session
+            .simple(&missing.join("; "), task.statement())
+            .await
+            .map_err(failed)?;
     }
 
     if let Some(what) = foreign_owner(node, task).await.map_err(failed)? {

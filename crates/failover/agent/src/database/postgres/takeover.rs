@@ -140,11 +140,11 @@ pub(super) async fn promote(
 ) -> CallResult<TookOver> {
     // Unless the standby has replayed a fence, applications may commit as soon as it is promoted,
     // under the ids of the old writer's lost transactions.
-    let roles = fence::roles(target, task).await;
+    let (roles, cut) = tokio::join!(fence::roles(target, task), commits::cut(target, task));
     let is_open = !roles.is_ok_and(|roles| roles.iter().all(|role| !role.can_login));
     let mut cut = TookOver {
         after: branch::last_promotion(target),
-        ..commits::cut(target, task).await?
+        ..cut?
     };
     let recorder = if is_open {
         Recorder::open(target, task, &cut).await
@@ -166,7 +166,18 @@ pub(super) async fn promote(
     }
 
     confirmed?;
-    cut.position = target.facts.forked_at.map_or(cut.position, u64::from);
+
+    // The standby may have replayed more since the cut, for example because a partition has just
+    // ended. Those commits are not lost, and an operator who applied them again would double them.
+    let fork = target.facts.forked_at.map_or(cut.position, u64::from);
+    if fork != cut.position
+        && recorder.is_some()
+        && let Ok(Some(recorded)) = branch::recall(target, task).await
+    {
+        cut = recorded;
+    }
+
+    cut.position = fork;
     commits::find_prepared(target, task, &mut cut).await;
     branch::remember(target, &cut);
     Ok(cut)

@@ -123,10 +123,7 @@ async fn commit(node: &Node, task: Task<'_>, settings: Settings) -> Result<Strin
         ));
     }
 
-    let session = node
-        .another_session(task, &node.spec.target.database)
-        .await
-        .map_err(description)?;
+    let session = node.spare_session(task).await.map_err(description)?;
     let commit = format!("SET synchronous_commit = '{}'", settings.waits);
     session
         .simple(&commit, task.statement())

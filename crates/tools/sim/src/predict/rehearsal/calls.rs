@@ -9,6 +9,7 @@ use pointsman_check::{Finding, Sample};
 use pointsman_cluster::Round;
 use pointsman_config::{CheckKind, Config, HostPort, Reached, SwitchedBy, Trigger};
 use pointsman_decide::{Daemon, LiveState, MemberState, Setup};
+use pointsman_failover::RecoveryBounds;
 use pointsman_workflow::{
     Act, AssumedLoss, Call, DatabaseOp, DatabaseRole, OnFailure, Op, Outcome, Plan, Provider,
     StageTests, Survival, Until,
@@ -373,9 +374,12 @@ impl<'a> TestedWorld<'a> {
             by_design: result == Survival::Unknown && takeover.is_none(),
         });
         if matches!(ended.1, Outcome::Applied { .. }) {
-            remark(Remark::Delay(
-                PROMOTION_TAKES + takeovers.and_then(|it| it.guard_lease).unwrap_or_default() / 2,
-            ));
+            let lease = takeovers.and_then(|it| it.guard_lease);
+            let takes = match (lease, op.context.failover_after) {
+                (Some(lease), Some(_)) => RecoveryBounds::after_lease(lease),
+                _ => PROMOTION_TAKES + lease.unwrap_or_default() / 2,
+            };
+            remark(Remark::Delay(takes));
         }
 
         if op.application.proof.is_none() && !op.is_redis() {
