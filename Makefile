@@ -89,11 +89,12 @@ fleet:
 	    $(or $(BINARY),$(TARGET_DIR)/release/pointsman) $(or $(ARGS),outages)'
 
 # Plays outages against the package, on hosts with a running systemd. Needs root, and installs its tools. It takes
-# BINARY, SEED, ONLY, SYSTEM, LAYOUT, PARALLEL and PEER; see docs/development/outages.md.
+# BINARY, SEED, ONLY, SYSTEM, LAYOUT, PARALLEL, PEER and GOALS; see docs/development/outages.md.
 outages:
-	$(if $(BINARY),,cargo build --locked --bin pointsman)
+	$(if $(BINARY),,cargo build --locked --bin pointsman $(if $(GOALS),--release))
 	root=$$(tests/outages/make-root.sh) && exec /usr/bin/python3 -B tests/outages/run.py --root "$$root" \
-	    --binary $(or $(BINARY),$(TARGET_DIR)/debug/pointsman) --logs $(TARGET_DIR)/outages --seed $(SEED) \
+	    --binary $(or $(BINARY),$(TARGET_DIR)/$(if $(GOALS),release,debug)/pointsman) \
+	    --logs $(TARGET_DIR)/outages --seed $(SEED) $(addprefix --goals=,$(GOALS)) \
 	    --only '$(ONLY)' $(addprefix --layout=,$(LAYOUT)) $(addprefix --parallel=,$(PARALLEL)) \
 	    $(addprefix --system=,$(SYSTEM)) $(addprefix --peer=,$(PEER))
 

@@ -172,8 +172,12 @@ class Failback:
     pool: Pool | None = None
 
 
-def printed_bound(check_output: str, guards: bool) -> float | None:
-    """The longest bound of any fault. Without guards a person must act, so it is that for the start of the workflow."""
+def printed_bound(check_output: str, guards: bool, fault: str = "") -> float | None:
+    """The bound whose line names `fault`, or else the longest one.
+
+    Without guards a person must act, so it is the bound for the start of the workflow.
+    """
     label = "commit again" if guards else "a silent writer starts the workflow"
-    found = re.findall(rf"{label} within +(?=\d)(?:(\d+) min ?)?(?:([\d.]+) s)?", check_output)
+    ending = re.escape(fault) if guards else ""
+    found = re.findall(rf"{label} within +(?=\d)(?:(\d+) min ?)?(?:([\d.]+) s)?.*{ending}", check_output)
     return max((60 * int(minutes or 0) + float(seconds or 0) for minutes, seconds in found), default=None)

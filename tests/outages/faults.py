@@ -128,6 +128,30 @@ def writer_crash_loop(lab: Lab) -> AbstractContextManager[None]:
     return repeated(lab.hosts[WRITER], lab.signal_server_command("KILL"), 10, lab.start_server_command, 7)
 
 
+def writer_overloaded(lab: Lab) -> AbstractContextManager[None]:
+    """The server runs for a fifth of the time, so it is slow but commits."""
+    return repeated(lab.hosts[WRITER], lab.signal_server_command("STOP"), 0.8, lab.signal_server_command("CONT"), 0.2)
+
+
+def packets_lost(_: Lab) -> AbstractContextManager[None]:
+    return network.lossy()
+
+
+def until_logged(message: str, fault: Fault) -> Fault:
+    """The fault ends as soon as the leader site logs a message."""
+
+    @contextmanager
+    def brief_fault(lab: Lab) -> Iterator[None]:
+        leader = lab.leader()
+        journal = f"timeout 60 journalctl --follow --lines=0 --output=cat --unit={lab.daemon_unit}"
+        with fault(lab):
+            leader.shell(f"grep --quiet {shlex.quote(message)} < <({journal} 2>&1)")
+        logging.info("the fault has ended")
+        yield
+
+    return brief_fault
+
+
 def leader_starved(lab: Lab) -> AbstractContextManager[None]:
     """As on a host that swaps."""
     leader = lab.leader()

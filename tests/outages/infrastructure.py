@@ -69,6 +69,12 @@ def start_etcd(lab: Lab, settings: str) -> None:
     in_parallel(start_member, lab.sites)
 
 
+def move_etcd_leader(lab: Lab, site: Host) -> None:
+    endpoints = ",".join(map(etcd_url, lab.sites))
+    identity = site.shell(f"etcdctl --endpoints={etcd_url(site)} endpoint status").split(", ")[1]
+    site.shell(f"etcdctl --endpoints={endpoints} move-leader {identity}")
+
+
 def start_prometheus(lab: Lab) -> None:
     """docs/operations/monitoring.md. The pager takes the place of Alertmanager."""
     targets = [f"{site.node.address}:{HTTP_PORT}" for site in lab.sites]

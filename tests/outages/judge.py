@@ -122,6 +122,14 @@ def judge(evidence: Evidence, right: Outcome, cause: str | None) -> Verdict:
     return Verdict(dict(findings), measure(evidence))
 
 
+def judge_timed(evidence: Evidence) -> Verdict:
+    """A timed trial ends before the repair, so the count of lost commits is still to come."""
+    findings = itertools.chain(
+        check_outcome(evidence, Outcome.MOVE), check_time(evidence, Outcome.MOVE), check_writers(evidence)
+    )
+    return Verdict(dict(findings), measure(evidence))
+
+
 def judge_failback(failback: Failback) -> dict[Flag, str]:
     findings = dict(check_pool(failback.ledger, failback.pool))
     if lost := (failback.rows_before | {commit.order for commit in failback.ledger}) - failback.rows:

@@ -2,6 +2,7 @@
 
 import ctypes
 import itertools
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -18,6 +19,7 @@ DELAY_TABLE = 100
 DELAY_PRIORITY = 30000
 CLONE_NEWNET = 0x40000000
 LIBC = ctypes.CDLL(None, use_errno=True)
+DELAY_LINES: list[subprocess.Popen[bytes]] = []
 
 
 def ip(*commands: str, at: Node | None = None) -> None:
@@ -49,7 +51,18 @@ def start_delay_line(device: str, table: int, round_trip: float, links: list[tup
         *(f"rule add priority {DELAY_PRIORITY} from {a} to {b} table {table}" for a, b in directions),
     )
     script = Path(__file__).with_name("delay_line.py")
-    subprocess.Popen(["nice", "-n", "-15", sys.executable, script, device, str(round_trip / 2)], start_new_session=True)
+    command = ["nice", "-n", "-15", sys.executable, str(script), device, str(round_trip / 2)]
+    DELAY_LINES.append(subprocess.Popen(command, start_new_session=True))
+
+
+@contextmanager
+def lossy() -> Iterator[None]:
+    """The links between the data centres lose 5 % of their packets in each direction."""
+    for line in DELAY_LINES:
+        line.send_signal(signal.SIGUSR1)
+    yield
+    for line in DELAY_LINES:
+        line.send_signal(signal.SIGUSR2)
 
 
 def attach(node: Node) -> None:

@@ -15,8 +15,9 @@ from servers import server_process
 
 # The longest partition that `failover_after: 10s` must survive.
 SHORT_PARTITION = 10
-# The guard renews once a second, so these pauses let the partitions begin in different phases.
-PAUSES = (20.0, 20.25, 20.5, 20.75)
+# The length of each partition, and the pause after it. The guard renews once a second, so the pauses let the partitions
+# begin in different phases.
+PARTITIONS = ((5, 20.0), (9, 20.25), (SHORT_PARTITION, 20.25), (SHORT_PARTITION, 20.25), (SHORT_PARTITION, 20.25))
 # Long enough for the isolated site to read the store again.
 RECONNECTION_TIME = 20
 
@@ -65,9 +66,9 @@ def writer_region_isolated(lab: Lab) -> Iterator[None]:
 @contextmanager
 def short_partitions(lab: Lab) -> Iterator[None]:
     before = server_process(lab)
-    for pause in PAUSES:
+    for length, pause in PARTITIONS:
         with backbone_cut():
-            time.sleep(SHORT_PARTITION)
+            time.sleep(length)
         time.sleep(pause)
         expect("the writer to keep running", server_process(lab) == before)
     yield

@@ -1,6 +1,6 @@
 """Plays one trial. run.py starts it in new namespaces, which end all hosts and clients when it exits.
 
-Arguments: SEED TRIAL LAYOUT IMAGE LOGS [PEER]
+Arguments: SEED TRIAL LAYOUT IMAGE LOGS judged|timed [PEER]
 """
 
 import json
@@ -19,6 +19,7 @@ from pathlib import Path
 import history
 import infrastructure
 import maintenance
+import meeting
 import network
 import patroni
 import proxies
@@ -39,6 +40,7 @@ from judge import (
     is_loss_reported,
     judge,
     judge_failback,
+    judge_timed,
     measure,
 )
 from lab import Lab
@@ -117,7 +119,8 @@ class Play:
 
     def bound(self) -> float | None:
         site = self.lab.sites[0]
-        return printed_bound(site.shell(f"POINTSMAN_SITE={site.node.name} pointsman check"), self.trial.guards)
+        output = site.shell(f"POINTSMAN_SITE={site.node.name} pointsman check")
+        return printed_bound(output, self.trial.guards, self.trial.scenario.bound)
 
     def predict(self) -> Prediction | None:
         """None for a fault that is not rehearsed."""
@@ -184,6 +187,24 @@ class Play:
             restarts=tuple(self.lab.restarts),
             is_clean=scenario.is_clean,
         )
+
+    def play_timed(self, logs: Path) -> Evidence:
+        """Only the outage, with etcd's leader beside the writer, at a random phase of the programs' loops."""
+        infrastructure.move_etcd_leader(self.lab, next(it for it in self.lab.sites if it.node.place is WRITER.place))
+        self.lab.until_calm()
+        bound = self.bound()
+        meeting.meet(logs, "installed")
+
+        time.sleep(SETTLING_TIME + self.trial.choices("phase").uniform(0, patroni.DEFAULT_LOOP_WAIT))
+        logging.info("FAULT: %s", self.trial.scenario.name)
+        fault = time.monotonic()
+        with self.trial.scenario.fault(self.lab):
+            with suppress(StepError):
+                until("the move", lambda: self.clients.serving_region() is STANDBY.place, ASSUMED_BOUND, interval=0.2)
+            time.sleep(HARMLESS_PAUSE)
+            end, ledger, rows = time.monotonic(), list(self.clients.ledger), self.rows()
+            meeting.meet(logs, "measured")
+        return Evidence(ledger, rows, list(self.pager.pages), [], bound, 0, fault=fault, repair=end, end=end)
 
     def play_failback(self, evidence: Evidence) -> Failback:
         """The clients keep their connections from the outage. After an election, the writer has no need to move."""
@@ -321,11 +342,12 @@ class PatroniPlay(Play):
 PEERS = {"patroni": PatroniPlay}
 
 
-def main(seed: str, name: str, layout: str, image: str, directory: str, peer: str | None = None) -> None:
+def main(seed: str, name: str, layout: str, image: str, directory: str, mode: str, peer: str | None = None) -> None:
     if os.getpid() != 1:
         sys.exit("a trial needs its own namespaces; start it with `make outages`")
     logging.basicConfig(level=logging.INFO, format="%(asctime)s.%(msecs)03d %(message)s", datefmt="%H:%M:%S")
     (trial,) = select(int(seed), [name], Layout(layout), peer)
+    trial = replace(trial, is_timed=mode == "timed")
     logs = Path(directory)
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
     # The hosts' systemd sees only the trial's own control group.
@@ -337,12 +359,16 @@ def main(seed: str, name: str, layout: str, image: str, directory: str, peer: st
     try:
         logging.info("setting up %s in %s, with the health endpoint %s", name, layout, trial.health.value)
         play.set_up()
-        play.play_history()
-        evidence = play.play_outage()
-        verdict = judge(evidence, trial.right, trial.scenario.cause) if trial.right else Verdict({}, measure(evidence))
-        has_recovered = Flag.NO_RECOVERY not in verdict.findings
-        if trial.scenario.fails_back and not peer and has_recovered:
-            verdict = verdict.with_findings(judge_failback(play.play_failback(evidence)))
+        if trial.is_timed:
+            evidence = play.play_timed(logs)
+            verdict = Verdict({}, measure(evidence)) if peer else judge_timed(evidence)
+        else:
+            play.play_history()
+            evidence = play.play_outage()
+            right = trial.right
+            verdict = judge(evidence, right, trial.scenario.cause) if right else Verdict({}, measure(evidence))
+            if trial.scenario.fails_back and not peer and Flag.NO_RECOVERY not in verdict.findings:
+                verdict = verdict.with_findings(judge_failback(play.play_failback(evidence)))
     except StepError as error:
         verdict = verdict.with_findings({Flag.ERROR: str(error)})
     finally:

@@ -66,8 +66,11 @@ def row(result: Result, columns: list[str]) -> list[str]:
 
 
 def table(results: list[Result]) -> str:
-    columns = PEER_COLUMNS if results[0].trial.peer else COLUMNS
-    rows = [columns, *(row(result, columns) for result in results)]
+    columns = PEER_COLUMNS if all(result.trial.peer for result in results) else COLUMNS
+    return aligned([columns, *(row(result, columns) for result in results)])
+
+
+def aligned(rows: list[list[str]]) -> str:
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     return "\n".join("  ".join(map(str.ljust, cells, widths)).rstrip() for cells in rows)
 
@@ -88,6 +91,6 @@ def details(result: Result) -> str:
 def report(results: list[Result], seconds: float) -> str:
     failed = [result for result in results if result.verdict.findings]
     known = sum(not result.unexpected_flags for result in failed)
-    passed = "measured" if results[0].trial.peer else "passed"
+    passed = "measured" if all(result.trial.peer for result in results) else "passed"
     total = f"{len(results) - len(failed)} {passed}, {len(failed)} failed ({known} known), in {seconds / 60:.1f} min"
     return "\n\n".join([*map(details, failed), table(results), total])

@@ -11,10 +11,13 @@ import tempfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from fnmatch import fnmatch
 from pathlib import Path
 
 import history
+import meeting
 from commands import REPOSITORY, StepError, run
+from goals import GOALS, judge_goals, timed_trials
 from hosts import ENVIRONMENT, in_cgroup, mount_overlay, remove_cgroup
 from judge import Flag, Verdict
 from layouts import Layout
@@ -26,6 +29,8 @@ from trials import Trial, sample, select
 TRIAL_TIMEOUT = 20 * 60
 # Booting takes much more CPU than the rest of a trial, so trials start one after the other.
 START_INTERVAL = 25
+# Timed trials measure nothing until all of their group have started.
+TIMED_START_INTERVAL = 8
 NAMESPACES = ["unshare", "--net", "--pid", "--cgroup", "--mount-proc", "--fork", "--kill-child"]
 
 
@@ -67,8 +72,29 @@ class Runner:
             finally:
                 self._interrupted.set()
 
+    def play_in_groups(self, trials: list[Trial], size: int) -> list[Result]:
+        groups = (trials[start : start + size] for start in range(0, len(trials), size))
+        return [result for group in groups for result in self._play_group(group)]
+
+    def _play_group(self, trials: list[Trial]) -> list[Result]:
+        for trial in trials:
+            shutil.rmtree(self._logs_of(trial), ignore_errors=True)
+        with ThreadPoolExecutor(len(trials)) as pool:
+            plays = {self._logs_of(trial): pool.submit(self._play, trial) for trial in trials}
+            try:
+                while not all(play.done() for play in plays.values()):
+                    meeting.release(list(plays), lambda logs: plays[logs].done())
+                    time.sleep(0.5)
+            except KeyboardInterrupt:
+                self._interrupted.set()
+                raise
+            return [play.result() for play in plays.values()]
+
+    def _logs_of(self, trial: Trial) -> Path:
+        return self._logs / f"{trial.name}.{trial.layout.value}.{trial.seed}"
+
     def _play(self, trial: Trial) -> Result:
-        logs = self._logs / f"{trial.name}.{trial.layout.value}.{trial.seed}"
+        logs = self._logs_of(trial)
         shutil.rmtree(logs, ignore_errors=True)
         logs.mkdir(parents=True)
         result = Result(trial, self._play_in_namespaces(trial, logs), logs)
@@ -89,6 +115,7 @@ class Runner:
             trial.layout.value,
             self._image,
             str(logs),
+            "timed" if trial.is_timed else "judged",
             *([trial.peer] if trial.peer else []),
         ]
         prefix = [*in_cgroup(group), "timeout", "--signal=KILL", str(TRIAL_TIMEOUT), *NAMESPACES]
@@ -97,7 +124,7 @@ class Runner:
                 process = subprocess.Popen(
                     [*prefix, *command], stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
                 )
-                self._interrupted.wait(START_INTERVAL)
+                self._interrupted.wait(TIMED_START_INTERVAL if trial.is_timed else START_INTERVAL)
             while process.poll() is None and not self._interrupted.wait(1):
                 pass
             process.kill()
@@ -108,6 +135,23 @@ class Runner:
             return Verdict({Flag.ERROR: "the trial has crashed or timed out; see timeline.log"})
         verdict: Verdict = pickle.loads((logs / VERDICT_FILE).read_bytes())
         return verdict
+
+
+def choose_trials(arguments: argparse.Namespace) -> list[Trial]:
+    patterns, layout = arguments.only.split() or ["*"], arguments.layout and Layout(arguments.layout)
+    for pattern in patterns:
+        if not select(arguments.seed, [pattern], layout, arguments.peer):
+            available = select(arguments.seed, ["*"], layout, arguments.peer)
+            names = "".join(dict.fromkeys(f"\n  {it.scenario.name}" for it in available))
+            sys.exit(f"error: no scenario matches `{pattern}`; choose from:{names}")
+    trials = select(arguments.seed, patterns, layout, arguments.peer)
+    if arguments.system:
+        trials = [it for it in trials if it.scenario.system.name == arguments.system]
+        if not trials:
+            sys.exit(f"error: none of the chosen scenarios uses `{arguments.system}`; omit SYSTEM, or ONLY and PEER")
+    elif not arguments.only.split() and not arguments.peer:
+        trials = sample(trials, arguments.seed)
+    return trials
 
 
 def main() -> None:
@@ -123,22 +167,15 @@ def main() -> None:
     parser.add_argument("--layout", choices=[layout.value for layout in Layout], help="replaces the seed's choice")
     parser.add_argument("--parallel", type=int, default=6, help="trials at a time")
     parser.add_argument("--peer", choices=list(PEERS), help="measures this program instead of Pointsman")
+    parser.add_argument("--goals", type=int, default=0, help="measures each goal in this many trials instead")
     arguments = parser.parse_args()
-    patterns, layout = arguments.only.split() or ["*"], arguments.layout and Layout(arguments.layout)
-    for pattern in patterns:
-        if not select(arguments.seed, [pattern], layout, arguments.peer):
-            available = select(arguments.seed, ["*"], layout, arguments.peer)
-            names = "".join(dict.fromkeys(f"\n  {it.scenario.name}" for it in available))
-            sys.exit(f"error: no scenario matches `{pattern}`; choose from:{names}")
     if arguments.parallel < 1:
         sys.exit("error: PARALLEL must be at least 1")
-    trials = select(arguments.seed, patterns, layout, arguments.peer)
-    if arguments.system:
-        trials = [it for it in trials if it.scenario.system.name == arguments.system]
-        if not trials:
-            sys.exit(f"error: none of the chosen scenarios uses `{arguments.system}`; omit SYSTEM, or ONLY and PEER")
-    elif not arguments.only.split() and not arguments.peer:
-        trials = sample(trials, arguments.seed)
+
+    goals = [it for it in GOALS if any(fnmatch(it.scenario, pattern) for pattern in arguments.only.split() or ["*"])]
+    trials = timed_trials(goals, arguments.seed, arguments.goals) if arguments.goals else choose_trials(arguments)
+    if not trials:
+        sys.exit(f"error: no goal matches ONLY; choose from: {', '.join(it.scenario for it in GOALS)}")
 
     os.umask(0o022)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
@@ -146,9 +183,16 @@ def main() -> None:
     print(f"outages: {len(trials)} trials of seed {arguments.seed}, {arguments.parallel} at a time", file=sys.stderr)
     with tempfile.TemporaryDirectory(prefix="outages-image-", dir=arguments.root.parent) as directory:
         image = build_image(arguments.binary, arguments.root, Path(directory))
-        results = Runner(image, arguments.logs.resolve()).play_all(trials, arguments.parallel)
+        runner = Runner(image, arguments.logs.resolve())
+        results = (runner.play_in_groups if arguments.goals else runner.play_all)(trials, arguments.parallel)
     print(report(results, time.monotonic() - started))
-    sys.exit(any(result.unexpected_flags for result in results))
+
+    has_failed = any(result.unexpected_flags for result in results)
+    if arguments.goals:
+        table, are_met = judge_goals(goals, results)
+        print(f"\n{table}")
+        has_failed |= not are_met
+    sys.exit(has_failed)
 
 
 if __name__ == "__main__":

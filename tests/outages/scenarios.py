@@ -69,6 +69,8 @@ class Scenario:
     # The default run plays one of the scenario's trials with every seed. It only samples the other scenarios.
     in_every_run: bool = False
     known: tuple[KnownFailure, ...] = ()
+    # The end of the line in which `check` prints the bound for this fault. Other faults get the longest bound.
+    bound: str = ""
 
 
 FAIL_OVER = (Outcome.MOVE, Outcome.ASK)
@@ -84,6 +86,9 @@ WRITER_REGION_IS_LOST = rf"{WRITER_IS_SILENT}|eu-west[^,;\n]*unreachable"
 STANDBY_REGION_IS_LOST = rf"(us-east|db2){SILENT}|us-east[^,;\n]*unreachable"
 WRITER_CANNOT_COMMIT = "cannot commit"
 SITE_IS_AWAY = r"Site \w+ is not connected"
+HOST_BOUND = "power cut of the writer's host"
+REGION_BOUND = "loss of the writer's region"
+FREEZE_BOUND = "freeze of the writer"
 
 
 def host_power_cut(system: type[System], right: RightOutcomes) -> Scenario:
@@ -126,6 +131,12 @@ def guard_interrupted(signal: str, is_cut: bool) -> Scenario:
     )
 
 
+def writer_returns(step: str, message: str, fault: Fault, right: Outcome) -> Scenario:
+    brief = faults.until_logged(message, fault)
+    return Scenario(f"writer-{step}", brief, (right, None), layouts=(Layout.ONE_SITE,), health=(Health.WEB,))
+
+
+WRITER_FROZEN = Scenario("writer-frozen", faults.writer_frozen, FAIL_OVER, WRITER_IS_SILENT, bound=FREEZE_BOUND)
 WRITER_KILLED = Scenario("writer-killed", faults.writer_killed, FAIL_OVER, WRITER_REFUSES)
 ALERT_HAS_NO_DELAY = KnownFailure(
     "PointsmanRegionNotHealthy fires as soon as most sites lose a region", {Flag.FALSE_ALERT}
@@ -179,9 +190,25 @@ SCENARIOS = [
         WRITER_IS_SILENT,
         in_each_layout=True,
         health=(Health.WEB,),
+        bound=HOST_BOUND,
     ),
-    Scenario("writer-frozen", faults.writer_frozen, FAIL_OVER, WRITER_IS_SILENT),
-    Scenario("writer-cut-off", faults.writer_cut_off, FAIL_OVER, WRITER_IS_SILENT, fails_back=True),
+    Scenario(
+        "writer-power-cut-after-failback",
+        faults.writer_powered_off,
+        (Outcome.MOVE, None),
+        WRITER_IS_SILENT,
+        after=(history.failback,),
+        bound=HOST_BOUND,
+    ),
+    WRITER_FROZEN,
+    Scenario("writer-cut-off", faults.writer_cut_off, FAIL_OVER, WRITER_IS_SILENT, fails_back=True, bound=HOST_BOUND),
+    writer_returns("thaws-at-start", "promote is performed", faults.writer_frozen, Outcome.STAY_OR_MOVE),
+    writer_returns("returns-at-start", "promote is performed", faults.writer_cut_off, Outcome.STAY_OR_MOVE),
+    writer_returns("returns-at-bar", "may be the writer any more", faults.writer_cut_off, Outcome.MOVE),
+    writer_returns("returns-at-promotion", "promoting", faults.writer_cut_off, Outcome.MOVE),
+    Scenario("writer-overloaded", faults.writer_overloaded, (Outcome.STAY, None)),
+    Scenario("packet-loss", faults.packets_lost, (Outcome.STAY, None)),
+    Scenario("partition-outlasts-lease", briefly(20, faults.writer_cut_off), (Outcome.MOVE, None), bound=HOST_BOUND),
     Scenario(
         "writer-killed-after-blip",
         faults.writer_killed,
@@ -223,7 +250,7 @@ SCENARIOS = [
         WRITER_CANNOT_COMMIT,
         before_boot=disks.mount_small_disk,
     ),
-    # With a guard, a partition of this length moves the writer, as in `writer-region-cut-off`.
+    # With a guard, a partition of this length moves the writer, as in `partition-outlasts-lease`.
     Scenario("partition-heals", briefly(20, cut_off(Place.EU_WEST)), (None, Outcome.STAY), interrupts=True),
     Scenario(
         "both-503-standby-recovers-first",
@@ -298,7 +325,14 @@ SCENARIOS = [
     Scenario("password-rotated", credentials.password_rotated, (Outcome.STAY, None), "password"),
     Scenario("check-mistyped", faults.check_mistyped, (Outcome.DOUBT, None), "check that has never passed"),
     Scenario("daemon-starved", faults.leader_starved, (None, Outcome.STAY), layouts=(Layout.ONE_SITE,)),
-    Scenario("writer-region-power-cut", powered_off(Place.EU_WEST), FAIL_OVER, WRITER_REGION_IS_LOST, fails_back=True),
+    Scenario(
+        "writer-region-power-cut",
+        powered_off(Place.EU_WEST),
+        FAIL_OVER,
+        WRITER_REGION_IS_LOST,
+        fails_back=True,
+        bound=REGION_BOUND,
+    ),
     Scenario("writer-region-cut-off", cut_off(Place.EU_WEST), FAIL_OVER, WRITER_REGION_IS_LOST),
     Scenario(
         "writer-region-isolated",
@@ -355,6 +389,7 @@ SCENARIOS = [
         during=faults.mariadb_socket_enabled,
     ),
     with_mariadb(replace(WRITER_KILLED, right=(Outcome.MOVE, None))),
+    with_mariadb(replace(WRITER_FROZEN, right=(Outcome.MOVE, None))),
     with_mariadb(replace(WRITER_CRASHED, right=STAY)),
     *map(with_mariadb, ROUTINE_EVENTS),
     # Redis has no guards.

@@ -272,6 +272,8 @@ class JudgeTest(unittest.TestCase):
         self.assertEqual(QUESTION.command, APPROVE)
         for text, seconds in [("45.5 s", 45.5), ("1 min", 60), ("  1 min 5 s (guards)", 65), ("no time", None)]:
             self.assertEqual(printed_bound(f"db: clients can commit again within {text}", guards=True), seconds)
+        both = "commit again within 30 s after a power cut\ncommit again within 44 s after a freeze"
+        self.assertEqual([printed_bound(both, True, fault) for fault in ["power cut", ""]], [30, 44])
         start = "a silent writer starts the workflow within 9 s"
         self.assertEqual([printed_bound(start, guards) for guards in [True, False]], [None, 9])
 

@@ -12,7 +12,7 @@ from postgresql import Postgresql
 from scenarios import COMPARED, SCENARIOS, KnownFailure, Scenario
 
 # How many trials fit into an hour, besides those of the scenarios that are in every run.
-SAMPLED_TRIALS = 29
+SAMPLED_TRIALS = 32
 
 
 @dataclass(frozen=True)
@@ -26,6 +26,8 @@ class Trial:
     layout: Layout
     seed: int
     peer: str | None = None
+    # True if the trial only measures the outage, for goals.py. All such trials have the same installation.
+    is_timed: bool = False
 
     @property
     def name(self) -> str:
@@ -33,11 +35,11 @@ class Trial:
 
     @property
     def health(self) -> Health:
-        return self.choices("health").choice(self.scenario.health)
+        return Health.WEB if self.is_timed else self.choices("health").choice(self.scenario.health)
 
     @property
     def events(self) -> list[history.Event]:
-        if self.peer or self.scenario.proxies:
+        if self.peer or self.scenario.proxies or self.is_timed:
             return []
         # The seeded events concern the sites, so other database systems would show nothing new.
         if self.scenario.system is not Postgresql:

@@ -1,0 +1,97 @@
+"""The goals for the time without a commit, the trials that measure it, and their table."""
+
+import random
+from dataclasses import dataclass, replace
+from statistics import median
+
+from judge import Outcome
+from layouts import Layout
+from report import Result, aligned
+from trials import Trial, select
+
+PEER = "patroni"
+COLUMNS = ["scenario", "goal", "median", "range", "lost", "Patroni", "range", "lost", "ratio", "result"]
+
+
+@dataclass(frozen=True)
+class Goal:
+    scenario: str
+    # The limit for the median.
+    seconds: float
+    # Patroni does not fail over after a fault of the disk, and does not manage MariaDB.
+    has_peer: bool = False
+    # The limit for the median, as a share of Patroni's.
+    ratio: float | None = None
+
+
+GOALS = [
+    Goal("writer-power-cut", 25, has_peer=True, ratio=0.9),
+    Goal("writer-cut-off", 25, has_peer=True, ratio=0.9),
+    Goal("writer-region-power-cut", 28, has_peer=True),
+    Goal("writer-frozen", 20, has_peer=True),
+    Goal("writer-disk-hangs", 25),
+    Goal("writer-disk-full", 25),
+    Goal("mariadb-host-power-cut", 25),
+    Goal("mariadb-region-power-cut", 28),
+    Goal("mariadb-writer-frozen", 20),
+]
+
+
+@dataclass(frozen=True)
+class Series:
+    """The trials of one program in one scenario."""
+
+    seconds: list[float]
+    most_lost: int = 0
+
+    def cells(self) -> list[str]:
+        if not self.seconds:
+            return ["-"] * 3
+        extent = f"{min(self.seconds):.1f} to {max(self.seconds):.1f} s"
+        return [f"{median(self.seconds):.1f} s", extent, str(self.most_lost)]
+
+
+def timed_trials(goals: list[Goal], first_seed: int, rounds: int) -> list[Trial]:
+    """Each round has its own order, so that the two programs meet the same conditions."""
+    trials = []
+    for seed in range(first_seed, first_seed + rounds):
+        one_round = []
+        for goal in goals:
+            one_round += select(seed, [f"{goal.scenario}.guarded"], Layout.TWO_DATA_CENTRES)
+            if goal.has_peer:
+                one_round += select(seed, [goal.scenario], Layout.TWO_DATA_CENTRES, PEER)
+        random.Random(seed).shuffle(one_round)
+        trials += one_round
+    return [replace(trial, is_timed=True) for trial in trials]
+
+
+def series(results: list[Result], goal: Goal, peer: str | None) -> Series:
+    own = [it for it in results if it.trial.scenario.name == goal.scenario and it.trial.peer == peer]
+    measured = [it.verdict.measurements for it in own if it.verdict.measurements]
+    recovered = [it for it in measured if it.outcome is not Outcome.DOWN]
+    most_lost = max((it.lost_commits or 0 for it in recovered), default=0)
+    return Series([it.seconds_without_commit for it in recovered], most_lost)
+
+
+def ratio(own: Series, peer: Series) -> float | None:
+    return median(own.seconds) / median(peer.seconds) if own.seconds and peer.seconds else None
+
+
+def is_met(goal: Goal, own: Series, peer: Series) -> bool:
+    if not own.seconds or median(own.seconds) > goal.seconds:
+        return False
+    measured = ratio(own, peer)
+    return goal.ratio is None or (measured is not None and measured <= goal.ratio)
+
+
+def judge_goals(goals: list[Goal], results: list[Result]) -> tuple[str, bool]:
+    """Returns the table, and whether all goals are met."""
+    rows, are_met = [COLUMNS], True
+    for goal in goals:
+        own, peer = series(results, goal, None), series(results, goal, PEER)
+        met, measured = is_met(goal, own, peer), ratio(own, peer)
+        are_met &= met
+        limit = f"{goal.seconds:g} s" + (f", ratio {goal.ratio:g}" if goal.ratio else "")
+        ending = [f"{measured:.2f}" if measured else "-", "met" if met else "MISSED"]
+        rows.append([goal.scenario, limit, *own.cells(), *peer.cells(), *ending])
+    return aligned(rows), are_met
