@@ -99,6 +99,12 @@ fn leader_of(round: &Round) -> usize {
         .unwrap_or_else(|| panic!("nobody leads: {round:?}"))
 }
 
+/// Whether one of these members calls itself the leader. A verdict alone does not prove that: the
+/// members answer one after the other, and a read may have passed just before an election.
+fn one_leads(round: &Round, members: &[usize]) -> bool {
+    members.iter().any(|n| round.views[*n].as_str() == "leads")
+}
+
 /// Indices of all members but the leader.
 fn others(fleet: &Fleet, leader: usize) -> Vec<usize> {
     (0..fleet.size()).filter(|n| *n != leader).collect()
@@ -171,12 +177,13 @@ fn three_voters_in_every_state(fleet: &mut Fleet, config: &Arc<Config>) {
     let leader = leader_of(&round);
     let others = others(fleet, leader);
     fleet.part(&[leader]);
-    let (round, _) = watch.until_so(Standing::Degraded, LOST, PATIENCE, |round, _| {
-        round.views[leader].as_str() == "no leader"
+    watch.until_so(Standing::Degraded, LOST, PATIENCE, |round, _| {
+        round.views[leader].as_str() == "no leader" && one_leads(round, &others)
     });
-    assert!(others.contains(&leader_of(&round)), "{round:?}");
+
+    // A returning member with a higher term can force several elections.
     fleet.heal();
-    watch.until(Standing::Quorum, LOST, PATIENCE);
+    until_all_vote(&mut watch, 3);
 }
 
 /// Runs the states for five voters: three frozen; then a partition into two and three, with the
@@ -220,12 +227,10 @@ fn five_voters_stopped_and_parted(fleet: &mut Fleet, config: &Arc<Config>) {
     let rest = others(fleet, leader);
     let minority = [leader, rest[0]];
     fleet.part(&minority);
-    let (round, _) = watch.until_so(Standing::Degraded, LOST, PATIENCE, |round, _| {
-        minority
-            .iter()
-            .all(|n| round.views[*n].as_str() == "no leader")
+    watch.until_so(Standing::Degraded, LOST, PATIENCE, |round, _| {
+        let has_no_leader = |n: &usize| round.views[*n].as_str() == "no leader";
+        minority.iter().all(has_no_leader) && one_leads(round, &rest[1..])
     });
-    assert!(rest[1..].contains(&leader_of(&round)), "{round:?}");
     fleet.heal();
     until_all_vote(&mut watch, 5);
 

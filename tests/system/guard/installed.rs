@@ -64,7 +64,12 @@ impl<'a> Trial<'a> {
         };
 
         let guard = fill("guard.service");
-        let drop_in = fill("server.conf");
+        let mut drop_in = fill("server.conf");
+        if templates == CURRENT_UNITS {
+            // The server ignores a stop job, as if it hung. Freezing it would not do, because
+            // systemd thaws what it stops.
+            drop_in.push_str("KillSignal=SIGCONT\n");
+        }
 
         // A user's manager lacks some settings, and the test starts the server itself.
         let guard: String = guard
@@ -168,11 +173,10 @@ impl<'a> Trial<'a> {
             process != crashed && process != "0"
         });
 
-        // SIGQUIT is `pg_ctl stop --mode=immediate`. A stop job kills a frozen server in the end.
-        for is_frozen in [false, true] {
+        // SIGQUIT is `pg_ctl stop --mode=immediate`. A stop job kills a hanging server in the end.
+        for is_hanging in [false, true] {
             self.until_reported("serving");
-            if is_frozen {
-                self.signal_server("STOP");
+            if is_hanging {
                 self.ctl(&["stop", "--no-block", SERVER]);
                 self.signal_server("KILL");
             } else {
@@ -182,7 +186,7 @@ impl<'a> Trial<'a> {
 
             self.until_reported("stopped");
             std::thread::sleep(Duration::from_secs(3));
-            assert_eq!(self.server_process(), "0", "frozen: {is_frozen}");
+            assert_eq!(self.server_process(), "0", "hanging: {is_hanging}");
             self.ctl(&["start", SERVER]);
         }
         self.until_reported("serving");
