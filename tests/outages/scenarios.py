@@ -381,8 +381,8 @@ SCENARIOS = [
     # The standby beside the writer has commits that the other region lacks, and only an operator may give those up.
     host_power_cut(PostgresqlPairs, (Outcome.ASK, Outcome.ASK)),
     region_power_cut(PostgresqlPairs, FAIL_OVER),
-    host_power_cut(Mariadb, FAIL_OVER),
-    region_power_cut(Mariadb, FAIL_OVER),
+    replace(host_power_cut(Mariadb, FAIL_OVER), bound=HOST_BOUND),
+    replace(region_power_cut(Mariadb, FAIL_OVER), bound=REGION_BOUND),
     replace(
         host_power_cut(Mariadb, (Outcome.MOVE, None)),
         name="mariadb-socket-activated",

@@ -287,7 +287,17 @@ impl<'a, S: ServerSession> Attempt<'a, S> {
         self.note_earlier_demotion();
         'assess: loop {
             self.yield_if_over()?;
-            let (awaited, why) = match self.assess() {
+            let verdict = self.assess();
+
+            // The tries at a lost writer were short, and may be seconds old. No operator should be
+            // woken for a server that has returned since.
+            let asks = matches!(verdict, AttemptVerdict::Ask { .. });
+            if asks && self.promotes() && Box::pin(self.survey.find_returned()).await {
+                task.agents.note(AttemptProgress::ServerReturned);
+                return Ok(None);
+            }
+
+            let (awaited, why) = match verdict {
                 AttemptVerdict::Go(plan) | AttemptVerdict::Already(plan) => {
                     for step in &plan.steps {
                         task.agents
