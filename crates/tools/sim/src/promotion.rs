@@ -112,8 +112,9 @@ impl<'a> Platform for DryRun<'a> {
         }
     }
 
+    /// Only absent servers are tried, and none returns during a dry run.
     async fn time_to_connect(&self, _: &HostPort, _: Duration) -> Option<Duration> {
-        pending().await
+        None
     }
 }
 
