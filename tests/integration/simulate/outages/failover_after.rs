@@ -207,3 +207,22 @@ fn check_warns_if_a_failover_may_take_longer_than_the_rto() {
     assert!(warnings("30s", "failover_after: 10s").contains("a failure of the writer's disk"));
     assert!(warnings("45s", "").contains("a power cut of the writer's host"));
 }
+
+/// The prediction includes a change of leader, for which `check` prints 35 s, and is rounded up.
+#[test]
+fn the_prediction_is_true_and_near_the_printed_bound() {
+    for (fault, is_host) in [
+        (Fault::PowerCut(EU), true),
+        (Fault::RegionPowerCut(EU), false),
+    ] {
+        for mut it in installations(&[]) {
+            let mut rehearsals = it.rehearse().unwrap().into_iter();
+            let rehearsal = rehearsals.find(|it| it.lost.writer_of.is_some() == is_host);
+            let seconds = rehearsal.unwrap().within_seconds.unwrap();
+            assert!(seconds <= 45, "{seconds} s");
+
+            it.begin(fault);
+            it.within(seconds, has_moved);
+        }
+    }
+}

@@ -21,6 +21,8 @@ pub(super) struct Members {
     pub leader_lost: Option<(Mono, bool)>,
     /// How long the loss of a silent writer stays in doubt; `None` if that was not measured.
     pub doubted_for: Option<Duration>,
+    /// The lease of the writer's guard, if that runs beside [`Self::doubted_for`].
+    pub lease: Option<Duration>,
     /// The only region in which a lost primary is replaced without a workflow.
     pub replaced_in: Option<RegionId>,
 }
@@ -88,6 +90,7 @@ impl Members {
             hit: None,
             leader_lost: None,
             doubted_for: None,
+            lease: None,
             replaced_in: None,
         }
     }
@@ -100,10 +103,14 @@ impl Members {
 
     /// How much longer a promotion must wait, because the lost writer may still work.
     pub fn promotion_waits(&self, now: Mono) -> Duration {
+        let doubt = self.doubted_for.unwrap_or(STANDBY_WAITS);
+        self.left_of_silence(doubt.max(self.lease.unwrap_or_default()), now)
+    }
+
+    /// How much of a time is left that has begun when the leader fell silent.
+    fn left_of_silence(&self, span: Duration, now: Mono) -> Duration {
         let silent = self.leader_lost.filter(|(_, is_silent)| *is_silent);
-        silent.map_or(Duration::ZERO, |(at, _)| {
-            (at + self.doubted_for.unwrap_or(STANDBY_WAITS)).since(now)
-        })
+        silent.map_or(Duration::ZERO, |(at, _)| (at + span).since(now))
     }
 
     pub fn works(&self, member: usize) -> bool {
@@ -176,8 +183,8 @@ impl Members {
             }
         }
 
-        let has_leader = self.leader().is_some()
-            || (self.doubted_for.is_some() && !self.promotion_waits(now).is_zero());
+        let doubt = self.doubted_for.unwrap_or_default();
+        let has_leader = self.leader().is_some() || !self.left_of_silence(doubt, now).is_zero();
         let letter = |(state, endpoint): (&MemberState, &Endpoint)| match (state, family) {
             (MemberState::Refused, _) => 'x',
             (MemberState::Silent, _) => '-',

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use pointsman_base::ClusterId;
 use pointsman_config::{Config, Mode};
 use pointsman_routing::Setup;
 use pointsman_workflow::{AssumedLoss, Rehearsal, Rehearsals, Survival};
@@ -14,6 +15,10 @@ use crate::view::reported::Rehearsed;
 /// The time for etcd to elect a leader, and for a site to take over, apart from the lease of the
 /// lost site.
 const TAKEOVER: Duration = Duration::from_secs(10);
+
+/// What a change of leader adds while the sites wait for a database's `failover_after` anyway. That
+/// wait is longer than the lost site's lease, but an election in etcd prolongs the guard's lease.
+const TAKEOVER_DURING_WAIT: Duration = Duration::from_secs(5);
 
 /// A connected site with `mode: act`, and its rehearsals.
 struct PossibleLeader<'a> {
@@ -40,6 +45,15 @@ impl PossibleLeader<'_> {
                    or release";
         Rehearsal::pending(lost.clone(), why)
     }
+}
+
+/// Whether a workflow promotes databases, and all of them have `failover_after`.
+fn waits_for_failover_after(setup: &Setup, workflow: &str) -> bool {
+    let has_setting = |id: &ClusterId| setup.config.clusters[*id].failover_after.is_some();
+    setup
+        .fleet
+        .get(workflow)
+        .is_some_and(|it| !it.promoted.is_empty() && it.promoted.iter().all(has_setting))
 }
 
 impl SiteFacts {
@@ -146,7 +160,7 @@ impl SiteFacts {
 
             let results = losses
                 .into_iter()
-                .map(|lost| self.worst_among_survivors(config, leaders, &workflow.name, lost))
+                .map(|lost| self.worst_among_survivors(setup, leaders, &workflow.name, lost))
                 .collect();
             combined.insert(workflow.name.clone(), results);
         }
@@ -157,11 +171,12 @@ impl SiteFacts {
     /// The worst result for one loss among the sites that could lead afterwards.
     fn worst_among_survivors(
         &self,
-        config: &Config,
+        setup: &Setup,
         leaders: &[PossibleLeader<'_>],
         workflow: &str,
         lost: AssumedLoss,
     ) -> Rehearsal {
+        let config = &*setup.config;
         let survivors: Vec<&PossibleLeader<'_>> = leaders
             .iter()
             .filter(|leader| !leader.is_lost_in(config, &lost))
@@ -198,7 +213,12 @@ impl SiteFacts {
         // A change of leader is always included in the time. The leader site may be in the lost
         // region, or on the lost host, although the configuration does not say so.
         if let (Some(seconds), Some(etcd)) = (&mut worst.within_seconds, &config.store.etcd) {
-            *seconds += (etcd.lease + TAKEOVER).as_secs();
+            let takeover = if waits_for_failover_after(setup, workflow) {
+                TAKEOVER_DURING_WAIT
+            } else {
+                etcd.lease + TAKEOVER
+            };
+            *seconds += takeover.as_secs();
             worst.trusted.push("etcd keeps its quorum".to_owned());
         }
 

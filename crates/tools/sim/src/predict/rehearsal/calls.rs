@@ -59,6 +59,16 @@ impl<'a> TestedWorld<'a> {
             members.doubted_for = Some(measured.map_or(ASSUMED_STANDBY_TIMEOUT, |it| {
                 it.guard_lease.unwrap_or(it.standby_timeout)
             }));
+
+            // The standbys give up on the writer before its lease has ended.
+            let cluster = &setup.config.clusters[setup.config.groups[id].cluster];
+            if let Some(measured) = measured
+                && let Some(lease) = measured.guard_lease
+                && cluster.failover_after.is_some()
+            {
+                members.doubted_for = Some(lease.min(measured.standby_timeout));
+                members.lease = Some(lease);
+            }
         }
 
         Self {
