@@ -112,6 +112,16 @@ status=0
 $as_root env PATH="$PATH" HOME="$HOME" TMPDIR="$TMPDIR" "$@" || status=$?
 for report in target/nextest/*/junit.xml; do
     [ -e "$report" ] || continue
+    if [ $status != 0 ]; then
+        # A failed test's output is thousands of lines further up, and some CI systems show only the end.
+        echo "tests: the failures began with:"
+        awk '/<testcase / { split($0, parts, "\""); name = parts[2]; lines = 0 }
+            /<failure / { print name; lines = 4 }
+            { gsub(/<[^>]*>/, ""); gsub(/&apos;|&quot;/, "\""); sub(/^ +/, "") }
+            /^stack backtrace/ { lines = 0 }
+            $0 != "" && lines-- > 0 { print "    " substr($0, 1, 300) }' "$report"
+        continue
+    fi
     echo "tests: the slowest tests were:"
     sed -n 's/.*<testcase name="\([^"]*\)".* time="\([0-9.]*\)".*/\2 \1/p' "$report" | LC_ALL=C sort -rn |
         LC_ALL=C awk 'NR <= 10 { printf "%8.1f s  %s\n", $1, $2 }'
