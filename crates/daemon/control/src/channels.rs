@@ -44,6 +44,28 @@ fn test_call(op: Op) -> Call {
     }
 }
 
+/// Sends a test message. At PagerDuty it then resolves the incident that the message has opened.
+async fn send_test(agents: &Agents, channel: &Channel, mut call: Call) -> Result<(), String> {
+    send(agents, &call).await?;
+
+    if let Channel::Pagerduty { .. } = channel
+        && let Op::Notify(op) = &mut call.op
+    {
+        op.settled = true;
+        send(agents, &call).await.map_err(|why| {
+            format!("the test has opened an incident, and cannot resolve it: {why}")
+        })?;
+    }
+    Ok(())
+}
+
+async fn send(agents: &Agents, call: &Call) -> Result<(), String> {
+    match agents.perform(call).await {
+        Outcome::Applied { .. } => Ok(()),
+        failure => Err(failure.kind_and_text().1.to_owned()),
+    }
+}
+
 /// Connects to every channel in parallel, and sends nothing. In mode `observe`, no channel is
 /// tested.
 pub(super) async fn test_connections(agents: &Agents, config: &Config) -> ChannelResults {
@@ -86,16 +108,7 @@ impl Handle {
             }
 
             let call = test_call(notify_op(name, channel, text.clone()));
-            tests.push(async move {
-                let result = match agents.perform(&call).await {
-                    Outcome::Applied { .. } => Ok(()),
-                    failure => {
-                        let (_, description) = failure.kind_and_text();
-                        Err(description.to_owned())
-                    }
-                };
-                (name.clone(), result)
-            });
+            tests.push(async move { (name.clone(), send_test(agents, channel, call).await) });
         }
 
         let results: ChannelResults = join_all(tests).await.into_iter().collect();
