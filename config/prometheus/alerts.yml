@@ -6,7 +6,8 @@ groups:
   - name: pointsman
     rules:
       - alert: PointsmanRegionNotHealthy
-        # A site that has lost the shared store cannot know that it is outvoted, so the last term counts for it.
+        # A site that has lost the shared store cannot know that it is outvoted, so the third term counts for it.
+        # A drained region without clients is being maintained.
         expr: >-
           max by (region, state) (
             pointsman_region_health{state=~"no_quorum|unreachable"} == 1
@@ -17,6 +18,9 @@ groups:
               and on (region) sum by (region) (pointsman_region_health{state=~"healthy|degraded"})
                 > sum by (region) (pointsman_region_health{state=~"no_quorum|unreachable"})
             )
+          )
+          unless on (region) (
+            pointsman_region_duty{state="drained"} == 1 unless on (region) pointsman_service_share > 0
           )
         labels: {severity: critical}
         annotations:
@@ -219,12 +223,25 @@ groups:
           description: "The site keeps its DNS answers and starts no workflow. Check its uplink and resolver, and run `pointsman status`."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanblind"
       - alert: PointsmanServiceNotHealthy
-        expr: max by (service, region, state) (pointsman_service_place_health{state=~"no_quorum|unreachable"}) == 1
+        expr: >-
+          max by (service, region, state) (pointsman_service_place_health{state=~"no_quorum|unreachable"}) == 1
+          unless on (region) (
+            pointsman_region_duty{state="drained"} == 1 unless on (region) pointsman_service_share > 0
+          )
         labels: {severity: critical}
         annotations:
           summary: "Service {{ $labels.service }} is {{ $labels.state }} in {{ $labels.region }} according to its own checks"
           description: "A service switched by health leaves the region. A service switched by a workflow stays there until you move it."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanservicenothealthy"
+      - alert: PointsmanServiceWithoutRegion
+        # An application can fail in all regions for as long as its database fails over.
+        expr: max by (service) (pointsman_service_fit_regions) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Clients of {{ $labels.service }} get no working region"
+          description: "Every region of the service fails or is out of service. Run `pointsman status`."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanservicewithoutregion"
       - alert: PointsmanAliasWithoutAddress
         expr: max by (target, state) (pointsman_alias_state{state=~"gone|unresolved"}) == 1
         for: 30s

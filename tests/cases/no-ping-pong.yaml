@@ -1,4 +1,4 @@
-about: The shop has left fra, and ams is lost within the cooldown. Nothing moves back by itself, a person is asked at once, also after a restart, and runs the command that the question ends with.
+about: The shop has left fra, and ams is lost within the cooldown. Nothing moves back by itself, a person is asked at once, and not again after a restart, and runs the command that the question ends with.
 config: orders/pointsman.yaml
 script:
   - {at: 1m, checks: {fra/reach/tcp: "fail: refused"}, voters: {shop-db: "xs"}}
@@ -45,7 +45,6 @@ expect: |
   12m        world    the process is killed and started again
   12m        trigger  failover blocked: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
   12m        answers  table 1001: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
-  12m        tell     on-call: failover cannot start automatically: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
   12m15s     duty     fra active -> held
   12m18s     stalled  test sees ams lost, and failover has not failed over: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`. To override: pointsman workflow run failover --from ams --to fra --reason 'ams is lost'
   15m        order    run failover ams fra

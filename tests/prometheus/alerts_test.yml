@@ -982,3 +982,39 @@ tests:
               description: "DNS continues. Look for `daemon.task_restarted` in the log."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmantaskrestarted"
       - {eval_time: 18m, alertname: PointsmanTaskRestarted, exp_alerts: []}
+
+  - name: a drained region pages only while it gets clients
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_region_health{region="eu",state="unreachable"}', values: '1x5'}
+      - {series: 'pointsman_service_place_health{service="www",region="eu",state="unreachable"}', values: '1x5'}
+      - {series: 'pointsman_region_duty{region="eu",state="drained"}', values: '1x5'}
+      - {series: 'pointsman_service_share{service="www",region="eu"}', values: '0 0 0 1 1 1'}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: PointsmanRegionNotHealthy, exp_alerts: []}
+      - {eval_time: 2m, alertname: PointsmanServiceNotHealthy, exp_alerts: []}
+      - eval_time: 4m
+        alertname: PointsmanRegionNotHealthy
+        exp_alerts:
+          - exp_labels: {severity: critical, region: eu, state: unreachable}
+            exp_annotations:
+              summary: "Region eu cannot serve clients: it is unreachable"
+              description: "Run `pointsman status` to see the failing layer and where clients are sent."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanregionnothealthy"
+
+  - name: a service pages once no site has a fit region for it
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_service_fit_regions{instance="fra1",service="www"}', values: '0x6'}
+      - {series: 'pointsman_service_fit_regions{instance="nyc1",service="www"}', values: '1 1 1 0 0 0 1'}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: PointsmanServiceWithoutRegion, exp_alerts: []}
+      - eval_time: 5m
+        alertname: PointsmanServiceWithoutRegion
+        exp_alerts:
+          - exp_labels: {severity: critical, service: www}
+            exp_annotations:
+              summary: "Clients of www get no working region"
+              description: "Every region of the service fails or is out of service. Run `pointsman status`."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanservicewithoutregion"
+      - {eval_time: 6m, alertname: PointsmanServiceWithoutRegion, exp_alerts: []}

@@ -499,6 +499,7 @@ async fn notify_sends_a_deduplication_key() {
             to: Receiver::Webhook {
                 url,
                 headers: BTreeMap::new(),
+                body: None,
             },
             message: "eu-west is \"out\"".to_owned(),
             settled: false,

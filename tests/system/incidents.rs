@@ -76,6 +76,48 @@ fn a_failing_channel_is_shown_and_only_the_test_command_sends_a_message() {
 }
 
 #[test]
+fn a_test_message_resolves_its_incident_at_pagerduty() {
+    let site = started(
+        "channels: {pager: {pagerduty: {key: k, url: 'http://<us>/told'}}}",
+        "",
+    );
+    site.daemon.run(&["channel", "test"]);
+
+    let events = site.target("us").told();
+    let actions = events.iter().map(|event| &event["event_action"]);
+    assert_eq!(Vec::from_iter(actions), ["trigger", "resolve"]);
+    assert_eq!(events[0]["dedup_key"], events[1]["dedup_key"]);
+}
+
+#[test]
+fn the_example_for_microsoft_teams_gets_a_card_when_a_region_fails() {
+    let example = include_str!("../../config/channels/microsoft-teams.yaml");
+    let channels = example.replace("{file: teams.url}", "'http://<us>/told'");
+    let mut site = Deployment::new("teams", &["eu", "us"]);
+    site.configure(&format!("services: {}\n{channels}", site.shop_with(&[])));
+    site.start();
+
+    site.fail("eu");
+    until("a card", PATIENCE, || !site.target("us").told().is_empty());
+
+    let message = site.target("us").told().remove(0);
+    let attachment = &message["attachments"][0];
+    assert_eq!(message["type"], "message");
+    assert_eq!(
+        attachment["contentType"],
+        "application/vnd.microsoft.card.adaptive"
+    );
+
+    let text = &attachment["content"]["body"][0]["inlines"][0]["text"];
+    let lines = Vec::from_iter(text.as_str().unwrap().lines());
+    assert!(lines[0].starts_with("eu is down since"), "{lines:#?}");
+    assert_eq!(lines[2], "Pointsman sends the clients of shop to us.");
+
+    let fit_regions = "pointsman_service_fit_regions{service=\"shop\"}";
+    assert_eq!(site.daemon.metric(fit_regions), Some(1.0));
+}
+
+#[test]
 fn a_dry_run_probes_only_changed_checks_that_read() {
     let site = started("", "");
     assert!(

@@ -28,7 +28,7 @@ pub(super) fn mapping(shape: &str, node: &Node) -> Option<Vec<(Key, Node)>> {
         (_, Value::List(_) | Value::Map(_) | Value::Null) => return None,
         ("Ttl", _) => &["min", "max"],
         ("AutoFailback", _) => &["after"],
-        ("HttpCheck" | "GrpcCheck" | "Webhook", _) => &["url"],
+        ("HttpCheck" | "GrpcCheck" | "Webhook" | "ChannelWebhook", _) => &["url"],
         ("TcpCheck" | "TlsCheck", _) => &["address"],
         ("IcmpCheck", _) => &["host"],
         _ => return None,

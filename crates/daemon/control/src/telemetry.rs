@@ -273,6 +273,10 @@ fn describe_answers() {
         "Share of a service's answers that a region gets; 0 if the region is not in the answers."
     );
     describe_gauge!(
+        "pointsman_service_fit_regions",
+        "Regions of a service that work for it, and are neither drained nor quarantined."
+    );
+    describe_gauge!(
         "pointsman_service_ttl_seconds",
         "TTL of a service's answers."
     );

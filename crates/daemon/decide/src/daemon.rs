@@ -51,6 +51,7 @@ mod databases;
 mod deferred;
 mod executions;
 mod health;
+mod incidents;
 mod inputs;
 mod leadership;
 mod lifecycle;
@@ -84,8 +85,8 @@ use self::health::StoredHealth;
 use crate::databases::Oversight;
 use crate::events::Event;
 use crate::events::notice::Output;
+use crate::incidents::Incidents;
 use crate::notifications::Notices;
-use crate::notifications::site_blockers::SiteBlockers;
 use crate::orders::idempotency::ReplyCache;
 use crate::orders::reply::{OrderId, Replies};
 use crate::situation::arming::Arming;
@@ -101,7 +102,7 @@ use crate::traffic::quarantine::AssumedQuarantines;
 use crate::triggers::Triggers;
 use crate::view::reported::ReportedFacts;
 use crate::workflows::evacuations::Evacuations;
-use crate::workflows::rehearsals::RehearsalAlarm;
+use crate::workflows::rehearsals::UnattendedWorkflows;
 use crate::zones::aliases::Aliases;
 use crate::zones::publisher::Publisher;
 
@@ -179,8 +180,8 @@ pub struct Daemon {
     heartbeats: Vec<(GroupId, usize)>,
     oversight: Oversight,
     notices: Notices,
-    site_blockers: SiteBlockers,
-    rehearsal_alarm: RehearsalAlarm,
+    incidents: Incidents,
+    unattended: UnattendedWorkflows,
     assumed_quarantine: AssumedQuarantines,
     evacuations: Evacuations,
     arming: Arming,

@@ -11,8 +11,11 @@
 mod audience;
 mod channels;
 mod deliver;
+pub(crate) mod disarmed;
+pub(crate) mod outages;
 mod queue;
 pub(crate) mod site_blockers;
+pub(crate) mod store_recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,7 +29,7 @@ use serde_json::Value;
 
 use self::channels::ChannelHealth;
 pub use self::channels::ChannelTest;
-use crate::events::notice::Notice;
+use crate::events::notice::{Keeper, Notice};
 use crate::storage::Storage;
 use crate::view::SiteFault;
 use crate::view::reported::ReportedFacts;
@@ -36,8 +39,8 @@ const KEY: &str = "told/";
 /// Prefix of the state keys that hold announcements until every channel has accepted them; the
 /// incident follows.
 const ANNOUNCED: &str = "announcement/";
-/// Used in place of an execution's id when the state directory itself needs an operator.
-const STATE: &str = "state directory";
+/// The same in a site's own store, for the announcements that it sends without a leader.
+const ANNOUNCED_BY_SITE: &str = "site-announcement/";
 /// Subject of the last message about an execution: it is over.
 const OVER: &str = "over";
 /// Separates the stage from the identity of a question in its subject.
@@ -71,8 +74,10 @@ pub(crate) struct Notices {
     /// Messages that are not about an execution, such as a blocked trigger. The key is the subject
     /// and its state. The value is the text, and whether the incident is resolved.
     messages: BTreeMap<(String, String), (String, bool)>,
-    /// Those of them that are stored.
+    /// Those of them that the leader has stored.
     announced: BTreeSet<String>,
+    /// Those of them that this site has stored for itself.
+    announced_by_site: BTreeSet<String>,
     /// Executions or messages have changed since the pending notifications were last computed.
     pub(super) stale: bool,
     pub(super) channels: ChannelHealth,
@@ -88,6 +93,9 @@ struct Announcement {
     state: String,
     message: String,
     settled: bool,
+    /// `None` for the general channels.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    channels: Option<BTreeSet<String>>,
 }
 
 /// A message that a channel has not accepted yet.
@@ -115,30 +123,27 @@ impl Notices {
                 SentNotice::deserialize(value).ok()?,
             ))
         });
-        let reported = state.iter().filter_map(|(key, value)| {
-            let incident = key.strip_prefix(ANNOUNCED)?.to_owned();
-            let Announcement {
-                state,
-                message,
-                settled,
-            } = Announcement::deserialize(value).ok()?;
-            Some(((incident, state), (message, settled)))
-        });
-        let reported: BTreeMap<(String, String), _> = reported.collect();
-        let announced = reported
-            .keys()
-            .map(|(incident, _)| incident.clone())
-            .collect();
-        Self {
+        let mut notices = Self {
             delivered: notified.collect(),
-            pending: BTreeMap::new(),
-            messages: reported,
-            announced,
             stale: true,
-            channels: ChannelHealth::default(),
-            audiences: BTreeMap::new(),
-            paces: BTreeMap::new(),
+            ..Self::default()
+        };
+
+        for (key, value) in state {
+            let (incident, stored) = if let Some(incident) = key.strip_prefix(ANNOUNCED) {
+                (incident, &mut notices.announced)
+            } else if let Some(incident) = key.strip_prefix(ANNOUNCED_BY_SITE) {
+                (incident, &mut notices.announced_by_site)
+            } else {
+                continue;
+            };
+
+            if let Ok(announcement) = Announcement::deserialize(value) {
+                stored.insert(incident.to_owned());
+                notices.queue_message(incident, announcement);
+            }
         }
+        notices
     }
 
     /// Continues from the last leader's messages. Those that only this site knows of are kept.
@@ -149,9 +154,7 @@ impl Notices {
             .into_iter()
             .filter(|((about, _), _)| !before.announced.contains(about));
         self.messages.extend(own);
-        let is_own = |about: &String| {
-            self.messages.keys().any(|(of, _)| of == about) && !self.announced.contains(about)
-        };
+        let is_own = |about: &str| is_own_message(&self.messages, &self.announced, about);
         let notified: Vec<_> = before
             .delivered
             .into_iter()
@@ -164,7 +167,12 @@ impl Notices {
             .collect();
         self.delivered.extend(notified);
         self.channels = before.channels;
-        self.audiences = before.audiences;
+        self.announced_by_site = before.announced_by_site;
+        for (about, channels) in before.audiences {
+            if is_own_message(&self.messages, &self.announced, &about) {
+                self.audiences.insert(about, channels);
+            }
+        }
         self.paces = before.paces;
     }
 
@@ -184,32 +192,64 @@ impl Notices {
 
     /// Queues a notice for its channels.
     pub(super) fn post(&mut self, setup: &Setup, storage: &mut Storage, notice: Notice) {
-        self.direct(setup, &notice);
-        let Notice {
-            incident,
-            state,
-            message,
-            is_settled: settled,
-            is_stored,
-            ..
-        } = notice;
-        if is_stored {
-            if setup.config.channels.is_empty() {
-                return;
-            }
+        let incident = &notice.incident;
+        let announcement = Announcement {
+            state: notice.state,
+            message: notice.message,
+            settled: notice.is_settled,
+            channels: audience::channels_for(setup, &notice.recipients),
+        };
 
-            self.announced.insert(incident.clone());
-            let announcement = Announcement {
-                state: state.clone(),
-                message: message.clone(),
-                settled,
-            };
-            storage.remember(format!("{ANNOUNCED}{incident}"), Some(&announcement));
+        self.forget_message(storage, incident);
+        self.stale = true;
+
+        let has_no_channel = match &announcement.channels {
+            Some(channels) => channels.is_empty(),
+            None => setup.config.channels.is_empty(),
+        };
+        if has_no_channel {
+            return;
         }
 
-        self.messages.retain(|(of, _), _| *of != incident);
-        self.messages.insert((incident, state), (message, settled));
-        self.stale = true;
+        match notice.keeper {
+            Some(Keeper::Leader) => {
+                self.announced.insert(incident.clone());
+                storage.remember(format!("{ANNOUNCED}{incident}"), Some(&announcement));
+            }
+            Some(Keeper::Site) => {
+                self.announced_by_site.insert(incident.clone());
+                storage.put_local(format!("{ANNOUNCED_BY_SITE}{incident}"), &announcement);
+            }
+            None => {}
+        }
+        self.queue_message(incident, announcement);
+    }
+
+    fn queue_message(&mut self, incident: &str, announcement: Announcement) {
+        if let Some(channels) = announcement.channels {
+            self.audiences.insert(incident.to_owned(), channels);
+        }
+        self.messages.insert(
+            (incident.to_owned(), announcement.state),
+            (announcement.message, announcement.settled),
+        );
+    }
+
+    /// Removes the message about an incident, because every channel has it or a newer one follows.
+    fn forget_message(&mut self, storage: &mut Storage, incident: &str) {
+        if !self.is_message(incident) {
+            return;
+        }
+
+        self.messages.retain(|(of, _), _| of != incident);
+        self.audiences.remove(incident);
+        self.delivered.remove(incident);
+        if self.announced.remove(incident) {
+            storage.remember(format!("{ANNOUNCED}{incident}"), None::<&()>);
+        }
+        if self.announced_by_site.remove(incident) {
+            storage.remove_local(format!("{ANNOUNCED_BY_SITE}{incident}"));
+        }
     }
 
     /// This site's failing channels, and the faults of the other sites.
@@ -247,4 +287,13 @@ impl Notices {
         text.clone_into(&mut pending.text);
         pending.settled = settled;
     }
+}
+
+/// Whether there is a message about a subject that no leader has stored.
+fn is_own_message<T>(
+    messages: &BTreeMap<(String, String), T>,
+    announced: &BTreeSet<String>,
+    about: &str,
+) -> bool {
+    messages.keys().any(|(of, _)| of == about) && !announced.contains(about)
 }

@@ -1,6 +1,7 @@
 //! Runs the triggers of all workflows: determines which workflows start automatically, and what
 //! prevents others from starting.
 
+mod blocked;
 mod describe;
 mod evaluate;
 mod precedents;
@@ -13,13 +14,11 @@ pub(crate) mod start;
 pub(crate) mod summary;
 
 use std::collections::BTreeMap;
-use std::mem::Discriminant;
 use std::time::Duration;
 
 use pointsman_base::{Health, Mono, Now};
 use pointsman_config::Trigger;
 use pointsman_failover::{TriggerForecast, TriggerState, WriterOutlook};
-use pointsman_order::OrderKind;
 use pointsman_routing::Setup;
 use pointsman_workflow::{Engine, Mark, Receipt, Refusal};
 
@@ -27,7 +26,8 @@ use crate::databases::PendingMoves;
 use crate::situation::arming::Arming;
 use crate::{Situation, Storage};
 
-pub(crate) use self::returned_writer::{ReturnState, ReturnStep, skip_return};
+pub(crate) use self::blocked::BlockedTriggers;
+pub(crate) use self::returned_writer::{BlockedReturns, ReturnState, ReturnStep, skip_return};
 pub(crate) use self::shared_database::sharers_ahead;
 pub use describe::TriggerBlocker;
 
@@ -184,11 +184,6 @@ pub(super) struct Watch {
     pub(super) forecast: TriggerForecast,
     /// What is known about the writers in its region.
     writers: WriterOutlook,
-    /// Since when it is blocked; reset once the channels were notified.
-    blocked: Option<Mono>,
-    /// The subject under which the channels were notified that it is blocked; `None` if they were
-    /// not.
-    notified_as: Option<String>,
     /// Set while this site sees the trigger's region lost.
     pub(super) outage: Option<Outage>,
 }
@@ -232,8 +227,6 @@ impl Watch {
             last_forecast: None,
             forecast: TriggerForecast::default(),
             writers: WriterOutlook::default(),
-            blocked: None,
-            notified_as: None,
             outage: None,
         };
 
@@ -311,6 +304,8 @@ impl Watch {
 /// The loss of a trigger's region, as this site sees it.
 #[derive(Clone, Debug)]
 pub(super) struct Outage {
+    /// When this site first saw it.
+    pub(super) since: Mono,
     /// When it is next checked for a stall.
     pub(super) due: Mono,
     /// When the region last had nothing to move. The hold-down begins again when clients arrive.
@@ -318,15 +313,15 @@ pub(super) struct Outage {
     pub(super) stalled: Option<Now>,
     /// The epoch of a leader that has been reporting the cause itself ever since the stall began.
     pub(super) reporter: Option<u64>,
-    /// What the channels were last advised to do; `None` if they were not notified.
-    pub(super) notified: Option<StallAdvice>,
+    /// What the channels are advised to do; `None` unless this site must notify them.
+    pub(super) advice: Option<StallAdvice>,
 }
 
-/// The advice in the last notification about a stalled failover.
+/// The advice in the notification about a stalled failover.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StallAdvice {
-    /// The kind of order that it has recommended.
-    pub(super) order: Discriminant<OrderKind>,
+    /// The kind of order that it recommends.
+    pub(super) order: &'static str,
     /// When that was last compared with the present advice.
     pub(super) checked: Mono,
 }

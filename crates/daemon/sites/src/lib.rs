@@ -117,7 +117,7 @@ pub use self::lineage::Lineage;
 pub use self::order_replies::tied_subject;
 pub use self::orders::{ForwardedOrder, LEADER_WAIT, Ticket, UNCONFIRMED, clock_of, expiry_mut};
 pub use self::readiness_results::PeerTests;
-pub use self::recovery::StoreReview;
+pub use self::recovery::{RECOVERY_INCIDENT, StoreReview};
 pub use self::region_votes::{Consensus, spare_sites};
 pub use self::report::{LISTED_MAX, LocalFacts};
 pub use self::site_report::{DatabaseRoles, RegionRoles, ScopeSightings, Sighting, SiteReport};

@@ -24,6 +24,7 @@ use crate::copy_report::CopyReport;
 use crate::lineage::Version;
 use crate::seed_store::Fill;
 
+pub use self::alarm::RECOVERY_INCIDENT;
 pub use self::compare::StoreReview;
 
 /// The state of a site that keeps the store's content apart from its copy.
@@ -48,8 +49,8 @@ struct Alarm {
     description: String,
     /// When the timeout of an operator's choice was last started.
     choice_timer: Mono,
-    /// This site has notified the channels.
-    has_notified: bool,
+    /// The recovery has lasted so long that this site must notify the channels.
+    is_overdue: bool,
 }
 
 impl Recovery {

@@ -92,7 +92,7 @@ impl Agents {
 async fn receives(net: &Net, op: &NotifyOp, deadline: Deadline) -> CallResult<()> {
     let what = format!("channel `{}`", op.channel);
     match &op.to {
-        Receiver::Webhook { url, headers } => {
+        Receiver::Webhook { url, headers, .. } => {
             answers(net, &what, url, headers.values(), deadline).await
         }
         Receiver::Traces { traces } => {

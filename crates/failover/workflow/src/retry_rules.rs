@@ -346,6 +346,7 @@ mod tests {
         let to = Receiver::Webhook {
             url,
             headers: BTreeMap::new(),
+            body: None,
         };
         let notify = NotifyOp {
             channel: "c".into(),

@@ -29,8 +29,8 @@ reload_guard: {enforce: true, strict: true}   # refuses changes that are likely 
 ";
 
 const NO_CHANNEL: &str = "\
-# Add a channel, so that somebody is notified when a workflow needs an operator:
-# channels: {on-call: {slack: {url: {file: slack.url}}}}
+# Add a channel, so that somebody is notified when a region fails or a workflow needs an operator:
+# channels: {on-call: {slack: {url: {file: slack.url}, subscribe: health}}}
 ";
 
 pub(crate) fn write(plan: &Blueprint) -> String {
@@ -440,5 +440,13 @@ fn channels(plan: &Blueprint) -> String {
     } else {
         String::new()
     };
-    format!("channels: {{on-call: {{{kind}: {{{key}: {{file: {directory}{CHANNEL_SECRET}}}}}}}}}\n")
+    format!(
+        "\
+channels:
+  on-call:
+    {kind}:
+      {key}: {{file: {directory}{CHANNEL_SECRET}}}
+      subscribe: health         # failed regions; with `outages`, only services without a working region
+"
+    )
 }

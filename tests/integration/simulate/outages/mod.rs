@@ -5,6 +5,7 @@ mod cloud;
 mod failover_after;
 mod grey;
 mod heartbeats;
+mod incidents;
 mod installation;
 mod isolation;
 mod missed_promotions;

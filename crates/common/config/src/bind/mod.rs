@@ -7,6 +7,7 @@
 mod agents;
 mod api;
 mod calendars;
+mod channels;
 mod checks;
 mod clusters;
 mod confirm;
@@ -344,6 +345,11 @@ impl<'a> Binder<'a> {
         let api = self.api(file.api, file.listen.as_ref());
         let agents = self.agents(file.agents, &store);
         let aliases = self.aliases(file.aliases);
+        let subscriptions = file
+            .channels
+            .iter()
+            .filter_map(|(name, channel)| Some((name.value.clone(), channel.subscription()?)))
+            .collect();
         let channels = self.channels(file.channels);
         let traces = file.traces.as_ref().and_then(|traces| self.hook(traces));
         let outbound_proxy = file
@@ -390,6 +396,7 @@ impl<'a> Binder<'a> {
             agents,
             aliases,
             channels,
+            subscriptions,
             traces,
             console_url,
             outbound_proxy,

@@ -1,4 +1,4 @@
-//! Workflow files and their triggers, aliases, and the channels of notifications.
+//! Workflow files and their triggers, and aliases.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use pointsman_base::{Health, RegionId, SourceSpan, no_such, show_span};
 
 use super::Binder;
 use super::returns::is_return_trigger;
-use crate::model::{Alias, Channel, HeaderValue, Hook, MailServer, MailTls, Trigger, WorkflowUse};
+use crate::model::{Alias, Trigger, WorkflowUse};
 use crate::read::{Entries, Placed, read};
 use crate::spec;
 use crate::yaml::{Node, Value};
@@ -16,9 +16,6 @@ use crate::yaml::{Node, Value};
 /// cluster (`RecoveryPeriodBlockSeconds`).
 const COOLDOWN: Duration = Duration::from_secs(3600);
 const COOLDOWN_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
-
-/// Where PagerDuty takes events (API version 2).
-const PAGERDUTY: &str = "https://events.pagerduty.com/v2/enqueue";
 
 impl Binder<'_> {
     /// Entries with the same file and `name` are one workflow, with the triggers of all of them.
@@ -286,129 +283,6 @@ impl Binder<'_> {
         }
 
         bound
-    }
-
-    pub(super) fn channels(
-        &mut self,
-        channels: Entries<spec::Channel>,
-    ) -> BTreeMap<String, Channel> {
-        let mut bound = BTreeMap::new();
-        for (name, channel) in channels.0 {
-            self.validate_name(&name, "a channel");
-            let channel = self.in_file_of(&name.place, |binder| match &channel {
-                spec::Channel::Webhook(webhook) => binder.hook(webhook).map(Channel::Webhook),
-                spec::Channel::Slack(slack) => binder.header(&slack.url).map(Channel::Slack),
-                spec::Channel::Pagerduty(service) => binder.pagerduty(service),
-                spec::Channel::Mail(mail) => binder.mail(mail).map(Channel::Mail),
-            });
-            bound.extend(channel.map(|channel| (name.value, channel)));
-        }
-
-        bound
-    }
-
-    fn pagerduty(&mut self, service: &spec::Pagerduty) -> Option<Channel> {
-        let url = match &service.url {
-            Some(url) => self.url(url)?.to_string(),
-            None => PAGERDUTY.to_owned(),
-        };
-        Some(Channel::Pagerduty {
-            url,
-            key: self.header(&service.key)?,
-        })
-    }
-
-    fn mail(&mut self, mail: &spec::Mail) -> Option<MailServer> {
-        for address in mail.to.value.iter().chain([&mail.from]) {
-            let is_one = address.value.rsplit_once('@').is_some_and(|(name, host)| {
-                !name.is_empty() && !host.is_empty() && !address.value.contains(char::is_whitespace)
-            });
-            if !is_one {
-                self.diagnostics
-                    .error(
-                        &address.place,
-                        format!("`{}` is not a mail address", address.value),
-                    )
-                    .help("write it like `on-call@example.com`");
-            }
-        }
-
-        if mail.to.value.is_empty() {
-            self.diagnostics
-                .error(&mail.to.place, "nobody would get these mails")
-                .help("list at least one address");
-        }
-
-        let login = match (&mail.username, &mail.password) {
-            (None, None) => None,
-            (Some(user), Some(password)) => {
-                if mail.tls == MailTls::Never {
-                    self.diagnostics
-                        .error(&user.place, "the password would be sent in the clear")
-                        .help("leave out `tls: never`, or the login");
-                }
-                Some((
-                    user.value.clone(),
-                    HeaderValue::Secret(self.secret(password.clone())),
-                ))
-            }
-            (user, _) => {
-                let place = user.as_ref().map_or(&mail.server.place, |user| &user.place);
-                self.diagnostics
-                    .error(place, "a login takes both `username` and `password`");
-                None
-            }
-        };
-
-        let to = mail
-            .to
-            .value
-            .iter()
-            .map(|address| address.value.clone())
-            .collect();
-        let server = self.host_port(&mail.server)?;
-        let from = mail.from.value.clone();
-        Some(MailServer {
-            server,
-            tls: mail.tls,
-            login,
-            from,
-            to,
-        })
-    }
-
-    pub(super) fn hook(&mut self, hook: &spec::Webhook) -> Option<Hook> {
-        let url = match &hook.url.value {
-            Value::Text(text) => {
-                let text = Placed {
-                    value: text.clone(),
-                    place: hook.url.place.clone(),
-                };
-                HeaderValue::Plain(self.url(&text)?.to_string())
-            }
-            _ => self.header(&hook.url)?,
-        };
-
-        let headers = hook
-            .headers
-            .iter()
-            .filter_map(|(name, node)| Some((name.to_ascii_lowercase(), self.header(node)?)))
-            .collect();
-        Some(Hook { url, headers })
-    }
-
-    pub(super) fn console_url(&mut self, text: &Placed<String>) -> Option<String> {
-        let url = self.url(text)?;
-        let has_login = !url.username().is_empty() || url.password().is_some();
-        if has_login || url.query().is_some() || url.fragment().is_some() {
-            self.diagnostics.error(
-                &text.place,
-                "`console_url` is sent to all channels, and cannot have a login, `?` or `#`",
-            );
-            return None;
-        }
-
-        Some(format!("{}/", url.as_str().trim_end_matches('/')))
     }
 }
 

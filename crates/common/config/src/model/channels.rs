@@ -8,7 +8,12 @@ use super::{HeaderValue, HostPort};
 #[derive(Clone, Debug)]
 pub enum Channel {
     /// A webhook of the operator's own.
-    Webhook(Hook),
+    Webhook {
+        /// Where it is called.
+        hook: Hook,
+        /// The JSON to send in place of the usual one.
+        body: Option<BodyTemplate>,
+    },
     /// The incoming webhook of a Slack channel.
     Slack(HeaderValue),
     /// A service at PagerDuty.
@@ -20,6 +25,76 @@ pub enum Channel {
     },
     /// Mailboxes, reached through a mail server.
     Mail(MailServer),
+}
+
+/// The changes of health that a channel hears of. Each level includes those before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Subscription {
+    /// Services whose clients get no working region.
+    Outages,
+    /// Also regions that fail while their clients are served elsewhere.
+    Health,
+}
+
+/// The JSON body of a webhook, whose strings may contain placeholders such as `${text}`.
+#[derive(Clone, PartialEq, Debug, serde::Serialize, serde::Deserialize)]
+#[serde(transparent)]
+pub struct BodyTemplate(pub(crate) serde_json::Value);
+
+impl BodyTemplate {
+    /// The names that may be used between `${` and `}`.
+    pub const NAMES: [&str; 6] = [
+        "text",
+        "summary",
+        "status",
+        "execution",
+        "stage",
+        "dedup_key",
+    ];
+
+    /// The body for one message. `values` are in the order of [`Self::NAMES`].
+    ///
+    /// Values only become parts of JSON strings, so they cannot change the body's structure.
+    pub fn fill(&self, values: [&str; Self::NAMES.len()]) -> serde_json::Value {
+        let mut body = self.0.clone();
+        fill_strings(&mut body, &values);
+        body
+    }
+
+    /// The names of the placeholders in a text, whether they are valid or not.
+    pub(crate) fn names_in(text: &str) -> impl Iterator<Item = &str> {
+        let starts = text.split("${").skip(1);
+        starts.map(|rest| rest.split_once('}').map_or(rest, |(name, _)| name))
+    }
+}
+
+fn fill_strings(json: &mut serde_json::Value, values: &[&str]) {
+    match json {
+        serde_json::Value::String(text) => *text = filled(text, values),
+        serde_json::Value::Array(items) => {
+            items.iter_mut().for_each(|it| fill_strings(it, values));
+        }
+        serde_json::Value::Object(entries) => {
+            entries.values_mut().for_each(|it| fill_strings(it, values));
+        }
+        _ => {}
+    }
+}
+
+/// It makes one pass, so a placeholder inside a value stays text.
+fn filled(template: &str, values: &[&str]) -> String {
+    let mut parts = template.split("${");
+    let mut text = parts.next().unwrap_or_default().to_owned();
+
+    for part in parts {
+        let known = part.split_once('}').and_then(|(name, rest)| {
+            let position = BodyTemplate::NAMES.iter().position(|it| *it == name)?;
+            Some([values[position], rest])
+        });
+        text.extend(known.unwrap_or(["${", part]));
+    }
+    text
 }
 
 /// Mailboxes, and the server that takes messages for them.

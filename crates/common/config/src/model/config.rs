@@ -92,6 +92,8 @@ pub struct Config {
     pub channels: BTreeMap<String, Channel>,
     /// The channels for messages that concern no single workflow.
     pub general_channels: BTreeSet<String>,
+    /// The channels that hear of changes of health.
+    pub subscriptions: BTreeMap<String, super::Subscription>,
     /// Where executions go as traces when they are over.
     pub traces: Option<Hook>,
     /// Where operators open the console, for links in notifications. It ends with a slash.

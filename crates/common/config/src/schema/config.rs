@@ -172,10 +172,11 @@ fn forms(owner: &str, key: &str) -> Option<Shape> {
         ("TlsCheck", "min_version") => Shape::Scalar(json!({"enum": [1.2, 1.3, "1.2", "1.3"]})),
         ("HttpCheck", "version") => Shape::Scalar(json!({"enum": ["auto", 1.1, 2, "1.1", "2"]})),
         ("HttpCheck" | "HttpApplication" | "RaftHttpQuorum", "status") => Shape::status(),
-        ("HttpCheck" | "Webhook", "headers")
+        ("HttpCheck" | "Webhook" | "ChannelWebhook", "headers")
         | ("ExecCheck" | "CanaryExec", "env")
-        | ("Webhook" | "Slack", "url")
+        | ("Webhook" | "ChannelWebhook" | "Slack", "url")
         | ("Pagerduty", "key") => Shape::plain_or_secret(Shape::Text),
+        ("ChannelWebhook", "body") => Shape::Scalar(json!({"type": "object"})),
         ("Service", "policy")
         | ("Policy", "failover" | "all")
         | ("Share" | "GeoRule", "to")

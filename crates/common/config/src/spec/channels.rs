@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use pointsman_base::SecretRef;
 use serde::Deserialize;
 
-use crate::model::MailTls;
+use crate::model::{MailTls, Subscription};
 use crate::read::Placed;
 use crate::yaml::Node;
 
@@ -15,7 +15,18 @@ pub enum Channel {
     Mail(Mail),
     Pagerduty(Pagerduty),
     Slack(Slack),
-    Webhook(Webhook),
+    Webhook(ChannelWebhook),
+}
+
+impl Channel {
+    pub fn subscription(&self) -> Option<Subscription> {
+        match self {
+            Self::Mail(mail) => mail.subscribe,
+            Self::Pagerduty(service) => service.subscribe,
+            Self::Slack(slack) => slack.subscribe,
+            Self::Webhook(webhook) => webhook.subscribe,
+        }
+    }
 }
 
 #[derive(Deserialize, Debug)]
@@ -28,6 +39,7 @@ pub struct Mail {
     pub password: Option<SecretRef>,
     pub from: Placed<String>,
     pub to: Placed<Vec<Placed<String>>>,
+    pub subscribe: Option<Subscription>,
 }
 
 #[derive(Deserialize, Debug)]
@@ -35,12 +47,24 @@ pub struct Mail {
 pub struct Pagerduty {
     pub key: Node,
     pub url: Option<Placed<String>>,
+    pub subscribe: Option<Subscription>,
 }
 
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct Slack {
     pub url: Node,
+    pub subscribe: Option<Subscription>,
+}
+
+#[derive(Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub struct ChannelWebhook {
+    pub url: Node,
+    #[serde(default)]
+    pub headers: BTreeMap<String, Node>,
+    pub body: Option<Node>,
+    pub subscribe: Option<Subscription>,
 }
 
 #[derive(Deserialize, Debug)]

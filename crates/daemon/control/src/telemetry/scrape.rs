@@ -292,6 +292,10 @@ fn refresh_services(daemon: &Daemon, config: &Config) {
                 .set(share);
         }
 
+        let fit_regions = daemon.situation().fit_regions(id);
+        gauge!("pointsman_service_fit_regions", "service" => name.to_owned())
+            .set(fit_regions as f64);
+
         let ttl = daemon
             .aliases()
             .answer_ttl(daemon.setup(), daemon.traffic(), id);

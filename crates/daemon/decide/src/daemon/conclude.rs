@@ -46,7 +46,10 @@ impl Daemon {
             }
         }
 
-        self.review_alarms(now);
+        let stalls = self.triggers.watch_for_stalls(situation!(self), now);
+        self.events.extend(stalls);
+        self.review_incidents(now);
+
         let site_events = self
             .anycast
             .follow_site_orders(&self.setup, &mut self.storage, now);
@@ -187,30 +190,5 @@ impl Daemon {
 
         let allowances = self.balancer.allowances(&self.setup.config);
         self.traffic.set_allowances(allowances)
-    }
-
-    /// Reports stalled failovers, blockers at this site and failed rehearsals.
-    fn review_alarms(&mut self, now: Now) {
-        let outputs = self.triggers.watch_for_stalls(situation!(self), now);
-        self.emit(outputs);
-
-        let facts = (&self.reported, &self.triggers, &self.evacuations);
-        let (notices, has_changed) =
-            self.site_blockers
-                .review(situation!(self), facts, &self.notices, now);
-        self.emit(notices);
-        if has_changed {
-            self.site_blockers.keep(&mut self.storage);
-        }
-
-        if let Some(rehearsed) = &self.reported.rehearsed {
-            let outputs = self.rehearsal_alarm.review(
-                &rehearsed.rehearsals,
-                &self.setup,
-                &mut self.storage,
-                now,
-            );
-            self.emit(outputs);
-        }
     }
 }

@@ -4,7 +4,7 @@ use pointsman_base::Now;
 use pointsman_config::Mode;
 
 use crate::daemon::Daemon;
-use crate::databases::{AlertKind, DatabaseChore, Enforcement};
+use crate::databases::{DatabaseChore, Enforcement};
 
 impl Daemon {
     /// The work at databases that the caller must begin now. Call this about once a second.
@@ -21,17 +21,22 @@ impl Daemon {
         }
 
         let outdated = self.databases.take_ended_calls(now);
-        for cluster in self.oversight.take_new_rounds(&outdated) {
-            self.review_database(&cluster, now);
+        let assessed = Vec::from_iter(self.oversight.take_new_rounds(&outdated));
+        for cluster in &assessed {
+            self.review_database(cluster, now);
             self.oversight
-                .update_protection(&self.databases, &cluster, now);
-            self.evaluate_returns(&cluster, now);
+                .update_protection(&self.databases, cluster, now);
+            self.evaluate_returns(cluster, now);
         }
 
         self.store_database_changes();
         for (key, value) in self.databases.take_shared_changes() {
             self.storage.remember(&key, value.as_ref());
         }
+
+        // This comes before the engine's step, which begins to write the obligation that an alert's
+        // text names.
+        self.review_database_alerts(&assessed, now);
 
         let outputs = self.oversight.report_and_store(&mut self.storage, now);
         self.emit(outputs);
@@ -47,9 +52,9 @@ impl Daemon {
     /// Updates the alerts of a database. Every site logs them, but only the site that decides
     /// restores fences and notifies the channels.
     fn review_database(&mut self, cluster: &str, now: Now) {
-        let Some(review) = self
-            .oversight
-            .review(self.situation(), &self.triggers, cluster)
+        let Some(review) =
+            self.oversight
+                .review(self.situation(), &self.triggers, &self.incidents, cluster)
         else {
             return;
         };
@@ -78,28 +83,12 @@ impl Daemon {
             self.events.push(event);
         }
 
-        if self.storage.decides() && self.setup.config.mode != Mode::Observe {
-            self.notify_of_alerts(cluster, now);
-        }
-    }
-
-    fn notify_of_alerts(&mut self, cluster: &str, now: Now) {
-        if let Some(sites) = self.storage.sites() {
+        if self.storage.decides()
+            && self.setup.config.mode != Mode::Observe
+            && let Some(sites) = self.storage.sites()
+        {
             let outputs = self.oversight.notify_of_guard_stops(sites, cluster);
             self.emit(outputs);
-        }
-
-        for kind in AlertKind::ALL {
-            let must_notify = self.oversight.must_notify(
-                &self.engine,
-                |id| self.notices.has_asked(id),
-                cluster,
-                kind,
-            );
-            if must_notify && let Some(alert) = self.planner().database_alert(cluster, kind, now) {
-                let notice = self.oversight.notify_of(&alert);
-                self.emit([notice]);
-            }
         }
     }
 }

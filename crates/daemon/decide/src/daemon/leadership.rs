@@ -103,7 +103,7 @@ impl Daemon {
 
         self.arming = Arming::new(&term.state, self.storage.head());
         self.notices.reread(&term.state);
-        self.rehearsal_alarm.reread(&term.state);
+        self.incidents.reread(&term.state);
         self.databases.reread(&term.state);
         self.oversight.reread(&term.state);
         self.evacuations = Evacuations::read(&term.state);
@@ -148,6 +148,7 @@ impl Daemon {
 
         self.databases.reread(&state);
         self.oversight.reread(&state);
+        self.incidents.keep_at_site();
         self.evacuations = Evacuations::read(&state);
         self.resync_with_copy(now);
     }

@@ -30,6 +30,7 @@ impl Daemon {
         if let Some(sites) = self.storage.sites_mut() {
             sites.publish_tests(Arc::clone(&rehearsed.published));
         }
+        self.unattended.update(&rehearsed.rehearsals);
         self.reported.rehearsed = Some(rehearsed);
     }
 

@@ -19,8 +19,8 @@ use super::stored_values::{check_value, find_unreadable, read_value};
 use crate::daemon::{Daemon, Restored};
 use crate::databases::Oversight;
 use crate::events::Event;
+use crate::incidents::Incidents;
 use crate::notifications::Notices;
-use crate::notifications::site_blockers::SiteBlockers;
 use crate::orders::idempotency::ReplyCache;
 use crate::orders::reply::Replies;
 use crate::situation::arming::Arming;
@@ -38,7 +38,7 @@ use crate::traffic::quarantine::AssumedQuarantines;
 use crate::triggers::Triggers;
 use crate::view::reported::ReportedFacts;
 use crate::workflows::evacuations::Evacuations;
-use crate::workflows::rehearsals::RehearsalAlarm;
+use crate::workflows::rehearsals::UnattendedWorkflows;
 use crate::zones::aliases::Aliases;
 use crate::zones::publisher::Publisher;
 
@@ -114,8 +114,8 @@ impl Daemon {
             heartbeats: Vec::new(),
             oversight: Oversight::new(&setup, &shared_state, &state),
             notices: Notices::new(&state),
-            site_blockers: SiteBlockers::restored(&state),
-            rehearsal_alarm: RehearsalAlarm::new(&shared_state),
+            incidents: Incidents::restored(&config.site.name, &shared_state, &state),
+            unattended: UnattendedWorkflows::default(),
             assumed_quarantine: AssumedQuarantines::default(),
             evacuations: Evacuations::read(&shared_state),
             arming: Arming::new(&state, head),

@@ -142,11 +142,13 @@ impl Daemon {
             self,
             apply_shared_value(&mut self.oversight, &mut self.publisher, key, now)
         );
+        self.follow_incident(key);
     }
 
     /// Replaces the orders and executions at this site by those in its copy of the shared state.
     pub(super) fn resync_with_copy(&mut self, now: Now) {
         edit_traffic!(self, resync(&mut self.oversight, &mut self.publisher, now));
+        self.reread_incidents();
         let replay_failure = self.storage.follow_engine(&mut self.engine, now);
         self.events.extend(replay_failure);
     }
@@ -211,6 +213,7 @@ impl Daemon {
                 });
             }
             SitesChange::CopyDiscarded(description) => {
+                self.incidents.keep_at_site();
                 self.events.push(Event::Sites {
                     what: SitesEvent::CopyDiscarded,
                     description,

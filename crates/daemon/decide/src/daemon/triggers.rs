@@ -83,7 +83,7 @@ impl Daemon {
             let state = self.take_return_step(&workflow.name, step);
             let outputs =
                 self.triggers
-                    .set_return_state(situation!(self), workflow, trigger, state, now);
+                    .set_return_state(situation!(self), workflow, trigger, state);
             self.emit(outputs);
         }
     }

@@ -130,6 +130,15 @@ impl Alerts {
         Some((&tracked.problem, tracked.since.wall))
     }
 
+    /// The alerts that are raised, and whose problem the newest round has shown.
+    pub(super) fn current(&self) -> impl Iterator<Item = AlertKind> {
+        let current = self
+            .tracked
+            .iter()
+            .filter(|(_, tracked)| tracked.raised && tracked.absent_since.is_none());
+        current.map(|(kind, _)| *kind)
+    }
+
     /// Whether the newest round has shown this problem.
     pub(crate) fn is_present(&self, kind: AlertKind) -> bool {
         self.tracked

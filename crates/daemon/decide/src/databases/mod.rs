@@ -43,6 +43,7 @@ use serde_json::Value;
 pub use self::alerts::AlertView;
 pub(crate) use self::call_context::add_rejoins;
 pub use self::chores::{ChoreKind, DatabaseChore};
+pub(crate) use self::notify::DatabaseAlerts;
 pub(crate) use self::reopen::report_reopening;
 pub(crate) use self::watch::Enforcement;
 pub use crate::events::database::{AlertKind, DatabaseEvent};
@@ -56,7 +57,6 @@ pub(super) use returned::AfterPromotion;
 use self::database::Database;
 use self::guard_stops::NOTIFIED_STOPS;
 use self::losses::Losses;
-use self::notify::{NOTIFIED, Notified};
 use self::protection::Protection;
 use super::Setup;
 
@@ -77,7 +77,6 @@ pub struct Oversight {
     /// Clusters with a round that has not been assessed.
     with_new_round: BTreeSet<String>,
     losses: Losses,
-    notified: Stored<Notified>,
     notified_stops: Stored<Timestamp>,
     /// Rebuilds that are not in the record of rewinds yet.
     rebuilt: Vec<rewinds::Rebuilt>,
@@ -111,7 +110,6 @@ impl Oversight {
             reported: DatabaseRoles::default(),
             partly_hidden: BTreeSet::new(),
             losses: Losses::read(state),
-            notified: Stored::read(NOTIFIED, state),
             notified_stops: Stored::read(NOTIFIED_STOPS, state),
             rebuilt: Vec::new(),
         };
@@ -123,14 +121,12 @@ impl Oversight {
     /// Reads the shared state again, when this site begins to lead.
     pub(super) fn reread(&mut self, state: &BTreeMap<String, Value>) {
         self.losses = Losses::read(state);
-        self.notified = Stored::read(NOTIFIED, state);
         self.notified_stops = Stored::read(NOTIFIED_STOPS, state);
     }
 
     /// Applies a change of the shared state that the leader site has written.
     pub(super) fn follow(&mut self, key: &str, text: Option<&str>) {
         self.losses.follow(key, text);
-        self.notified.follow(key, text);
         self.notified_stops.follow(key, text);
     }
 
@@ -155,7 +151,6 @@ impl Oversight {
 
     fn take_shared_changes(&mut self) -> Vec<StateChange> {
         let mut changes = self.losses.take_changes();
-        changes.extend(self.notified.take_changes());
         changes.extend(self.notified_stops.take_changes());
         changes
     }

@@ -13,6 +13,7 @@ use super::differences::{asynchronous_writer, diverged_standbys, idle_slots};
 use super::{
     AlertKind, Assessment, KnownRoles, Oversight, PendingMoves, Problem, Route, Server, assess,
 };
+use crate::incidents::{Condition, Incidents};
 use crate::situation::Situation;
 
 /// How long two servers may accept writes, or one may be unfenced, without an alert.
@@ -49,6 +50,7 @@ impl Oversight {
         &self,
         situation: Situation<'_>,
         triggers: &impl PendingMoves,
+        incidents: &Incidents,
         cluster: &str,
     ) -> Option<Review> {
         let Situation { setup, engine, .. } = situation;
@@ -78,6 +80,11 @@ impl Oversight {
         }
 
         let grace_periods = AlertKind::ALL.map(|kind| {
+            // An earlier process, or the leader, has already waited.
+            if incidents.is_open(&Condition::DatabaseAlert(cluster.to_owned(), kind)) {
+                return (kind, Duration::ZERO);
+            }
+
             let period = self.grace_period(setup, engine, triggers, database, kind);
             (kind, period)
         });
@@ -129,9 +136,6 @@ impl Oversight {
         kind: AlertKind,
     ) -> Duration {
         let op = &database.scope.op;
-        if self.was_notified(&op.cluster, kind) {
-            return Duration::ZERO;
-        }
 
         // The time in which a server may restart, and in which a trigger would notice that it has
         // not.

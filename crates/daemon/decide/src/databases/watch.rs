@@ -197,7 +197,6 @@ impl Oversight {
         let mut outputs = Vec::new();
         if storage.decides() {
             outputs.extend(self.report_losses(now));
-            outputs.extend(self.notify_of_resolved_alerts(now));
         }
 
         for (key, value) in self.take_shared_changes() {

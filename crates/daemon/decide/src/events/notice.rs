@@ -1,5 +1,7 @@
 //! The events and notifications that parts return, for the daemon to log and deliver.
 
+use pointsman_config::Subscription;
+
 use crate::events::Event;
 
 /// An event for the log and the journal, or a message for the channels.
@@ -22,8 +24,17 @@ pub(crate) struct Notice {
     /// The incident is resolved.
     pub is_settled: bool,
     pub recipients: Recipients,
-    /// The notice is stored, so that it survives a restart or a change of leader.
-    pub is_stored: bool,
+    /// Who stores the notice until every channel has it; `None` if a restart may lose it.
+    pub keeper: Option<Keeper>,
+}
+
+/// Who stores a message or an incident, and is responsible for it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Keeper {
+    /// Whichever site leads. A site without a shared store is its own leader.
+    Leader,
+    /// This site, also while it reaches no other.
+    Site,
 }
 
 /// The channels that get a [`Notice`].
@@ -37,6 +48,8 @@ pub(crate) enum Recipients {
     Workflow(String),
     /// The general channels, and those of all workflows that promote this database.
     Database(String),
+    /// The channels whose subscription includes this one.
+    Subscribers(Subscription),
 }
 
 impl Notice {
@@ -48,7 +61,7 @@ impl Notice {
             message: message.to_owned(),
             is_settled,
             recipients: Recipients::General,
-            is_stored: false,
+            keeper: None,
         }
     }
 
@@ -68,7 +81,7 @@ impl Notice {
 
     pub fn stored(self) -> Self {
         Self {
-            is_stored: true,
+            keeper: Some(Keeper::Leader),
             ..self
         }
     }

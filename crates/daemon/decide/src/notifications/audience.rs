@@ -6,7 +6,7 @@ use pointsman_routing::Setup;
 use pointsman_workflow::{Drill, ExecutionId};
 
 use super::Notices;
-use crate::events::notice::{Notice, Recipients};
+use crate::events::notice::Recipients;
 
 fn channels_of<'a>(setup: &'a Setup, workflow: &str) -> Option<&'a BTreeSet<String>> {
     let position = setup
@@ -16,46 +16,36 @@ fn channels_of<'a>(setup: &'a Setup, workflow: &str) -> Option<&'a BTreeSet<Stri
     Some(&setup.config.workflows[position].channels)
 }
 
-impl Notices {
-    /// Notes which channels get a notice.
-    pub(super) fn direct(
-        &mut self,
-        setup: &Setup,
-        Notice {
-            incident,
-            state,
-            recipients,
-            ..
-        }: &Notice,
-    ) {
-        let Setup { config, fleet, .. } = setup;
-        match recipients {
-            Recipients::General => {}
-            Recipients::Except(channel) => {
-                self.delivered.insert(
-                    incident.clone(),
-                    [(state.clone(), [channel.clone()].into())].into(),
-                );
-            }
-            Recipients::Workflow(name) => {
-                self.audiences
-                    .extend(channels_of(setup, name).map(|it| (incident.clone(), it.clone())));
-            }
-            Recipients::Database(cluster) => {
-                let promoters = config
-                    .clusters
-                    .id(cluster)
-                    .into_iter()
-                    .flat_map(|id| fleet.promoters(id));
-                let channels = promoters
-                    .flat_map(|at| &config.workflows[*at].channels)
-                    .chain(&config.general_channels);
-                self.audiences
-                    .insert(incident.clone(), channels.cloned().collect());
-            }
+/// The channels of a notice; `None` for the general channels, whichever those are when it is sent.
+pub(super) fn channels_for(setup: &Setup, recipients: &Recipients) -> Option<BTreeSet<String>> {
+    let Setup { config, fleet, .. } = setup;
+    match recipients {
+        Recipients::General => None,
+        Recipients::Except(channel) => {
+            let mut others = config.general_channels.clone();
+            others.remove(channel);
+            Some(others)
+        }
+        Recipients::Workflow(name) => channels_of(setup, name).cloned(),
+        Recipients::Database(cluster) => {
+            let promoters = config
+                .clusters
+                .id(cluster)
+                .into_iter()
+                .flat_map(|id| fleet.promoters(id));
+            let channels = promoters
+                .flat_map(|at| &config.workflows[*at].channels)
+                .chain(&config.general_channels);
+            Some(channels.cloned().collect())
+        }
+        Recipients::Subscribers(wanted) => {
+            let subscribed = config.subscriptions.iter().filter(|(_, it)| *it >= wanted);
+            Some(subscribed.map(|(name, _)| name.clone()).collect())
         }
     }
+}
 
+impl Notices {
     /// Whether a subject is no execution.
     pub(super) fn is_message(&self, about: &str) -> bool {
         self.messages

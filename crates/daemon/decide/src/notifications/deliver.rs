@@ -10,9 +10,7 @@ use pointsman_workflow::{
     OrderVerb, Outcome, Receiver, State, spans,
 };
 
-use super::{
-    ANNOUNCED, CALL_TIMEOUT, COLLECTOR, KEY, OVER, QUESTION, RETRY, STATE, SentNotice, TRACE, Which,
-};
+use super::{CALL_TIMEOUT, COLLECTOR, KEY, OVER, QUESTION, RETRY, SentNotice, TRACE, Which};
 use crate::databases::Oversight;
 use crate::notifications::Notices;
 use crate::situation::Situation;
@@ -175,12 +173,7 @@ impl Notices {
                 .get(about)
                 .is_some_and(|notified| channels.is_subset(notified))
             {
-                self.messages.remove(&message);
-                self.audiences.remove(execution);
-                self.delivered.remove(execution);
-                if self.announced.remove(execution) {
-                    storage.remember(format!("{ANNOUNCED}{execution}"), None::<&()>);
-                }
+                self.forget_message(storage, execution);
             }
             return;
         }
@@ -248,23 +241,7 @@ impl Notices {
             .filter(|about| leads && !self.is_message(about))
             .cloned()
             .collect();
-        let disarmed = if leads {
-            situation.arming.disarmed()
-        } else {
-            None
-        };
-        if let Some(why) = &disarmed {
-            let about = format!(
-                "disarmed-{:08x}",
-                stable_hash(numberless(why).as_bytes()) >> 32
-            );
-            wanted.push((STATE.to_owned(), about, (why.clone(), false)));
-        }
-
-        for execution in notified
-            .into_iter()
-            .filter(|notified| notified != STATE || disarmed.is_none())
-        {
+        for execution in notified {
             let is_wanted = collector || !channels.is_empty();
             let view = if is_wanted {
                 oversight.execution(situation, &execution, now)
@@ -431,7 +408,7 @@ fn stage_of_question(subject: &str) -> Option<&str> {
 }
 
 /// The text with every word that contains a digit replaced by `#`.
-fn numberless(text: &str) -> String {
+pub(super) fn numberless(text: &str) -> String {
     let numberless = text
         .split_whitespace()
         .filter(|word| !is_span_unit(word))

@@ -3,265 +3,155 @@
 
 mod sharing;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman_base::{GroupId, Health, Mono, Now, RegionId};
+use pointsman_base::{GroupId, Health, Now, RegionId};
 use pointsman_cluster::LinearizableResult;
 use pointsman_config::Mode;
 use pointsman_workflow::{ExecutionId, NodeRole};
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
-use crate::events::notice::{Notice, Recipients};
+use crate::incidents::{Condition, Finding, Incidents, Message, Opening, Reporter, Source};
 use crate::notifications::Notices;
 use crate::situation::Situation;
-use crate::storage::Storage;
 use crate::triggers::Triggers;
 use crate::view::reported::ReportedFacts;
 use crate::workflows::evacuations::Evacuations;
 
-/// The incidents that are open, in this site's own store.
-const KEY: &str = "impediments";
 const NOTIFY_AFTER: Duration = Duration::from_secs(60);
 /// For blockers that clients suffer from. A site that has just started reaches etcd sooner.
 const NOTIFY_SOON_AFTER: Duration = Duration::from_secs(5);
 /// An agent that starts after its server can miss the first attempts.
 const HARMLESS_ATTEMPTS: u32 = 2;
-const REVIEW_EVERY: Duration = Duration::from_secs(1);
 
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum SiteBlocker {
-    /// This site cannot write to its state directory.
-    Disk,
-    /// The health of this region, which a trigger would leave, is unknown.
-    Unjudged(String),
-    /// The heartbeat of this group gives no result.
-    Heartbeat(String),
-    /// A site cannot notify this channel.
-    Channel(String),
-    /// This site has missed a promotion, or is isolated and may have.
-    Outdated,
-    /// A promotion has not ended, and the writer's region is lost.
-    Promotion,
-    /// This workflow's attempts to rejoin this region keep failing.
-    Rejoin(String, String),
-    /// Services do not follow this database.
-    Stranded(String),
-    /// This workflow's own checks fail, and it shares its database.
-    Tied(String),
-    /// The same for many workflows of this database.
-    ManyTied(String),
+/// Reports what keeps this site from judging or acting.
+pub(crate) struct SiteBlockers<'a> {
+    pub situation: Situation<'a>,
+    pub reported: &'a ReportedFacts,
+    pub triggers: &'a Triggers,
+    pub evacuations: &'a Evacuations,
+    pub notices: &'a Notices,
+    pub now: Now,
 }
 
-#[derive(Clone, Copy, Debug)]
-enum State {
-    Since(Mono),
-    Notified,
-    /// An earlier process has notified the channels, and this one may not have found the cause yet.
-    Inherited,
-}
+impl Reporter for SiteBlockers<'_> {
+    /// The cause.
+    type Detail = String;
 
-/// What keeps this site from judging or acting.
-#[derive(Debug, Default)]
-pub(crate) struct SiteBlockers {
-    present: BTreeMap<SiteBlocker, State>,
-    next_review: Mono,
-    first_review: Option<Mono>,
-}
+    const SOURCE: Source = Source::SiteBlockers;
 
-impl SiteBlockers {
-    pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
-        let open = state
-            .get(KEY)
-            .and_then(|it| Vec::<SiteBlocker>::deserialize(it).ok())
-            .unwrap_or_default();
-        Self {
-            present: open.into_iter().map(|it| (it, State::Inherited)).collect(),
-            ..Self::default()
-        }
-    }
+    fn findings(&self, _: &Incidents) -> Vec<Finding<String>> {
+        let situation = self.situation;
+        let sharing = situation.sharing_site_blockers(self.triggers, self.evacuations, self.now);
+        let blockers = situation.site_blockers(self.now).into_iter();
 
-    fn open(&self) -> BTreeSet<SiteBlocker> {
-        self.present
-            .iter()
-            .filter(|(_, it)| !matches!(it, State::Since(_)))
-            .map(|(it, _)| it.clone())
+        let finding = |(condition, why)| {
+            let delay = notify_after(&condition);
+            Finding::new(condition, delay, why)
+        };
+        blockers
+            .chain(self.failing_channels())
+            .chain(sharing)
+            .map(finding)
             .collect()
     }
 
-    pub(crate) fn keep(&self, storage: &mut Storage) {
-        storage.set_local(KEY, Some(&self.open()).filter(|it| !it.is_empty()));
+    fn describe(&self, due: &[Finding<String>]) -> Option<Opening> {
+        let site = &self.situation.setup.config.site.name;
+        let finding = due.first()?;
+        Some(Opening {
+            incident: finding.condition.incident_of_blocker(site)?,
+            since: self.now.wall,
+            message: Message::raised(describe(&finding.condition, site, &finding.detail)),
+        })
     }
 
-    /// Returns whether an incident has begun or ended.
-    #[must_use]
-    pub(crate) fn review(
-        &mut self,
-        situation: Situation<'_>,
-        (reported, triggers, evacuations): (&ReportedFacts, &Triggers, &Evacuations),
-        delivery: &Notices,
-        time: Now,
-    ) -> (Vec<Notice>, bool) {
-        let now = time.mono;
-        if now < self.next_review {
-            return (Vec::new(), false);
-        }
-
-        let mut notices = Vec::new();
-        let before = self.open();
-        self.next_review = now + REVIEW_EVERY;
-        let site = &situation.setup.config.site.name;
-        let mut earlier = std::mem::take(&mut self.present);
-        let faults = delivery
-            .site_faults(&situation.setup.config, reported)
-            .into_iter()
-            .rev();
-        let channels: BTreeMap<_, _> = faults
-            .filter_map(|it| {
-                Some((
-                    SiteBlocker::Channel(it.channel?),
-                    format!("at {}, {}", it.site, it.why),
-                ))
-            })
-            // A site that has lost the lead still reports the end of what it has raised.
-            .filter(|(it, _)| {
-                situation.storage.decides()
-                    || matches!(earlier.get(it), Some(State::Notified | State::Inherited))
-            })
-            .collect();
-        for (site_blocker, why) in situation
-            .site_blockers(time)
-            .into_iter()
-            .chain(channels)
-            .chain(situation.sharing_site_blockers(triggers, evacuations, time))
-        {
-            let state = match earlier.remove(&site_blocker).unwrap_or(State::Since(now)) {
-                State::Since(since) if now.since(since) >= site_blocker.notify_after() => {
-                    notices.push(site_blocker.notice(
-                        site,
-                        &site_blocker.describe(site, &why),
-                        false,
-                    ));
-                    State::Notified
-                }
-                State::Inherited => State::Notified,
-                state => state,
-            };
-            self.present.insert(site_blocker, state);
-        }
-
-        let is_starting = now.since(*self.first_review.get_or_insert(now)) < NOTIFY_AFTER;
-        for (ended, state) in earlier {
-            match state {
-                State::Since(_) => {}
-                State::Inherited if is_starting => drop(self.present.insert(ended, state)),
-                State::Inherited | State::Notified => {
-                    notices.push(ended.notice(site, &ended.describe_end(site), true));
-                }
-            }
-        }
-
-        (notices, before != self.open())
+    fn describe_end(&self, ended: &[Condition]) -> Message {
+        let site = &self.situation.setup.config.site.name;
+        Message::resolved(ended.iter().map(|it| describe_end(it, site)).collect())
     }
 }
 
-impl SiteBlocker {
-    fn notify_after(&self) -> Duration {
-        match self {
-            Self::Outdated | Self::Stranded(_) | Self::Tied(_) | Self::ManyTied(_) => {
-                NOTIFY_SOON_AFTER
+impl SiteBlockers<'_> {
+    /// Each failing channel, with the first site that reports it.
+    fn failing_channels(&self) -> BTreeMap<Condition, String> {
+        let config = &self.situation.setup.config;
+        let mut failing = BTreeMap::new();
+        for fault in self.notices.site_faults(config, self.reported) {
+            if let Some(channel) = fault.channel {
+                let why = format!("at {}, {}", fault.site, fault.why);
+                failing.entry(Condition::Channel(channel)).or_insert(why);
             }
-            _ => NOTIFY_AFTER,
         }
+        failing
     }
+}
 
-    fn notice(&self, site: &str, message: &str, has_ended: bool) -> Notice {
-        let state = if has_ended { "resolved" } else { "raised" };
-        let notice = Notice::new(&self.incident(site), state, message, has_ended);
-        match self {
-            Self::Stranded(cluster) | Self::ManyTied(cluster) => notice.for_database(cluster),
-            Self::Tied(workflow) | Self::Rejoin(workflow, _) => notice.for_workflow(workflow),
-            Self::Channel(channel) => Notice {
-                recipients: Recipients::Except(channel.clone()),
-                ..notice
-            },
-            _ => notice,
-        }
+fn notify_after(blocker: &Condition) -> Duration {
+    match blocker {
+        Condition::Outdated
+        | Condition::Stranded(_)
+        | Condition::Tied(_)
+        | Condition::ManyTied(_) => NOTIFY_SOON_AFTER,
+        _ => NOTIFY_AFTER,
     }
+}
 
-    fn incident(&self, site: &str) -> String {
-        match self {
-            Self::Channel(channel) => format!("channel-{channel}"),
-            Self::Disk => format!("disk-{site}"),
-            Self::Rejoin(workflow, region) => format!("rejoin-{workflow}-{region}-{site}"),
-            Self::Stranded(cluster) => format!("stranded-{cluster}-{site}"),
-            Self::Tied(workflow) => format!("tied-{workflow}-{site}"),
-            Self::ManyTied(cluster) => format!("many-tied-{cluster}-{site}"),
-            Self::Outdated => format!("outdated-{site}"),
-            Self::Promotion => format!("promotion-{site}"),
-            Self::Unjudged(region) => format!("unjudged-{region}-{site}"),
-            Self::Heartbeat(group) => format!("heartbeat-{group}-{site}"),
+fn describe(blocker: &Condition, site: &str, why: &str) -> String {
+    match blocker {
+        Condition::Channel(channel) => {
+            format!("Questions and alerts may not reach the channel `{channel}`: {why}")
         }
+        Condition::Rejoin(_, region) => {
+            format!("{region} may have no standby for the next failover: {why}")
+        }
+        Condition::Promotion => format!("Clients are still waiting for a failover: {why}"),
+        Condition::Outdated => format!("Clients that reach only {site} fail: {why}"),
+        Condition::Disk => format!(
+            "Failovers and orders at {site} are at risk, because it cannot store its state: {why}"
+        ),
+        Condition::Unjudged(region) => format!(
+            "An outage of {region} may start no failover, because {site} cannot determine its \
+             health: {why}"
+        ),
+        Condition::Heartbeat(group) => format!(
+            "Writes to `{group}` may fail without starting a failover, because the heartbeat of \
+             {site} does not pass: {why}"
+        ),
+        _ => why.to_owned(),
     }
+}
 
-    fn describe(&self, site: &str, why: &str) -> String {
-        match self {
-            Self::Channel(channel) => {
-                format!("Questions and alerts may not reach the channel `{channel}`: {why}")
-            }
-            Self::Stranded(_) | Self::Tied(_) | Self::ManyTied(_) => why.to_owned(),
-            Self::Rejoin(_, region) => {
-                format!("{region} may have no standby for the next failover: {why}")
-            }
-            Self::Promotion => format!("Clients are still waiting for a failover: {why}"),
-            Self::Outdated => format!("Clients that reach only {site} fail: {why}"),
-            Self::Disk => format!(
-                "Failovers and orders at {site} are at risk, because it cannot store its state: \
-                 {why}"
-            ),
-            Self::Unjudged(region) => format!(
-                "An outage of {region} may start no failover, because {site} cannot determine its \
-                 health: {why}"
-            ),
-            Self::Heartbeat(group) => format!(
-                "Writes to `{group}` may fail without starting a failover, because the heartbeat \
-                 of {site} does not pass: {why}"
-            ),
+fn describe_end(blocker: &Condition, site: &str) -> String {
+    match blocker {
+        Condition::Channel(channel) => format!("The channel `{channel}` no longer fails."),
+        Condition::Rejoin(workflow, region) => {
+            format!("{site} no longer retries `{workflow}` for {region}.")
         }
-    }
-
-    fn describe_end(&self, site: &str) -> String {
-        match self {
-            Self::Channel(channel) => format!("The channel `{channel}` no longer fails."),
-            Self::Rejoin(workflow, region) => {
-                format!("{site} no longer retries `{workflow}` for {region}.")
-            }
-            Self::Promotion => format!("{site} no longer waits for a promotion."),
-            Self::Stranded(name) | Self::Tied(name) | Self::ManyTied(name) => {
-                format!("{site} no longer waits for an order to move `{name}`.")
-            }
-            Self::Outdated => format!("{site} answers all services again."),
-            Self::Disk => format!("{site} stores its state again."),
-            Self::Unjudged(region) => {
-                format!("{site} no longer waits to learn the health of {region}.")
-            }
-            Self::Heartbeat(group) => {
-                format!("{site} no longer waits for a heartbeat of `{group}`.")
-            }
+        Condition::Promotion => format!("{site} no longer waits for a promotion."),
+        Condition::Stranded(name) | Condition::Tied(name) | Condition::ManyTied(name) => {
+            format!("{site} no longer waits for an order to move `{name}`.")
         }
+        Condition::Outdated => format!("{site} answers all services again."),
+        Condition::Disk => format!("{site} stores its state again."),
+        Condition::Unjudged(region) => {
+            format!("Resolved: the unknown health of {region} no longer prevents a failover.")
+        }
+        Condition::Heartbeat(group) => {
+            format!("{site} no longer waits for a heartbeat of `{group}`.")
+        }
+        _ => format!("The problem at {site} has ended."),
     }
 }
 
 impl Situation<'_> {
-    fn site_blockers(&self, now: Now) -> Vec<(SiteBlocker, String)> {
+    fn site_blockers(&self, now: Now) -> Vec<(Condition, String)> {
         let config = &self.setup.config;
         let disk = self.storage.disk_trouble();
-        let mut all = Vec::from_iter(disk.map(|why| (SiteBlocker::Disk, why.to_owned())));
+        let mut all = Vec::from_iter(disk.map(|why| (Condition::Disk, why.to_owned())));
         all.extend(
             self.describe_doubted_dials()
-                .map(|why| (SiteBlocker::Outdated, why)),
+                .map(|why| (Condition::Outdated, why)),
         );
 
         // One site's doubt is harmless while the others agree, and only the leader knows whether
@@ -286,7 +176,7 @@ impl Situation<'_> {
                     self.agreed(region).why()
                 };
                 all.push((
-                    SiteBlocker::Unjudged(config.regions.name(region).to_string()),
+                    Condition::Unjudged(config.regions.name(region).to_string()),
                     why.to_string(),
                 ));
             }
@@ -294,14 +184,14 @@ impl Situation<'_> {
             let heartbeats = config.groups.ids().filter_map(|id| {
                 let why = self.heartbeat_trouble(id)?;
                 Some((
-                    SiteBlocker::Heartbeat(config.groups.name(id).to_string()),
+                    Condition::Heartbeat(config.groups.name(id).to_string()),
                     why,
                 ))
             });
             all.extend(heartbeats);
             all.extend(
                 self.awaited_promotion(now)
-                    .map(|why| (SiteBlocker::Promotion, why)),
+                    .map(|why| (Condition::Promotion, why)),
             );
             all.extend(
                 self.engine
@@ -379,7 +269,7 @@ impl Situation<'_> {
         Some(retried.why)
     }
 
-    fn failing_rejoin(&self, id: &ExecutionId, now: Now) -> Option<(SiteBlocker, String)> {
+    fn failing_rejoin(&self, id: &ExecutionId, now: Now) -> Option<(Condition, String)> {
         self.engine.plan(id).filter(|plan| plan.only_rejoins())?;
 
         // A question has its own message.
@@ -395,7 +285,7 @@ impl Situation<'_> {
             "it has not rejoined in {} attempts. `pointsman workflow show {id}` says why.",
             stage.attempts
         );
-        Some((SiteBlocker::Rejoin(view.workflow, view.activate), why))
+        Some((Condition::Rejoin(view.workflow, view.activate), why))
     }
 
     fn heartbeat_trouble(&self, group: GroupId) -> Option<String> {

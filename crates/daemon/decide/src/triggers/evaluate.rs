@@ -1,4 +1,4 @@
-//! Evaluates the triggers, starts the workflows that are due, and reports blocked starts.
+//! Evaluates the triggers, and starts the workflows that are due.
 
 use std::time::Duration;
 
@@ -12,9 +12,8 @@ use pointsman_workflow::{
 };
 
 use super::start::WorkflowPlanner;
-use super::{LastForecast, NOTIFY_BLOCKED_AFTER, Watch};
+use super::{LastForecast, Watch};
 use crate::Event;
-use crate::events::notice::{Notice, Output};
 use crate::safety::harmful_orders::PlanProgress;
 use crate::situation::Situation;
 use crate::triggers::Triggers;
@@ -35,6 +34,20 @@ impl Triggers {
             .watches
             .partition_point(|watch| watch.workflow <= workflow);
         &self.watches[first..after]
+    }
+
+    /// The triggers of the workflow with this name for the region with this name.
+    pub(super) fn watches_named<'a>(
+        &'a self,
+        setup: &'a Setup,
+        workflow: &'a str,
+        region: &'a str,
+    ) -> impl Iterator<Item = &'a Watch> {
+        let position = setup.fleet.position(workflow);
+        let watches = position.map_or(&[][..], |position| self.watches_of(position));
+        watches
+            .iter()
+            .filter(move |watch| watch.names(setup).1 == region)
     }
 
     /// The names of the triggers that have not started their workflow for the current turn of their
@@ -132,68 +145,6 @@ impl Triggers {
         may_start
     }
 
-    /// Notifies the channels that a start is blocked: at once if only an operator can decide,
-    /// otherwise after [`NOTIFY_BLOCKED_AFTER`]. Also notifies them when the block ends.
-    fn notify_blocked(
-        &mut self,
-        situation: Situation<'_>,
-        position: usize,
-        now: Now,
-    ) -> Option<Notice> {
-        let watch = &mut self.watches[position];
-        let blocked = match watch.state {
-            TriggerState::Blocked { occasion: 1.., .. } => *watch.blocked.get_or_insert(now.mono),
-            TriggerState::Holding { .. } => return None,
-            _ if watch.notified_as.is_none() => {
-                watch.blocked = None;
-                return None;
-            }
-            _ => Mono::default(),
-        };
-
-        let is_over = !matches!(watch.state, TriggerState::Blocked { .. });
-        if !is_over
-            && (watch.notified_as.is_some()
-                || !(watch.forecast.asks() || now.mono.since(blocked) >= NOTIFY_BLOCKED_AFTER))
-        {
-            return None;
-        }
-
-        let watch = &self.watches[position];
-        let config = &situation.setup.config;
-        let TriggerSummary { phase, description } = situation.describe_watch(watch, now.mono);
-        let workflow = &situation.setup.workflows[watch.workflow].name;
-        let region = config.regions.name(watch.trigger(situation.setup).region);
-        let about = watch.notified_as.clone().unwrap_or_else(|| {
-            format!(
-                "{workflow}-{}-{}",
-                watch.state.turn().unwrap_or_default(),
-                region.replace('-', "_")
-            )
-        });
-        let message = if !is_over {
-            let disagreement = situation
-                .agreement()
-                .disagreement(region)
-                .map(|it| format!("\n{it}."));
-            format!(
-                "{workflow} cannot start automatically: {description}{}",
-                disagreement.unwrap_or_default()
-            )
-        } else if description.is_empty() {
-            let description = situation.describe_health(watch.trigger(situation.setup).region);
-            format!("{workflow} is no longer blocked: {description}")
-        } else {
-            format!("{workflow} is no longer blocked: {description}")
-        };
-
-        let notice = Notice::new(&about, phase.label(), &message, is_over).for_workflow(workflow);
-        let watch = &mut self.watches[position];
-        watch.notified_as = if is_over { None } else { Some(about) };
-        watch.blocked = None;
-        Some(notice)
-    }
-
     /// Advances one trigger. Returns the occasion for which its workflow must start now.
     pub(crate) fn step(
         &mut self,
@@ -276,44 +227,35 @@ impl Triggers {
         }
     }
 
-    /// Logs a changed trigger, and notifies the channels of a blocked one.
+    /// The event for a trigger whose state has changed.
     #[must_use]
     pub(crate) fn report_step(
-        &mut self,
+        &self,
         situation: Situation<'_>,
         position: usize,
         before: &TriggerState,
         now: Now,
-    ) -> Vec<Output> {
-        let mut outputs = Vec::new();
+    ) -> Option<Event> {
         let watch = &self.watches[position];
-        let setup = situation.setup;
-        let situation = watch.narrow(situation);
-        if watch.state != *before {
-            let TriggerSummary {
-                phase,
-                mut description,
-            } = situation.describe_watch(watch, now.mono);
-            if description.is_empty() && self.watches_of(watch.workflow).len() > 1 {
-                description = situation.describe_health(watch.trigger(setup).region);
-            }
-
-            let workflow = setup.workflows[watch.workflow].name.clone();
-            outputs.push(
-                Event::Trigger {
-                    workflow,
-                    state: phase.label().to_owned(),
-                    description,
-                }
-                .into(),
-            );
+        if watch.state == *before {
+            return None;
         }
 
-        outputs.extend(
-            self.notify_blocked(situation, position, now)
-                .map(Output::Notice),
-        );
-        outputs
+        let setup = situation.setup;
+        let situation = watch.narrow(situation);
+        let TriggerSummary {
+            phase,
+            mut description,
+        } = situation.describe_watch(watch, now.mono);
+        if description.is_empty() && self.watches_of(watch.workflow).len() > 1 {
+            description = situation.describe_health(watch.trigger(setup).region);
+        }
+
+        Some(Event::Trigger {
+            workflow: setup.workflows[watch.workflow].name.clone(),
+            state: phase.label().to_owned(),
+            description,
+        })
     }
 
     /// The plan with which a trigger's workflow starts, if the decision is to start it.
@@ -435,7 +377,7 @@ impl Situation<'_> {
         format!("{}; to move anyway: `{run}`", String::from_iter(against))
     }
 
-    fn describe_health(&self, region: RegionId) -> String {
+    pub(super) fn describe_health(&self, region: RegionId) -> String {
         let health = self.agreed(region).last_health();
         format!("{} is {health}", self.setup.config.regions.name(region))
     }

@@ -8,6 +8,8 @@
 //! stored, together with the start itself. So a restart or another leader repeats the hold-down,
 //! but never the execution.
 
+mod blocked;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{Mono, Now, show_span};
@@ -16,10 +18,9 @@ use pointsman_order::{EvenIf, OrderKind, command};
 use pointsman_routing::{Setup, return_triggers};
 use pointsman_workflow::{Direction, Engine, Plan, Receipt, Refusal, Return, Workflow};
 
-use super::NOTIFY_BLOCKED_AFTER;
+pub(crate) use self::blocked::BlockedReturns;
 use crate::Event;
 use crate::databases::AfterPromotion;
-use crate::events::notice::{Notice, Output};
 use crate::situation::Situation;
 use crate::storage::Storage;
 use crate::triggers::Triggers;
@@ -57,9 +58,6 @@ struct Watch {
     state: ReturnState,
     /// The promotion after which the region has returned, and when this process first saw that.
     seen: Option<(u64, Mono)>,
-    blocked_since: Option<Mono>,
-    /// The subject under which the channels were notified that it is blocked.
-    notified_as: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -255,9 +253,7 @@ impl Triggers {
         workflow: &Workflow,
         trigger: &ReturnTrigger,
         state: ReturnState,
-        now: Now,
-    ) -> Vec<Output> {
-        let mut outputs = Vec::new();
+    ) -> Option<Event> {
         let key = Key::of(workflow, trigger, &situation.setup.config);
         let mut watch = self.returns.watches.remove(&key).unwrap_or_default();
         let state = match state {
@@ -273,24 +269,14 @@ impl Triggers {
 
         let has_changed = state != watch.state;
         watch.state = state;
-        if situation.storage.decides() {
-            if has_changed {
-                let state = watch.state.phase().label().to_owned();
-                let description = watch.state.describe(&key);
-                outputs.push(
-                    Event::Trigger {
-                        workflow: key.workflow.clone(),
-                        state,
-                        description,
-                    }
-                    .into(),
-                );
-            }
-            outputs.extend(notify_blocked_return(&key, &mut watch, now.mono).map(Output::Notice));
-        }
+        let event = (has_changed && situation.storage.decides()).then(|| Event::Trigger {
+            workflow: key.workflow.clone(),
+            state: watch.state.phase().label().to_owned(),
+            description: watch.state.describe(&key),
+        });
 
         self.returns.watches.insert(key, watch);
-        outputs
+        event
     }
 
     /// Takes the engine's reply to a start for a return.
@@ -418,42 +404,4 @@ pub(crate) fn skip_return(
     if storage.decides() && !engine.has_handled(workflow, returned) {
         storage.set_mark(engine, returned.mark(workflow));
     }
-}
-
-/// Notifies the channels of a block that has lasted for [`NOTIFY_BLOCKED_AFTER`], and of its end.
-fn notify_blocked_return(key: &Key, watch: &mut Watch, now: Mono) -> Option<Notice> {
-    let Key {
-        workflow,
-        cluster,
-        region,
-    } = key;
-    let phase = watch.state.phase();
-    let state = phase.label();
-    if !matches!(watch.state, ReturnState::Blocked(_)) {
-        watch.blocked_since = None;
-        if let Some(about) = watch.notified_as.take() {
-            let message = format!(
-                "{workflow} is no longer blocked for the return of {region} to `{cluster}`"
-            );
-            return Some(Notice::new(&about, state, &message, true).for_workflow(workflow));
-        }
-    } else if now.since(*watch.blocked_since.get_or_insert(now)) >= NOTIFY_BLOCKED_AFTER
-        && watch.notified_as.is_none()
-    {
-        let promotion = watch.seen.map_or(0, |(promotion, _)| promotion);
-        let about = format!(
-            "{workflow}-{promotion}-{}",
-            format!("{region}_{cluster}").replace('-', "_")
-        );
-        let message = format!(
-            "{workflow} cannot start automatically: {}",
-            watch.state.describe(key)
-        );
-        return Some(
-            Notice::new(watch.notified_as.insert(about), state, &message, false)
-                .for_workflow(workflow),
-        );
-    }
-
-    None
 }

@@ -5,7 +5,8 @@
 //! cause is determined only for the message. A site that most others contradict reports no stall,
 //! because its command would move a writer that works.
 
-use std::mem::discriminant;
+mod notify;
+
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, RegionId, Timestamp};
@@ -16,9 +17,9 @@ use pointsman_routing::Setup;
 use pointsman_sites::trigger_name;
 use pointsman_workflow::{ExecutionView, RequestedDirection, State, Workflow};
 
+pub(crate) use self::notify::StalledFailovers;
 use crate::Event;
 use crate::events::SitesEvent;
-use crate::events::notice::{Notice, Output};
 use crate::safety::refusal::{BlockerKind, overriding_all};
 use crate::safety::workflow_start::Initiator;
 use crate::situation::Situation;
@@ -35,9 +36,9 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 const NOTIFY_AFTER: Duration = Duration::from_secs(15);
 
 impl Triggers {
-    /// Updates the outages of all triggers, and reports those that begin or cease to stall.
+    /// Updates the outages of all triggers, and returns an event for each that begins to stall.
     #[must_use]
-    pub(crate) fn watch_for_stalls(&mut self, situation: Situation<'_>, now: Now) -> Vec<Output> {
+    pub(crate) fn watch_for_stalls(&mut self, situation: Situation<'_>, now: Now) -> Vec<Event> {
         let mut outputs = Vec::new();
         for position in 0..self.all().len() {
             let watch = &self.all()[position];
@@ -63,11 +64,12 @@ impl Triggers {
                             patience
                         };
                     Outage {
+                        since: now.mono,
                         due,
                         empty_at,
                         stalled: None,
                         reporter: None,
-                        notified: None,
+                        advice: None,
                     }
                 }
                 Some(outage) if is_lost && now.mono < outage.due => continue,
@@ -104,32 +106,21 @@ impl Triggers {
     }
 
     fn report_stall(
-        &mut self,
+        &self,
         situation: Situation<'_>,
         position: usize,
         outage: &mut Outage,
         now: Now,
-    ) -> Option<Output> {
-        let was_stalled = self.all()[position].stalled_since().is_some();
-        if outage.stalled.is_none() && !was_stalled {
+    ) -> Option<Event> {
+        let Some(since) = outage.stalled else {
+            outage.advice = None;
             return None;
-        }
+        };
 
+        let was_stalled = self.all()[position].stalled_since().is_some();
         let watch = self.all()[position].clone();
         let (workflow, region) = watch.names(situation.setup);
         let name = trigger_name(workflow, region);
-        let incident = format!("{workflow}-stalled-{}", region.replace('-', "_"));
-        let Some(since) = outage.stalled else {
-            if outage.notified.take().is_some() {
-                let message = format!("{workflow} is no longer stalled for {region}.");
-                return Some(
-                    Notice::new(&incident, "resolved", &message, true)
-                        .for_workflow(workflow)
-                        .into(),
-                );
-            }
-            return None;
-        };
 
         let reporter = if self.is_reported_by_leader(situation, &watch) {
             Some(situation.storage.epoch())
@@ -152,38 +143,34 @@ impl Triggers {
             && situation
                 .sites
                 .is_none_or(|sites| sites.is_first_to_report_stall(&name));
-        let is_due = may_notify && situation.renew_advice(&watch, &mut outage.notified, now);
-        if was_stalled && !is_due {
-            return None;
+        if may_notify {
+            situation.renew_advice(&watch, &mut outage.advice, now);
         }
 
+        (!was_stalled).then(|| Event::Sites {
+            what: SitesEvent::Stalled,
+            description: self.describe_stall(situation, &watch, since.wall, now),
+        })
+    }
+
+    fn describe_stall(
+        &self,
+        situation: Situation<'_>,
+        watch: &Watch,
+        since: Timestamp,
+        now: Now,
+    ) -> String {
         let StallView {
             workflow,
             region,
             why,
             command,
             ..
-        } = self.stall_view(situation, &watch, since.wall, now);
+        } = self.stall_view(situation, watch, since, now);
         let site = &situation.setup.config.site.name;
-        let description = format!(
+        format!(
             "{site} sees {region} lost, and {workflow} has not failed over: {why}. To override:\n\
              {command}"
-        );
-        if !is_due {
-            return Some(
-                Event::Sites {
-                    what: SitesEvent::Stalled,
-                    description,
-                }
-                .into(),
-            );
-        }
-
-        let message = format!("Clients may be sent to a lost region: {description}");
-        Some(
-            Notice::new(&incident, "stalled", &message, false)
-                .for_workflow(&workflow)
-                .into(),
         )
     }
 
@@ -347,23 +334,21 @@ impl Situation<'_> {
     /// Suppose that a lost store and too few voting sites both prevent a failover. The operator
     /// follows the first notification and restores the store. Without a second one, nothing would
     /// say that clients are still waiting, or which command helps now.
-    fn renew_advice(&self, watch: &Watch, notified: &mut Option<StallAdvice>, now: Now) -> bool {
-        if notified.is_some_and(|advice| now.mono.since(advice.checked) < NOTIFY_AFTER) {
-            return false;
+    fn renew_advice(&self, watch: &Watch, advice: &mut Option<StallAdvice>, now: Now) {
+        if advice.is_some_and(|advice| now.mono.since(advice.checked) < NOTIFY_AFTER) {
+            return;
         }
 
         let (order, is_possible) = self.stall_override(watch, now);
-        let order = match *notified {
+        let order = match *advice {
             // A command that would be refused is not worth another notification.
             Some(earlier) if !is_possible || watch.starting.is_some() => earlier.order,
-            _ => discriminant(&order),
+            _ => kind_of(&order),
         };
-
-        let earlier = notified.replace(StallAdvice {
+        *advice = Some(StallAdvice {
             order,
             checked: now.mono,
         });
-        earlier.is_none_or(|earlier| earlier.order != order)
     }
 
     fn is_stalled(&self, watch: &Watch) -> bool {
@@ -480,5 +465,18 @@ impl Watch {
     /// Since when this trigger's failover has been stalled; `None` if it is not.
     pub(crate) fn stalled_since(&self) -> Option<Timestamp> {
         Some(self.outage.as_ref()?.stalled?.wall)
+    }
+}
+
+/// The kind of order that a stall's notification recommends.
+fn kind_of(order: &OrderKind) -> &'static str {
+    match order {
+        OrderKind::AdoptCopy { .. } => "adopt_copy",
+        OrderKind::Adopt => "adopt",
+        OrderKind::AutomationOn => "automation_on",
+        OrderKind::Dial { .. } => "dial",
+        OrderKind::Run { .. } => "run",
+        OrderKind::Steer { .. } => "steer",
+        _ => "other",
     }
 }

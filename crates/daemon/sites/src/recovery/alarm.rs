@@ -20,8 +20,8 @@ const NOTIFY_AFTER: Duration = Duration::from_secs(10);
 /// How long an operator's choice waits for the chosen site to begin writing.
 const CHOICE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The subject of the notifications.
-pub(super) const INCIDENT: &str = "shared-store";
+/// The incident under which the channels hear of a recovery.
+pub const RECOVERY_INCIDENT: &str = "shared-store";
 
 /// The key under which the reply to `store adopt --from` is returned.
 const ADOPT_REPLY_KEY: &str = "adopt";
@@ -59,13 +59,13 @@ impl Sites {
         let is_new = recovery.alarm.is_none();
         if is_new || has_new_copy {
             let previous = recovery.alarm.take();
-            let has_notified = previous.as_ref().is_some_and(|alarm| alarm.has_notified);
+            let is_overdue = previous.as_ref().is_some_and(|alarm| alarm.is_overdue);
             let choice = previous.and_then(|alarm| alarm.report.choice);
             recovery.alarm = Some(Alarm {
                 report: CopyReport::new(&self.copy, choice, now),
                 description: String::new(),
                 choice_timer: now.mono,
-                has_notified,
+                is_overdue,
             });
         }
 
@@ -99,15 +99,14 @@ impl Sites {
         )
     }
 
-    /// Notifies the channels of a recovery that waits for an operator, and cancels a choice that
-    /// has had no effect.
+    /// Notices a recovery that waits for an operator, and cancels a choice that has had no effect.
     pub fn advance_recovery(&mut self, setup: &Setup, now: Now) -> Vec<SitesChange> {
         let mut changes = Vec::new();
         if !self.is_recovering() {
             return changes;
         }
 
-        changes.extend(self.notify_of_recovery(&setup.config, now.mono));
+        self.note_overdue_recovery(&setup.config, now.mono);
         if let Some(choice) = self.take_expired_choice(now.mono) {
             let reply = Err(self.choice_refusal(&choice.site));
             changes.push(SitesChange::Reply(ADOPT_REPLY_KEY.to_owned(), reply));
@@ -117,27 +116,31 @@ impl Sites {
         changes
     }
 
-    /// The notification that the recovery has lasted for [`NOTIFY_AFTER`]. Only the recovering site
-    /// whose name sorts first sends it, and only once.
-    fn notify_of_recovery(&mut self, config: &Config, now: Mono) -> Option<SitesChange> {
+    /// Of the recovering sites, only the one whose name sorts first notifies the channels.
+    fn note_overdue_recovery(&mut self, config: &Config, now: Mono) {
         let first_site = self.reported_copies(config).into_keys().next();
-        if first_site != Some(self.name.as_str()) {
-            return None;
+        if first_site == Some(self.name.as_str())
+            && let Some(recovery) = &mut self.recovery
+            && let Some(alarm) = &mut recovery.alarm
+            && now.since(recovery.since) >= NOTIFY_AFTER
+        {
+            alarm.is_overdue = true;
         }
+    }
 
-        let recovery = self.recovery.as_mut()?;
-        let alarm = recovery.alarm.as_mut()?;
-        if alarm.has_notified || now.since(recovery.since) < NOTIFY_AFTER {
-            return None;
-        }
+    /// The state of the recovery, if this site must notify the channels of it.
+    pub fn overdue_recovery(&self) -> Option<&str> {
+        let alarm = self.alarm().filter(|alarm| alarm.is_overdue)?;
+        Some(&alarm.description)
+    }
 
-        alarm.has_notified = true;
-        Some(SitesChange::Notice {
-            incident: INCIDENT.to_owned(),
-            state: "behind",
-            message: format!("No failover can start: {}.", alarm.description),
-            is_settled: false,
-        })
+    /// The message about a recovery that has ended.
+    pub fn describe_restored_state(&self) -> String {
+        // Only the holder of the key `leader` can have written its copy.
+        let writer = self.leader.as_deref().unwrap_or("another site");
+        format!(
+            "The shared state is restored from the copy of {writer}, and workflows can run again."
+        )
     }
 
     /// Takes the operator's choice, if no site has been writing its copy for [`CHOICE_TIMEOUT`].
@@ -237,11 +240,8 @@ impl Sites {
             return changes;
         };
 
-        // Only the holder of the key `leader` can have written its copy.
         let writer = self.leader.as_deref().unwrap_or("another site");
-        let description = format!(
-            "The shared state is restored from the copy of {writer}, and workflows can run again."
-        );
+        let description = self.describe_restored_state();
 
         if let Some(choice) = &alarm.report.choice {
             let reply = if choice.site == writer || self.leader.is_none() {
@@ -253,16 +253,17 @@ impl Sites {
             changes.push(SitesChange::Reply(ADOPT_REPLY_KEY.to_owned(), reply));
         }
 
-        // The end is announced by the site that announced the alarm, and by the site that wrote its
-        // copy.
-        if alarm.has_notified || recovery.fill.is_some() {
+        // The site that wrote its copy says so even if the recovery was too short for an alarm.
+        if recovery.fill.is_some() {
             changes.push(SitesChange::Notice {
-                incident: INCIDENT.to_owned(),
+                incident: RECOVERY_INCIDENT.to_owned(),
                 state: "restored",
                 message: description.clone(),
                 is_settled: true,
             });
+        }
 
+        if alarm.is_overdue || recovery.fill.is_some() {
             let choice = recovery.fill.and_then(|fill| fill.choice);
             changes.push(SitesChange::Restored {
                 description,

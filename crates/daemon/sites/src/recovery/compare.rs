@@ -7,7 +7,7 @@ use pointsman_base::{Mono, Now, listed};
 use pointsman_config::Config;
 use pointsman_store_protocol::{COPY, Changes, StateKey};
 
-use super::alarm::INCIDENT;
+use super::alarm::RECOVERY_INCIDENT;
 use super::{Recovery, Verdict, verdict};
 use crate::Sites;
 use crate::change::{SitesChange, local_write};
@@ -141,7 +141,7 @@ impl Sites {
             summarize(&self.copy, now)
         );
         let notice = SitesChange::Notice {
-            incident: format!("{INCIDENT}-{}", self.name),
+            incident: format!("{RECOVERY_INCIDENT}-{}", self.name),
             state: "discarded",
             message: description.clone(),
             is_settled: false,

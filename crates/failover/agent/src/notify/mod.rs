@@ -8,6 +8,7 @@ pub(crate) mod mail;
 use std::collections::BTreeMap;
 
 use pointsman_base::stable_hash;
+use pointsman_config::BodyTemplate;
 use pointsman_io::web::place;
 use pointsman_io::{Deadline, Net};
 use pointsman_workflow::{Act, Call, NotifyOp, Outcome, Receiver, Text};
@@ -50,15 +51,11 @@ async fn notify(
     let address = format!("the address of channel `{}`", op.channel);
     let (to, further, body) = match &op.to {
         Receiver::Mail { mail } => return mail::send(net, mails, call, op, mail, deadline).await,
-        Receiver::Webhook { url, headers } => {
-            let body = json!({
-                "text": op.message,
-                "execution": call.execution.0,
-                "stage": call.stage,
-                "dedup_key": call.idempotency_key(),
-            });
-            (text(url, deadline).await?, headers.clone(), body)
-        }
+        Receiver::Webhook { url, headers, body } => (
+            text(url, deadline).await?,
+            headers.clone(),
+            webhook_body(call, op, body.as_ref()),
+        ),
         Receiver::Traces { traces } => {
             let body = serde_json::from_str(&op.message).unwrap_or_default();
             (
@@ -133,6 +130,29 @@ async fn post(
     } else {
         Err(unexpected(&answer, call.attempt))
     }
+}
+
+fn webhook_body(call: &Call, op: &NotifyOp, template: Option<&BodyTemplate>) -> Value {
+    let dedup_key = call.idempotency_key();
+    let Some(template) = template else {
+        return json!({
+            "text": op.message,
+            "execution": call.execution.0,
+            "stage": call.stage,
+            "dedup_key": dedup_key,
+        });
+    };
+
+    let summary = op.message.lines().next().unwrap_or_default();
+    let status = if op.settled { "resolved" } else { "firing" };
+    template.fill([
+        &op.message,
+        summary,
+        status,
+        &call.execution.0,
+        &call.stage,
+        &dedup_key,
+    ])
 }
 
 /// Escapes the characters that would start a link or a mention.

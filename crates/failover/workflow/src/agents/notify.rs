@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use pointsman_config::read::{Placed, read};
 use pointsman_config::schema::shape_of;
 use pointsman_config::yaml::Node;
-use pointsman_config::{Carried, Channel, Hook, HostPort, MailTls};
+use pointsman_config::{BodyTemplate, Carried, Channel, Hook, HostPort, MailTls};
 use serde::{Deserialize, Serialize};
 
 use super::definition::{Definition, Directed, Operation, Recovery};
@@ -87,6 +87,9 @@ pub enum Receiver {
         url: Text,
         /// Further headers of the request.
         headers: BTreeMap<String, Text>,
+        /// The JSON to send in place of the usual one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        body: Option<BodyTemplate>,
     },
     /// A Slack channel.
     Slack {
@@ -113,9 +116,10 @@ pub enum Receiver {
 impl From<&Channel> for Receiver {
     fn from(channel: &Channel) -> Self {
         match channel {
-            Channel::Webhook(hook) => Self::Webhook {
+            Channel::Webhook { hook, body } => Self::Webhook {
                 url: Text::from(&hook.url),
                 headers: planned_headers(&hook.headers),
+                body: body.clone(),
             },
             Channel::Slack(url) => Self::Slack {
                 slack: Text::from(url),

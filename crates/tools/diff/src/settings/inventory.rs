@@ -187,6 +187,7 @@ impl<'a> Inventory<'a> {
             agents,
             aliases,
             channels,
+            subscriptions,
             traces,
             console_url,
             outbound_proxy,
@@ -319,7 +320,10 @@ impl<'a> Inventory<'a> {
             .for_each(|(name, fields)| self.add(Section::Setting, name, fields));
         self.entries("alertmanagers", alertmanagers);
         self.entries("agents", agents);
-        self.entries("channels", channels);
+        let channels = channels
+            .iter()
+            .map(|(name, channel)| (name.clone(), (channel, subscriptions.get(name))));
+        self.entries("channels", &channels.collect());
         self.api(api);
     }
 

@@ -11,7 +11,7 @@ use pointsman_workflow::OrderVerb;
 use super::scenario::{Action, Deed, Episode, Scenario, When};
 use super::{Played, on_call};
 use crate::installation::{
-    Direction, EU, Fault, Installation, Layout, Node, Partition, REGIONS, Rule, SITES, US,
+    CHAT, Direction, EU, Fault, Installation, Layout, Node, Partition, REGIONS, Rule, SITES, US,
     Violation,
 };
 
@@ -27,6 +27,8 @@ const FAULT_SHOWS_WITHIN: Duration = Duration::from_secs(30);
 const MOVE_SHOWS_WITHIN: Duration = Duration::from_secs(40);
 /// A site gets this long to notice that a region has recovered.
 const RECOVERY_SHOWS_WITHIN: Duration = Duration::from_secs(20);
+/// The manual: an incident ends two minutes after its cause. Readiness is tested once a minute.
+const INCIDENTS_END_WITHIN: Duration = Duration::from_secs(180);
 /// The commands that one outage may need: to run the workflow, to approve it, and to repeat a
 /// stage.
 const COMMANDS_MAX: usize = 3;
@@ -64,6 +66,7 @@ pub(super) fn play(scenario: &Scenario) -> Played {
         .episodes
         .iter()
         .try_for_each(|episode| history.play(episode))
+        .and_then(|()| history.check_incidents())
         .err();
     Played {
         violation,
@@ -75,9 +78,9 @@ pub(super) fn play(scenario: &Scenario) -> Played {
 impl<'a> History<'a> {
     fn new(scenario: &'a Scenario) -> Self {
         let edits: &[_] = if scenario.is_unattended {
-            &[WWW, UNATTENDED]
+            &[WWW, CHAT, UNATTENDED]
         } else {
-            &[WWW]
+            &[WWW, CHAT]
         };
         let mut it = Installation::new(scenario.conditions.clone(), edits);
 
@@ -434,6 +437,25 @@ impl<'a> History<'a> {
 
         if let Some(cancel) = self.it.steering(OrderVerb::Cancel) {
             on_call::order_or_follow_refusal(&mut self.it, cancel)?;
+        }
+        Ok(())
+    }
+
+    /// Everything has been repaired, so no incident may stay open.
+    fn check_incidents(&mut self) -> Result<(), Violation> {
+        let end = self.it.now + INCIDENTS_END_WITHIN;
+        while let Some(open) = self.it.lasting_incidents().first().map(|it| (*it).clone()) {
+            if self.it.now >= end {
+                let what = format!("{} is still open as {}", open.execution.0, open.stage);
+                return Err(self.it.violate(Rule::Incidents, what));
+            }
+
+            // The simulated sites rehearse only when they are asked to.
+            if open.execution.0.starts_with("unready") {
+                self.it.rehearse()?;
+                self.pass(SECOND * 30)?;
+            }
+            self.pass(SECOND)?;
         }
         Ok(())
     }

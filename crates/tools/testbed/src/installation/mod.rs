@@ -11,6 +11,7 @@
 //! know only those models, and are checked after every event.
 
 mod agents;
+mod channels;
 mod clients;
 mod cloud;
 mod etcd;
@@ -32,7 +33,9 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use pointsman_base::Mono;
+use pointsman_workflow::Call;
 
+pub use self::channels::CHAT;
 pub use self::cloud::Cloud;
 pub use self::faults::{Direction, Fault, Moment, Partition};
 pub use self::layout::{
@@ -62,6 +65,10 @@ pub struct Installation {
     pub now: Mono,
     /// The notifications that the channel has accepted.
     pub pages: Vec<String>,
+    /// The same for the channel `chat`, if the configuration has one.
+    pub chat: Vec<String>,
+    /// The last message of each incident that a pager would show as open, by channel and key.
+    pub open_incidents: BTreeMap<(String, String), Box<Call>>,
     /// What has happened, as a time line.
     pub story: Vec<String>,
     /// The provider that a cluster with `promote_with` asks.
@@ -117,6 +124,8 @@ impl Installation {
         let mut this = Self {
             now: Mono::default(),
             pages: Vec::new(),
+            chat: Vec::new(),
+            open_incidents: BTreeMap::new(),
             story: Vec::new(),
             cloud: Cloud::default(),
             heartbeat_senders: BTreeSet::new(),

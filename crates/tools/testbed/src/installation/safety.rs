@@ -59,6 +59,8 @@ pub enum Rule {
     Prediction,
     /// No site keeps sending clients to a region that it can know to be without the writer.
     Answers,
+    /// No incident outlives its cause.
+    Incidents,
     /// The product's code does not panic.
     NoPanic,
 }

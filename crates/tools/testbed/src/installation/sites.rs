@@ -594,9 +594,7 @@ impl Installation {
     fn notify(&mut self, site: usize, id: ProcessId, notice: Box<Call>) {
         let Op::Notify(op) = &notice.op else { return };
         let (takes, outcome) = if self.are_linked(Node::Site(site), Node::Clients) {
-            self.note(format_args!("PAGE from {}: {}", SITES[site], op.message));
-            self.pages.push(op.message.clone());
-            self.announce(Moment::Paged);
+            self.receive_message(site, &notice);
             World::default()
                 .channel(&op.channel)
                 .expect("the channel accepts everything")

@@ -8,7 +8,7 @@ use pointsman_config::Mode;
 use pointsman_failover::has_outlasted_hold_down;
 use pointsman_order::{EvacuationVerb, OrderKind, command};
 
-use super::SiteBlocker;
+use crate::incidents::Condition;
 use crate::triggers::Triggers;
 use crate::workflows::evacuations::Evacuations;
 use crate::{Setup, Situation};
@@ -23,7 +23,7 @@ impl Situation<'_> {
         triggers: &Triggers,
         evacuations: &Evacuations,
         now: Now,
-    ) -> BTreeMap<SiteBlocker, String> {
+    ) -> BTreeMap<Condition, String> {
         let Setup {
             config, workflows, ..
         } = &**self.setup;
@@ -56,7 +56,7 @@ impl Situation<'_> {
                 names(stranded),
                 command(&order, "follow the writer", now.wall)
             );
-            all.insert(SiteBlocker::Stranded(cluster.to_string()), message);
+            all.insert(Condition::Stranded(cluster.to_string()), message);
         }
 
         for ((cluster, id), failing) in self.tied_failures(now) {
@@ -82,15 +82,12 @@ impl Situation<'_> {
             if failing.len() <= SEPARATE_MAX {
                 all.extend(failing.iter().map(|at| {
                     (
-                        SiteBlocker::Tied(workflows[*at].name.clone()),
+                        Condition::Tied(workflows[*at].name.clone()),
                         message(&[*at]),
                     )
                 }));
             } else {
-                all.extend([(
-                    SiteBlocker::ManyTied(cluster.to_string()),
-                    message(&failing),
-                )]);
+                all.extend([(Condition::ManyTied(cluster.to_string()), message(&failing))]);
             }
         }
 

@@ -174,6 +174,11 @@ impl Arming {
         ))
     }
 
+    /// Whether the databases are being read, so that [`Self::disarmed`] says nothing yet.
+    pub fn is_reading(&self) -> bool {
+        self.is_reading
+    }
+
     /// When this process created the state directory; `None` if it was there already.
     pub fn new_since(&self) -> Option<Timestamp> {
         self.new_since

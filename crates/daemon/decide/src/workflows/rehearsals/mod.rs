@@ -11,4 +11,4 @@ mod site_facts;
 
 pub use self::site_facts::SiteFacts;
 pub use crate::view::reported::Rehearsed;
-pub(crate) use alarm::RehearsalAlarm;
+pub(crate) use alarm::{RehearsalAlarm, UnattendedWorkflows};

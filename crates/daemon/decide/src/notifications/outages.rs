@@ -1,0 +1,283 @@
+//! Notifies the channels with `subscribe` when regions fail and clients move or have nowhere to go.
+//!
+//! A service whose workflow has a trigger for the failed region is left out. That workflow reports
+//! its failover, or why there is none, and one fault must not open two incidents.
+
+mod describe;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use pointsman_base::{Health, Now, RegionId, ServiceId};
+use pointsman_config::{Mode, Subscription, SwitchedBy};
+use pointsman_policy::EndpointReadiness;
+
+use crate::incidents::{Condition, Finding, Incidents, Message, Opening, Reporter, Source};
+use crate::situation::Situation;
+
+/// Long enough for the sites to agree, and for regions that fail together to be seen together.
+const NOTIFY_AFTER: Duration = Duration::from_secs(10);
+
+impl Situation<'_> {
+    /// How many of a service's regions work for it, and may get its clients.
+    pub fn fit_regions(&self, service: ServiceId) -> usize {
+        let is_fit = |region: &&RegionId| {
+            let Some(eligibility) = self.traffic.eligibility_for(service, **region) else {
+                return true;
+            };
+
+            let is_excluded = eligibility.drained || eligibility.quarantined;
+            !is_excluded && !self.fails_in(service, **region)
+        };
+        let regions = &self.setup.config.services[service].regions;
+        regions.iter().filter(is_fit).count()
+    }
+
+    /// Whether a service fails in a region, for whatever reason.
+    fn fails_in(&self, service: ServiceId, region: RegionId) -> bool {
+        let Some(eligibility) = self.traffic.eligibility_for(service, region) else {
+            return false;
+        };
+
+        // An operator has declared the checks wrong.
+        if eligibility.forced {
+            return false;
+        }
+
+        let fails_here = eligibility.known.is_some_and(Health::is_bad)
+            && !self.agreement().outvotes_this_site(region);
+        fails_here
+            || self.is_region_lost(region)
+            || eligibility.readiness == EndpointReadiness::Unready
+    }
+
+    fn is_region_lost(&self, region: RegionId) -> bool {
+        self.agreement().health(region).is_bad()
+    }
+
+    /// The regions that some client of a service gets.
+    fn answered(&self, service: ServiceId) -> Vec<RegionId> {
+        let choice = self.traffic.choice(service);
+        choice.map(|choice| choice.regions()).unwrap_or_default()
+    }
+}
+
+/// What the three reporters read.
+#[derive(Clone, Copy)]
+pub(crate) struct Outages<'a> {
+    pub situation: Situation<'a>,
+    pub now: Now,
+}
+
+/// A region in which a service fails, while its clients have another one.
+#[derive(Clone, Copy)]
+pub(crate) struct Loss {
+    service: ServiceId,
+    region: RegionId,
+}
+
+impl Outages<'_> {
+    fn has_subscriber(&self, wanted: Subscription) -> bool {
+        let config = &self.situation.setup.config;
+        config.mode != Mode::Observe && config.subscriptions.values().any(|it| *it >= wanted)
+    }
+
+    /// The services that a trigger moves out of a region, each with that region.
+    fn covered_by_triggers(&self) -> BTreeSet<(ServiceId, RegionId)> {
+        let setup = self.situation.setup;
+        let mut covered = BTreeSet::new();
+        for (position, workflow) in setup.config.workflows.iter().enumerate() {
+            for trigger in workflow.when.iter().filter(|trigger| trigger.leaves()) {
+                let services = &setup.fleet[position].services;
+                covered.extend(services.iter().map(|service| (*service, trigger.region)));
+            }
+        }
+        covered
+    }
+
+    /// Whether a service's clients get no region that works, and no trigger reports that.
+    fn is_down(&self, service: ServiceId, covered: &BTreeSet<(ServiceId, RegionId)>) -> bool {
+        let situation = self.situation;
+        match situation.setup.config.services[service].switched_by {
+            SwitchedBy::Health => situation.fit_regions(service) == 0,
+            SwitchedBy::Workflow => situation.answered(service).into_iter().any(|region| {
+                situation.fails_in(service, region) && !covered.contains(&(service, region))
+            }),
+        }
+    }
+
+    /// The losses that a channel must hear of. A drained region is being maintained, and a service
+    /// that is down has a message of its own.
+    fn losses(&self) -> Vec<Loss> {
+        let situation = self.situation;
+        let mut losses = Vec::new();
+        if !self.has_subscriber(Subscription::Health) {
+            return losses;
+        }
+
+        let covered = self.covered_by_triggers();
+        for (service, settings) in situation.setup.config.services.iter() {
+            for &region in &settings.regions {
+                if situation.fails_in(service, region)
+                    && !covered.contains(&(service, region))
+                    && !self.is_drained(service, region)
+                    && !self.is_down(service, &covered)
+                {
+                    losses.push(Loss { service, region });
+                }
+            }
+        }
+        losses
+    }
+
+    fn is_drained(&self, service: ServiceId, region: RegionId) -> bool {
+        let eligibility = self.situation.traffic.eligibility_for(service, region);
+        eligibility.is_some_and(|eligibility| eligibility.drained)
+    }
+}
+
+/// Reports the services whose clients fail.
+pub(crate) struct ServicesDown<'a>(pub Outages<'a>);
+
+impl Reporter for ServicesDown<'_> {
+    type Detail = ServiceId;
+
+    const SOURCE: Source = Source::Services;
+
+    fn findings(&self, _: &Incidents) -> Vec<Finding<ServiceId>> {
+        let outages = self.0;
+        if !outages.has_subscriber(Subscription::Outages) {
+            return Vec::new();
+        }
+
+        let services = &outages.situation.setup.config.services;
+        let covered = outages.covered_by_triggers();
+        let down = services.ids().filter(|id| outages.is_down(*id, &covered));
+        let finding = |id| {
+            let condition = Condition::ServiceDown(services.name(id).to_string());
+            Finding::new(condition, NOTIFY_AFTER, id)
+        };
+        down.map(finding).collect()
+    }
+
+    fn describe(&self, due: &[Finding<ServiceId>]) -> Option<Opening> {
+        let services: Vec<ServiceId> = due.iter().map(|finding| finding.detail).collect();
+        let first = self.0.service_name(*services.first()?);
+        let text = self.0.describe_down(&services);
+        Some(self.0.opening(format!("service-down-{first}"), text))
+    }
+
+    fn describe_end(&self, ended: &[Condition]) -> Message {
+        self.0.describe_end(ended)
+    }
+}
+
+/// Reports the regions that fail as a whole.
+pub(crate) struct LostRegions<'a>(pub Outages<'a>);
+
+impl Reporter for LostRegions<'_> {
+    type Detail = Vec<Loss>;
+
+    const SOURCE: Source = Source::Regions;
+
+    fn findings(&self, _: &Incidents) -> Vec<Finding<Vec<Loss>>> {
+        let situation = self.0.situation;
+        let regions = &situation.setup.config.regions;
+        let lost: Vec<RegionId> = regions
+            .ids()
+            .filter(|region| situation.is_region_lost(*region))
+            .collect();
+        if lost.is_empty() {
+            return Vec::new();
+        }
+
+        let losses = self.0.losses();
+        let mut findings = Vec::new();
+        for region in lost {
+            let own = Vec::from_iter(losses.iter().copied().filter(|it| it.region == region));
+            if !own.is_empty() {
+                let condition = Condition::RegionLost(regions.name(region).to_string());
+                findings.push(Finding::new(condition, NOTIFY_AFTER, own));
+            }
+        }
+        findings
+    }
+
+    /// The region has no finding while all its services are down, and has not recovered then.
+    fn is_undecided(&self, condition: &Condition) -> bool {
+        let Condition::RegionLost(name) = condition else {
+            return false;
+        };
+
+        let situation = self.0.situation;
+        situation.setup.config.regions.id(name).is_some_and(|id| {
+            let eligibility = situation.traffic.eligibility_of(id);
+            let has_order = eligibility.is_some_and(|it| it.drained || it.forced);
+            situation.is_region_lost(id) && !has_order
+        })
+    }
+
+    fn describe(&self, due: &[Finding<Vec<Loss>>]) -> Option<Opening> {
+        let losses = &due.first()?.detail;
+        let region = self.0.region_name(losses.first()?.region);
+        let text = self.0.describe_lost_region(losses)?;
+        Some(self.0.opening(format!("region-lost-{region}"), text))
+    }
+
+    fn describe_end(&self, ended: &[Condition]) -> Message {
+        self.0.describe_end(ended)
+    }
+}
+
+/// Reports the services that fail in a region that works.
+pub(crate) struct LostServices<'a>(pub Outages<'a>);
+
+impl Reporter for LostServices<'_> {
+    type Detail = Loss;
+
+    const SOURCE: Source = Source::ServicesInRegions;
+
+    fn findings(&self, _: &Incidents) -> Vec<Finding<Loss>> {
+        let outages = self.0;
+        let finding = |loss: Loss| {
+            let service = outages.service_name(loss.service).to_owned();
+            let region = outages.region_name(loss.region).to_owned();
+            Finding::new(Condition::ServiceLost(service, region), NOTIFY_AFTER, loss)
+        };
+
+        let mut losses = outages.losses();
+        losses.retain(|loss| !outages.situation.is_region_lost(loss.region));
+        losses.into_iter().map(finding).collect()
+    }
+
+    /// A service has not recovered because more has failed since.
+    fn is_undecided(&self, condition: &Condition) -> bool {
+        let Condition::ServiceLost(service, region) = condition else {
+            return false;
+        };
+
+        let situation = self.0.situation;
+        let config = &situation.setup.config;
+        let place = config.services.id(service).zip(config.regions.id(region));
+        place.is_some_and(|(service, region)| {
+            config.services[service].regions.contains(&region)
+                && situation.fails_in(service, region)
+                && !self.0.is_drained(service, region)
+        })
+    }
+
+    fn describe(&self, due: &[Finding<Loss>]) -> Option<Opening> {
+        let losses: Vec<Loss> = due.iter().map(|finding| finding.detail).collect();
+        let service = self.0.service_name(losses.first()?.service);
+        let region = self.0.region_name(losses.first()?.region);
+        let incident = format!("service-lost-{service}-{}", region.replace('-', "_"));
+        Some(
+            self.0
+                .opening(incident, self.0.describe_lost_services(&losses)),
+        )
+    }
+
+    fn describe_end(&self, ended: &[Condition]) -> Message {
+        self.0.describe_end(ended)
+    }
+}

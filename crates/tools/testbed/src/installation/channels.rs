@@ -1,0 +1,52 @@
+//! What the channels have been told.
+
+use pointsman_workflow::{Call, Op};
+
+use super::{Installation, Moment, SITES};
+
+/// An edit of the configuration that adds the channel `chat`, which hears of all changes of health.
+pub const CHAT: (&str, &str) = (
+    "channels: {",
+    "channels: {chat: {webhook: {url: \"http://192.0.2.9/chat\", subscribe: health}}, ",
+);
+
+impl Installation {
+    /// Keeps a message, and opens and resolves incidents as PagerDuty would.
+    pub(super) fn receive_message(&mut self, site: usize, call: &Call) {
+        let Op::Notify(op) = &call.op else { return };
+
+        let key = |incident: Option<&String>| {
+            let incident = incident.map_or("", String::as_str);
+            let key = format!("{}/{incident}", call.execution.0);
+            (op.channel.clone(), key)
+        };
+        if op.settled {
+            self.open_incidents.remove(&key(op.incident.as_ref()));
+        } else {
+            let incident = key(op.incident.as_ref());
+            self.open_incidents.insert(incident, Box::new(call.clone()));
+        }
+        for incident in &op.resolves {
+            self.open_incidents.remove(&key(Some(incident)));
+        }
+
+        if op.channel == "chat" {
+            self.note(format_args!("CHAT from {}: {}", SITES[site], op.message));
+            self.chat.push(op.message.clone());
+        } else {
+            self.note(format_args!("PAGE from {}: {}", SITES[site], op.message));
+            self.pages.push(op.message.clone());
+            self.announce(Moment::Paged);
+        }
+    }
+
+    /// The open incidents that Pointsman must resolve when their cause ends. The others report
+    /// something that has happened, such as lost commits, and an operator closes them.
+    pub fn lasting_incidents(&self) -> Vec<&Call> {
+        const EVENTS: [&str; 4] = ["loss", "over", "dropped", "discarded"];
+
+        let open = self.open_incidents.values().map(AsRef::as_ref);
+        open.filter(|call| !EVENTS.contains(&call.stage.as_str()))
+            .collect()
+    }
+}
