@@ -24,7 +24,7 @@ use serde_json::Value;
 use self::condition::Owner;
 pub(crate) use self::condition::{Condition, Source};
 use self::stored::StoredValues;
-use crate::events::notice::{Keeper, Notice};
+use crate::events::notice::{Keeper, Notice, Recipients};
 
 /// How long a site is without a leader before it sends messages in the leader's place. An election
 /// takes less, and every site would otherwise announce the outage that has killed the leader.
@@ -143,6 +143,8 @@ struct Waiting {
 pub(crate) struct Incidents {
     open: BTreeMap<Condition, Open>,
     waiting: BTreeMap<Condition, Waiting>,
+    /// The channels of the incidents that have not gone to the general ones.
+    audiences: BTreeMap<String, BTreeSet<String>>,
     alone_since: Option<Mono>,
     reviewed_at: BTreeMap<Source, Mono>,
     stored: StoredValues,
@@ -156,6 +158,13 @@ impl Incidents {
 
     pub fn is_open(&self, condition: &Condition) -> bool {
         self.open.contains_key(condition)
+    }
+
+    /// Records which channels get the message that has just opened an incident. They get its end
+    /// too, even if a reload removes the workflow or the subscription that has selected them.
+    pub fn note_audience(&mut self, incident: &str, channels: BTreeSet<String>) {
+        let audience = self.audiences.entry(incident.to_owned()).or_default();
+        audience.extend(channels);
     }
 
     /// Compares a part's report with what the channels know, and returns the notices that are due.
@@ -181,7 +190,7 @@ impl Incidents {
         self.waiting.retain(|condition, _| {
             condition.source() != R::SOURCE
                 || found.contains(condition)
-                || reporter.is_undecided(condition)
+                || (R::SOURCE.waits_while_undecided() && reporter.is_undecided(condition))
         });
 
         let ended = self.take_ended(reporter, &found, role, now.mono);
@@ -249,7 +258,7 @@ impl Incidents {
     /// One notice for each incident of the ended conditions. An incident is resolved once it has no
     /// condition left.
     fn announce_ends<R: Reporter>(
-        &self,
+        &mut self,
         reporter: &R,
         ended: Vec<(Condition, Open)>,
         now: Now,
@@ -282,8 +291,16 @@ impl Incidents {
             } else {
                 format!("improved-{}", now.wall.as_second())
             };
+            let recipients = match self.audiences.get(&incident) {
+                Some(channels) => Recipients::Named(channels.clone()),
+                None => conditions[0].recipients(),
+            };
+            if is_resolved {
+                self.audiences.remove(&incident);
+            }
+
             notices.push(Notice {
-                recipients: conditions[0].recipients(),
+                recipients,
                 keeper: Some(keeper),
                 ..Notice::new(&incident, &state, &message.text, is_resolved)
             });
@@ -354,7 +371,10 @@ impl Incidents {
     ) -> Option<Notice> {
         let first = &group.first()?.condition;
         let keeper = self.keeper_of(first, role, now)?;
-        let opening = reporter.describe(group)?;
+        let mut opening = reporter.describe(group)?;
+        if R::SOURCE.group_window().is_some() {
+            opening.incident = self.unused_key(&opening.incident);
+        }
 
         for finding in group {
             let mut incidents = Vec::new();
@@ -383,7 +403,22 @@ impl Incidents {
         Some(Notice {
             recipients: first.recipients(),
             keeper: Some(keeper),
+            lasts: true,
             ..Notice::new(&opening.incident, state, text, false)
         })
+    }
+
+    /// A group's incident is named after one member, and can outlast it. If that member fails
+    /// again, a pager would add the message to the acknowledged incident, and wake nobody.
+    fn unused_key(&self, wanted: &str) -> String {
+        let is_used = |key: &String| self.open.values().any(|it| it.incidents.contains(key));
+
+        let mut key = wanted.to_owned();
+        let mut number = 1;
+        while is_used(&key) {
+            number += 1;
+            key = format!("{wanted}-{number}");
+        }
+        key
     }
 }

@@ -27,6 +27,7 @@ use pointsman_workflow::{ExecutionId, RetryJitter, RetryPolicy};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub(crate) use self::audience::channels_for;
 use self::channels::ChannelHealth;
 pub use self::channels::ChannelTest;
 use crate::events::notice::{Keeper, Notice};
@@ -51,8 +52,8 @@ const TRACE: &str = "trace";
 const COLLECTOR: &str = "";
 /// The longest that a channel may take to accept a message.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often a message is sent again, and after how long. A question is sent again for as long as
-/// it is open, whatever `max_attempts` says.
+/// How often a message is sent again, and after how long. A question, or a condition that lasts, is
+/// sent again for as long as it is open, whatever `max_attempts` says.
 const RETRY: RetryPolicy = RetryPolicy {
     max_attempts: 20,
     initial_interval: Duration::from_secs(1),
@@ -78,6 +79,8 @@ pub(crate) struct Notices {
     announced: BTreeSet<String>,
     /// Those of them that this site has stored for itself.
     announced_by_site: BTreeSet<String>,
+    /// Those of them that are about a condition whose end will replace them.
+    lasting: BTreeSet<String>,
     /// Executions or messages have changed since the pending notifications were last computed.
     pub(super) stale: bool,
     pub(super) channels: ChannelHealth,
@@ -96,6 +99,8 @@ struct Announcement {
     /// `None` for the general channels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     channels: Option<BTreeSet<String>>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    lasts: bool,
 }
 
 /// A message that a channel has not accepted yet.
@@ -168,6 +173,11 @@ impl Notices {
         self.delivered.extend(notified);
         self.channels = before.channels;
         self.announced_by_site = before.announced_by_site;
+        for about in before.lasting {
+            if is_own_message(&self.messages, &self.announced, &about) {
+                self.lasting.insert(about);
+            }
+        }
         for (about, channels) in before.audiences {
             if is_own_message(&self.messages, &self.announced, &about) {
                 self.audiences.insert(about, channels);
@@ -197,7 +207,8 @@ impl Notices {
             state: notice.state,
             message: notice.message,
             settled: notice.is_settled,
-            channels: audience::channels_for(setup, &notice.recipients),
+            channels: channels_for(setup, &notice.recipients),
+            lasts: notice.lasts,
         };
 
         self.forget_message(storage, incident);
@@ -226,6 +237,9 @@ impl Notices {
     }
 
     fn queue_message(&mut self, incident: &str, announcement: Announcement) {
+        if announcement.lasts {
+            self.lasting.insert(incident.to_owned());
+        }
         if let Some(channels) = announcement.channels {
             self.audiences.insert(incident.to_owned(), channels);
         }
@@ -244,6 +258,7 @@ impl Notices {
         self.messages.retain(|(of, _), _| of != incident);
         self.audiences.remove(incident);
         self.delivered.remove(incident);
+        self.lasting.remove(incident);
         if self.announced.remove(incident) {
             storage.remember(format!("{ANNOUNCED}{incident}"), None::<&()>);
         }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use pointsman_base::{Now, Timestamp};
 use pointsman_region::RegionState;
 use pointsman_store_protocol::{
-    Ahead, COPY, Changes, EVACUATIONS, Head, Key, LOSSES, PROMOTIONS, REWINDS, STATE, StateKey,
+    ALERTS, Ahead, COPY, Changes, EVACUATIONS, Head, INCIDENTS, Key, LOSSES, PROMOTIONS, REWINDS,
+    STATE, StateKey, UNREADY,
 };
 use pointsman_workflow::{Engine, JournalContradiction, Mark, Replayed};
 use serde::de::DeserializeOwned;
@@ -225,7 +226,16 @@ impl Content {
 
 /// The key under which a value of the embedded store is shared; `None` if the value stays local.
 fn key_to_share<'a>(key: StateKey<'a>, value: &Value) -> Option<StateKey<'a>> {
-    const SHARED_PREFIXES: [&str; 5] = [Mark::PREFIX, PROMOTIONS, LOSSES, REWINDS, EVACUATIONS];
+    const SHARED_PREFIXES: [&str; 8] = [
+        Mark::PREFIX,
+        PROMOTIONS,
+        LOSSES,
+        REWINDS,
+        EVACUATIONS,
+        INCIDENTS,
+        ALERTS,
+        UNREADY,
+    ];
 
     match key {
         StateKey::Region(region) => Some(StateKey::Health(region)),

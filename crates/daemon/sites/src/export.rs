@@ -15,7 +15,7 @@ use pointsman_order::GENERATED_PREFIX;
 use pointsman_region::Known;
 use pointsman_routing::{ServiceMemory, StoredDial};
 use pointsman_store_protocol::updates::ZoneHead;
-use pointsman_store_protocol::{COPY, Head, Key, STATE, StateKey};
+use pointsman_store_protocol::{ALERTS, COPY, Head, INCIDENTS, Key, STATE, StateKey, UNREADY};
 use pointsman_transfer::Serial;
 use pointsman_workflow::{Mark, Replayed};
 use serde::Deserialize;
@@ -280,7 +280,9 @@ impl SharedCopy {
 /// are among them because they refer to this site's own flip numbers, which [`renumbered`]
 /// replaces.
 fn is_outdated_by_sharing(key: &str) -> bool {
-    key.starts_with(Mark::PREFIX)
+    [Mark::PREFIX, INCIDENTS, ALERTS, UNREADY]
+        .iter()
+        .any(|prefix| key.starts_with(prefix))
         || matches!(
             StateKey::parse(key),
             StateKey::Disarmed | StateKey::Records(_)

@@ -16,6 +16,13 @@ pub const REWINDS: &str = "rewind/";
 /// Prefix of the keys with the last evacuation of each region; its name follows.
 pub const EVACUATIONS: &str = "evacuation/";
 
+/// Prefix of the keys of the incidents that the leader has announced to the channels.
+pub const INCIDENTS: &str = "incident/";
+/// The same for the alerts about databases; `CLUSTER/KIND` follows.
+pub const ALERTS: &str = "alert/";
+/// The key of the announced workflows whose rehearsals end worse than usual.
+pub const UNREADY: &str = "unready";
+
 /// A key of the stored state. The texts are names of regions, services, clusters or zones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StateKey<'a> {

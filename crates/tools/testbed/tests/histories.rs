@@ -300,6 +300,11 @@ fn a_page_offers_a_failover_after_a_lost_store() {
 }
 
 #[test]
+fn a_question_is_resolved_if_its_execution_ends_while_it_is_sent() {
+    assert_passes(800234, &["waits for an operator", "has ended, cancelled"]);
+}
+
+#[test]
 fn a_refused_cancellation_says_how_to_repair_the_store() {
     assert_passes(
         95,

@@ -118,6 +118,23 @@ fn a_subscriber_hears_once_of_each_step_of_an_outage() {
 }
 
 #[test]
+fn a_channel_that_has_unsubscribed_still_hears_the_true_end() {
+    let mut it = with_websites(OneSite);
+    it.begin(Fault::ApplicationFails(EU));
+    it.begin(Fault::ApplicationFails(US));
+    it.within(40, |it| subscribed(it).len() == 1);
+
+    it.edit(", subscribe: health", "");
+    it.pass(5);
+    it.restart(NYC);
+    it.pass(200);
+    assert_eq!(subscribed(&it).len(), 1, "{:#?}", it.chat);
+
+    it.repair();
+    it.within(180, |it| it.lasting_incidents().is_empty());
+}
+
+#[test]
 fn a_flapping_region_is_one_incident() {
     let mut it = with_websites(OneSite);
     for _ in 0..5 {

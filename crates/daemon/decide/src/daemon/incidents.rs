@@ -8,6 +8,7 @@ use crate::daemon::Daemon;
 use crate::databases::DatabaseAlerts;
 use crate::events::notice::{Keeper, Notice};
 use crate::incidents::SiteRole;
+use crate::notifications::channels_for;
 use crate::notifications::disarmed::DisarmedRoles;
 use crate::notifications::outages::{LostRegions, LostServices, Outages, ServicesDown};
 use crate::notifications::site_blockers::SiteBlockers;
@@ -62,6 +63,11 @@ impl Daemon {
 
     /// Queues the notices of a review, and its changes for the stores.
     fn announce(&mut self, notices: Vec<Notice>) {
+        for notice in notices.iter().filter(|notice| notice.lasts) {
+            if let Some(channels) = channels_for(&self.setup, &notice.recipients) {
+                self.incidents.note_audience(&notice.incident, channels);
+            }
+        }
         self.emit(notices);
 
         for write in self.incidents.take_writes() {

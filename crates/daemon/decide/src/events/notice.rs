@@ -1,5 +1,7 @@
 //! The events and notifications that parts return, for the daemon to log and deliver.
 
+use std::collections::BTreeSet;
+
 use pointsman_config::Subscription;
 
 use crate::events::Event;
@@ -26,6 +28,8 @@ pub(crate) struct Notice {
     pub recipients: Recipients,
     /// Who stores the notice until every channel has it; `None` if a restart may lose it.
     pub keeper: Option<Keeper>,
+    /// Another notice will follow when the condition ends. This one is retried until then.
+    pub lasts: bool,
 }
 
 /// Who stores a message or an incident, and is responsible for it.
@@ -42,6 +46,8 @@ pub(crate) enum Keeper {
 pub(crate) enum Recipients {
     /// The channels for messages that concern no particular workflow.
     General,
+    /// The channels with these names.
+    Named(BTreeSet<String>),
     /// The general channels without this one.
     Except(String),
     /// The channels of this workflow.
@@ -62,6 +68,7 @@ impl Notice {
             is_settled,
             recipients: Recipients::General,
             keeper: None,
+            lasts: false,
         }
     }
 

@@ -205,9 +205,15 @@ impl Source {
     pub(super) fn group_window(self) -> Option<Duration> {
         match self {
             Self::Rehearsals => Some(Duration::ZERO),
-            Self::ServicesInRegions | Self::Services => Some(Duration::from_secs(10)),
+            Self::ServicesInRegions | Self::Services => Some(Duration::from_secs(7)),
             _ => None,
         }
+    }
+
+    /// Whether the delay of a condition continues while it is undecided. A trigger that alternates
+    /// between its hold-down and a block would otherwise never be announced.
+    pub(super) fn waits_while_undecided(self) -> bool {
+        self == Self::Triggers
     }
 
     /// Whether the channels hear that some conditions of an incident have ended while others last.

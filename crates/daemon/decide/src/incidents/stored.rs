@@ -9,9 +9,10 @@
 //! | `unready` | the leader's | all failed rehearsals |
 //! | `impediments` | the site's own | all blockers of that site |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{Timestamp, stable_hash};
+use pointsman_store_protocol::{ALERTS, INCIDENTS, UNREADY};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -19,10 +20,7 @@ use super::{Condition, Incidents, Open};
 use crate::events::database::AlertKind;
 use crate::events::notice::Keeper;
 
-const SHARED: &str = "incident/";
 const OWN: &str = "site-incident/";
-const ALERTS: &str = "alert/";
-const UNREADY: &str = "unready";
 const BLOCKERS: &str = "impediments";
 
 type Values = BTreeMap<String, Value>;
@@ -69,6 +67,9 @@ struct Record {
     since: Timestamp,
     #[serde(default, skip_serializing_if = "Value::is_null")]
     revision: Value,
+    /// The channels of the last incident, unless they are the general ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    channels: Option<BTreeSet<String>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -129,15 +130,23 @@ impl Incidents {
     /// Applies a change of the shared state that the leader site has written.
     pub fn follow(&mut self, key: &str, text: Option<&str>) {
         if let Some(earlier) = self.stored.leader.values.remove(key) {
-            for Record { condition, .. } in read_shared(key, &earlier) {
+            for Record {
+                condition,
+                incidents,
+                ..
+            } in read_shared(key, &earlier)
+            {
                 let open = self.open.get(&condition);
                 if open.is_some_and(|open| open.keeper == Keeper::Leader) {
                     self.open.remove(&condition);
+                    for incident in &incidents {
+                        self.audiences.remove(incident);
+                    }
                 }
             }
         }
 
-        let is_incident = key.starts_with(SHARED) || key.starts_with(ALERTS) || key == UNREADY;
+        let is_incident = key.starts_with(INCIDENTS) || key.starts_with(ALERTS) || key == UNREADY;
         if is_incident && let Some(Ok(value)) = text.map(serde_json::from_str) {
             self.inherit(Keeper::Leader, key, &value, read_shared(key, &value));
         }
@@ -151,6 +160,10 @@ impl Incidents {
         kept.values.insert(key.to_owned(), value.clone());
 
         for record in records {
+            if let Some((incident, channels)) = record.incidents.last().zip(record.channels) {
+                self.audiences.insert(incident.clone(), channels);
+            }
+
             // If this site has announced it too, the leader's record takes the place of its own.
             // Only an incident that the leader does not know of must stay this site's job.
             if let Some(own) = self.open.get_mut(&record.condition) {
@@ -246,6 +259,10 @@ impl Incidents {
                         incidents: open.incidents.clone(),
                         since: open.since,
                         revision: open.revision.clone(),
+                        channels: open
+                            .incidents
+                            .last()
+                            .and_then(|incident| self.audiences.get(incident).cloned()),
                     };
                     values.insert(key_of(condition, keeper), json!(record));
                 }
@@ -265,7 +282,7 @@ impl Incidents {
 /// A site without a shared store has both kinds of keys in its own store.
 fn key_of(condition: &Condition, keeper: Keeper) -> String {
     let prefix = match keeper {
-        Keeper::Leader => SHARED,
+        Keeper::Leader => INCIDENTS,
         Keeper::Site => OWN,
     };
     let hash = stable_hash(json!(condition).to_string().as_bytes());
@@ -286,12 +303,13 @@ fn read_own(site: &str, key: &str, value: &Value) -> Vec<Record> {
         condition,
         since: Timestamp::UNIX_EPOCH,
         revision: Value::Null,
+        channels: None,
     };
     blockers.into_iter().map(record).collect()
 }
 
 fn read_shared(key: &str, value: &Value) -> Vec<Record> {
-    if key.starts_with(SHARED) {
+    if key.starts_with(INCIDENTS) {
         Vec::from_iter(Record::deserialize(value))
     } else if key.starts_with(ALERTS) {
         Vec::from_iter(read_alert(value))
@@ -316,6 +334,7 @@ fn read_alert(value: &Value) -> Option<Record> {
         incidents: vec![incident],
         since: alert.since,
         revision: Value::Null,
+        channels: None,
     })
 }
 
@@ -326,6 +345,7 @@ fn read_unready(value: &Value) -> Vec<Record> {
         incidents: unready.incidents,
         since: Timestamp::UNIX_EPOCH,
         revision: unready.revision.into(),
+        channels: None,
     };
     workflows.into_iter().map(record).collect()
 }

@@ -158,6 +158,25 @@ fn conditions_that_begin_together_are_one_incident() {
 }
 
 #[test]
+fn a_member_that_fails_again_does_not_join_its_old_incident() {
+    let mut site = Site::default();
+    let mut opened = Vec::new();
+    for second in 0..300 {
+        let has_recovered = (10..200).contains(&second);
+        let reporter = Scripted::<true> {
+            found: (u64::from(has_recovered)..2).map(down).collect(),
+            ..Scripted::default()
+        };
+        opened.extend(site.review(&reporter, SiteRole::Decides, second));
+    }
+
+    assert!(
+        matches!(&opened[..], [first, second] if first.incident != second.incident),
+        "{opened:#?}"
+    );
+}
+
+#[test]
 fn only_the_leader_announces_unless_there_is_none_for_long() {
     let reporter = Scripted::<true> {
         found: vec![down(1)],

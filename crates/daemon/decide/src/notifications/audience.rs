@@ -17,10 +17,11 @@ fn channels_of<'a>(setup: &'a Setup, workflow: &str) -> Option<&'a BTreeSet<Stri
 }
 
 /// The channels of a notice; `None` for the general channels, whichever those are when it is sent.
-pub(super) fn channels_for(setup: &Setup, recipients: &Recipients) -> Option<BTreeSet<String>> {
+pub(crate) fn channels_for(setup: &Setup, recipients: &Recipients) -> Option<BTreeSet<String>> {
     let Setup { config, fleet, .. } = setup;
     match recipients {
         Recipients::General => None,
+        Recipients::Named(channels) => Some(channels.clone()),
         Recipients::Except(channel) => {
             let mut others = config.general_channels.clone();
             others.remove(channel);

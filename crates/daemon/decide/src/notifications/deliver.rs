@@ -41,7 +41,6 @@ impl Notices {
                 let mut without_incidents = channels.clone();
                 without_incidents
                     .retain(|name| !matches!(config.channels[name], Channel::Pagerduty { .. }));
-                let asked = self.pending_of(id).any(|(_, it)| it.under_way);
 
                 // A workflow that notifies has chosen its messages. Only the incidents that it has
                 // opened must be resolved.
@@ -65,20 +64,10 @@ impl Notices {
                         && (matches!(view.cause, Cause::Flip { .. })
                             || is_failback
                             || (view.cause.is_automatic() && has_dialled)))
-                    || asked
                     || self.delivered.contains_key(id);
                 let resolves = notified && without_incidents != channels;
                 if concerns_people || resolves || traced {
-                    // A question that timed out may have arrived, so its incident must be resolved
-                    // too.
-                    let attempted = self.pending_of(id).filter(|(_, it)| it.attempts > 0);
-                    let attempted =
-                        Vec::from_iter(attempted.map(|((_, subject, _), _)| subject.clone()));
                     let notified = self.delivered.entry(id.clone()).or_default();
-                    for subject in attempted {
-                        notified.entry(subject).or_default();
-                    }
-
                     if !concerns_people {
                         notified.insert(
                             OVER.to_owned(),
@@ -112,16 +101,15 @@ impl Notices {
         let about = &call.stage;
         let which = (execution.clone(), about.clone(), op.channel.clone());
         let has_set_pause = self.slow_down(&op.channel, outcome, now.mono);
+
+        let taken = matches!(outcome, Outcome::Applied { .. });
+        let is_event = self.is_message(execution) && !self.lasting.contains(execution);
         let Some(pending) = self.pending.get_mut(&which) else {
             return;
         };
 
-        let taken = matches!(outcome, Outcome::Applied { .. });
-        let is_message = self
-            .messages
-            .contains_key(&(execution.clone(), about.clone()));
-        let given_up = (about == OVER || about == TRACE || is_message)
-            && pending.attempts >= RETRY.max_attempts;
+        let given_up =
+            (about == OVER || about == TRACE || is_event) && pending.attempts >= RETRY.max_attempts;
         if !taken && !given_up {
             pending.under_way = false;
             pending.until = if has_set_pause {
@@ -323,6 +311,14 @@ impl Notices {
                 };
                 pending.under_way = true;
                 pending.attempts += 1;
+
+                // The question may arrive although the call times out, or although the execution
+                // ends first. Its incident must be resolved then too.
+                if about.contains(QUESTION) {
+                    let sent = self.delivered.entry(execution.clone()).or_default();
+                    sent.entry(about.clone()).or_default();
+                }
+
                 let (incident, resolves) =
                     incidents(about, pending.settled, self.delivered.get(execution));
                 Some(Call {

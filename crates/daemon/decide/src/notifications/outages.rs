@@ -160,6 +160,16 @@ impl Reporter for ServicesDown<'_> {
         down.map(finding).collect()
     }
 
+    /// A service has not recovered because a reload has changed who reports it.
+    fn is_undecided(&self, condition: &Condition) -> bool {
+        let Condition::ServiceDown(name) = condition else {
+            return false;
+        };
+
+        let service = self.0.situation.setup.config.services.id(name);
+        service.is_some_and(|service| self.0.is_down(service, &BTreeSet::new()))
+    }
+
     fn describe(&self, due: &[Finding<ServiceId>]) -> Option<Opening> {
         let services: Vec<ServiceId> = due.iter().map(|finding| finding.detail).collect();
         let first = self.0.service_name(*services.first()?);

@@ -25,8 +25,10 @@ impl<'a> Reporter for StoreRecovery<'a> {
         Vec::from_iter(overdue.map(|it| Finding::new(Condition::StoreBehind, Duration::ZERO, it)))
     }
 
+    /// After a restart, only the store's content can show that it is no longer behind.
     fn is_undecided(&self, _: &Condition) -> bool {
-        self.sites.is_some_and(Sites::is_recovering)
+        self.sites
+            .is_some_and(|sites| sites.is_recovering() || !sites.has_joined())
     }
 
     fn describe(&self, due: &[Finding<&'a str>]) -> Option<Opening> {

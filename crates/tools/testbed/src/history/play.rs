@@ -450,8 +450,10 @@ impl<'a> History<'a> {
                 return Err(self.it.violate(Rule::Incidents, what));
             }
 
-            // The simulated sites rehearse only when they are asked to.
-            if open.execution.0.starts_with("unready") {
+            // The simulated sites make their periodic tests only when they are asked to.
+            let key = &open.execution.0;
+            if key.starts_with("unready") || key.starts_with("channel") {
+                self.it.test_channels();
                 self.it.rehearse()?;
                 self.pass(SECOND * 30)?;
             }

@@ -1,8 +1,9 @@
 //! What the channels have been told.
 
+use pointsman_decide::ChannelTest;
 use pointsman_workflow::{Call, Op};
 
-use super::{Installation, Moment, SITES};
+use super::{Installation, Moment, Node, SITES};
 
 /// An edit of the configuration that adds the channel `chat`, which hears of all changes of health.
 pub const CHAT: (&str, &str) = (
@@ -37,6 +38,22 @@ impl Installation {
             self.note(format_args!("PAGE from {}: {}", SITES[site], op.message));
             self.pages.push(op.message.clone());
             self.announce(Moment::Paged);
+        }
+    }
+
+    /// Lets each site connect to the channels, as a daemon does once a minute.
+    pub fn test_channels(&mut self) {
+        for site in 0..self.sites.len() {
+            if !self.are_linked(Node::Site(site), Node::Clients) {
+                continue;
+            }
+
+            self.change_daemon(site, |daemon, _| {
+                let names = Vec::from_iter(daemon.setup().config.channels.keys().cloned());
+                for name in names {
+                    daemon.note_channel(&name, ChannelTest::Connection, Ok(()));
+                }
+            });
         }
     }
 
