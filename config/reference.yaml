@@ -1310,18 +1310,22 @@ channels:                       # recipients of `notify` stages and of all quest
     webhook:                    # gets a POST of JSON whose `text` is the message
       url: {file: secrets/on-call-url}       # required; a text or a secret
       headers: {x-team: sre}    # more headers: texts or secrets; default: none
-      body: {message: "${text}"}             # the JSON to send; its strings may contain ${text}, ${summary}, ${status},
-                                # ${execution}, ${stage} and ${dedup_key}; default: text, execution, stage and dedup_key
-      subscribe: health         # outages: services without a working region; health: also failed regions; default: neither
+      body: {message: "${text}"}             # the JSON to send; its strings may contain ${text}, ${summary},
+                                # ${status}, ${execution}, ${stage} and ${dedup_key};
+                                # default: text, execution, stage and dedup_key
+      subscribe: health         # outages: services without a working region; health: also failed regions;
+                                # default: neither
   chat:
     slack:                      # a Slack channel
       url: {file: secrets/slack-url}         # required; an incoming webhook; a text or a secret
-      subscribe: health         # outages: services without a working region; health: also failed regions; default: neither
+      subscribe: health         # outages: services without a working region; health: also failed regions;
+                                # default: neither
   pager:
     pagerduty:                  # each execution is an incident, which ends with it
       key: {file: secrets/pagerduty}         # required; integration key (Events API v2); a text or a secret
       url: "https://events.eu.pagerduty.com/v2/enqueue"   # default: https://events.pagerduty.com/v2/enqueue
-      subscribe: outages        # outages: services without a working region; health: also failed regions; default: neither
+      subscribe: outages        # outages: services without a working region; health: also failed regions;
+                                # default: neither
   mail:
     mail:
       server: "mail.example.com:587"         # required; host:port
@@ -1330,7 +1334,8 @@ channels:                       # recipients of `notify` stages and of all quest
       password: {file: secrets/mail}         # a secret; required with `username`
       from: pointsman@example.com            # required
       to: [on-call@example.com] # required
-      subscribe: outages        # outages: services without a working region; health: also failed regions; default: neither
+      subscribe: outages        # outages: services without a working region; health: also failed regions;
+                                # default: neither
 
 outbound_proxy:                 # the HTTP proxy of channels, traces, sign-on and stages; checks never use it;
                                 # default: none

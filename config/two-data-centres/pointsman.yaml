@@ -69,5 +69,5 @@ agents:                         # they run the rejoin on the database hosts
   db-eu-west_1: {url: "https://db1.example.com:8055", ca: agent.pem, token: {file: agent.token}}
   db-us-east_1: {url: "https://db2.example.com:8055", ca: agent.pem, token: {file: agent.token}}
 
-# Add a channel, so that somebody is notified when a workflow needs an operator:
-# channels: {on-call: {slack: {url: {file: slack.url}}}}
+# Add a channel, so that somebody is notified when a region fails or a workflow needs an operator:
+# channels: {on-call: {slack: {url: {file: slack.url}, subscribe: health}}}

@@ -1,4 +1,5 @@
 //! A promotion tries a dead writer only once if the checks have found it dead for long enough.
+//! It makes one more try before it asks an operator.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,6 +12,9 @@ use tokio::net::TcpListener;
 use crate::common::deployment::runtime;
 use crate::common::replicated::{Replicated, Setup, is_fenced, postgres};
 use crate::database::{PROMOTE, Pair, applied, apply, unasked};
+
+/// The writer may have returned while the standby was inspected.
+const TRIES_BEFORE_QUESTION: usize = 1;
 
 /// Takes the port of a dead server, and closes every connection without an answer, which counts as
 /// a refusal. Returns the number of logins by stages so far; checks and tests of readiness have no
@@ -55,7 +59,7 @@ fn a_triggered_promotion_tries_the_dead_writer_once() {
     fra.kill();
     let logins = runtime().block_on(refuse(fra.port));
     world.asks();
-    assert_eq!(logins(), 1);
+    assert_eq!(logins(), 1 + TRIES_BEFORE_QUESTION);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,7 +79,7 @@ async fn only_the_checks_of_the_same_server_replace_tries() {
         )
         .await;
         assert!(matches!(outcome, Outcome::Ask { .. }), "{outcome:?}");
-        assert_eq!(logins() - before, tries);
+        assert_eq!(logins() - before, tries + TRIES_BEFORE_QUESTION);
     }
 }
 

@@ -263,8 +263,8 @@ fn a_channel_gets_its_kind_from_its_secret() {
         succeed(
             scratch.path(),
             &format!(
-                "grep '^channels: .*{kind}' pointsman.yaml && pointsman -c pointsman.yaml check \
-                 --secrets"
+                "grep -A2 '^    {kind}:' pointsman.yaml | grep 'subscribe: health' && \
+                 pointsman -c pointsman.yaml check --secrets"
             ),
         );
     }
