@@ -64,12 +64,14 @@ impl Daemon {
             &mut self.storage,
             now,
         );
+
+        // The record of a question leaves together with the question.
+        let notices = self.take_notices(now);
         let shared = self.next_shared_work(now);
         let events = std::mem::take(&mut self.events);
         let write = self.next_local_write(&events, now);
         let wake = self.next_wake(now);
         let settled = std::mem::take(&mut self.settled);
-        let notices = self.take_notices(now);
 
         DeferredEffects {
             events,
@@ -198,6 +200,6 @@ impl Daemon {
             }
         }
 
-        self.notices.take_due(&self.setup, &self.storage, now)
+        self.notices.take_due(&self.setup, &mut self.storage, now)
     }
 }

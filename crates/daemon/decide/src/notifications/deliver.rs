@@ -294,7 +294,7 @@ impl Notices {
     }
 
     /// The messages to send now.
-    pub(crate) fn take_due(&mut self, setup: &Setup, storage: &Storage, now: Now) -> Vec<Call> {
+    pub(crate) fn take_due(&mut self, setup: &Setup, storage: &mut Storage, now: Now) -> Vec<Call> {
         let epoch = storage.epoch();
         let config = &setup.config;
         let calls = self
@@ -312,11 +312,12 @@ impl Notices {
                 pending.under_way = true;
                 pending.attempts += 1;
 
-                // The question may arrive although the call times out, or although the execution
-                // ends first. Its incident must be resolved then too.
-                if about.contains(QUESTION) {
+                // The question may arrive although the call times out, the execution ends first, or
+                // another site takes over. Its incident must be resolved then too.
+                if about.contains(QUESTION) && pending.attempts == 1 {
                     let sent = self.delivered.entry(execution.clone()).or_default();
                     sent.entry(about.clone()).or_default();
+                    storage.remember(format!("{KEY}{execution}"), Some(sent));
                 }
 
                 let (incident, resolves) =
