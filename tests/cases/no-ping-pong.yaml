@@ -1,4 +1,4 @@
-about: The shop has left fra, and ams is lost within the cooldown. Nothing moves back by itself, a person is asked at once, and not again after a restart, and runs the command that the question ends with.
+about: The shop has left fra, and ams is lost within the cooldown. Nothing moves back automatically. An operator is asked at once, is not asked again after a restart, and runs the command that the question ends with.
 config: orders/pointsman.yaml
 script:
   - {at: 1m, checks: {fra/reach/tcp: "fail: refused"}, voters: {shop-db: "xs"}}

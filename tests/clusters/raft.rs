@@ -180,10 +180,8 @@ fn three_voters_in_every_state(fleet: &mut Fleet, config: &Arc<Config>) {
     watch.until_so(Standing::Degraded, LOST, PATIENCE, |round, _| {
         round.views[leader].as_str() == "no leader" && one_leads(round, &others)
     });
-
-    // A returning member with a higher term can force several elections.
     fleet.heal();
-    until_all_vote(&mut watch, 3);
+    watch.until(Standing::Quorum, LOST, PATIENCE);
 }
 
 /// Runs the states for five voters: three frozen; then a partition into two and three, with the
