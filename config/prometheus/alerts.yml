@@ -22,6 +22,8 @@ groups:
           unless on (region) (
             pointsman_region_duty{state="drained"} == 1 unless on (region) pointsman_service_share > 0
           )
+        # A restart or a brief partition ends sooner. So does a failover, which PointsmanDatabaseFailedOver reports.
+        for: 30s
         labels: {severity: critical}
         annotations:
           summary: "Region {{ $labels.region }} cannot serve clients: it is {{ $labels.state }}"
@@ -355,6 +357,13 @@ groups:
           summary: "Writes to {{ $labels.cluster }} fail repeatedly: its writer keeps crashing"
           description: "Run `pointsman status` for the command that moves the writer."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasewritercrashing"
+      - alert: PointsmanDatabaseFailedOver
+        expr: time() - max by (cluster) (pointsman_database_failover_timestamp_seconds > 0) < 900
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }} has failed over to another region"
+          description: "Run `pointsman status` for the state of the old primary, and `pointsman workflow report` for the outage."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasefailedover"
       - alert: PointsmanDatabaseCommitsLost
         expr: time() - max by (cluster) (pointsman_database_loss_timestamp_seconds > 0) < 3600
         labels: {severity: critical}

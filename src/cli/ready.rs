@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use pointsman_base::{Timestamp, legible_in_full, no_such};
 use pointsman_config::Mode;
 use pointsman_decide::view::Status;
-use pointsman_workflow::{Readiness, Rehearsal, script};
+use pointsman_workflow::{Readiness, Rehearsal, Survival, script};
 
 use super::args::{Common, Output};
 use super::client;
@@ -78,17 +78,30 @@ fn would_work(of: &Readiness) -> bool {
     of.is_ready() && !of.rehearsals.iter().any(Rehearsal::is_broken)
 }
 
+/// What the next outage would bring, for the loss of a whole region that goes worst.
+fn verdict(of: &Readiness) -> (&'static str, Paint) {
+    if of.postponed.is_some() {
+        return ("busy", Paint::Warn);
+    }
+    if !would_work(of) {
+        return ("not ready", Paint::Bad);
+    }
+
+    let of_regions = of
+        .rehearsals
+        .iter()
+        .filter(|it| it.lost.writer_of.is_none());
+    match of_regions.map(|rehearsal| rehearsal.result).max() {
+        Some(Survival::Fails) => ("ready only if run manually", Paint::Warn),
+        _ => ("ready", Paint::Good),
+    }
+}
+
 fn show(ready: &[Readiness], now: Timestamp, mode: Mode) -> String {
     let mut out = String::new();
     for of in ready {
-        let state = if of.postponed.is_some() {
-            paint("busy", Paint::Warn, colour(false))
-        } else if would_work(of) {
-            paint("ready", Paint::Good, colour(false))
-        } else {
-            paint("not ready", Paint::Bad, colour(false))
-        };
-
+        let (verdict, tone) = verdict(of);
+        let state = paint(verdict, tone, colour(false));
         out.push_str(&format!(
             "{}  {state}  tested {} ago\n",
             of.workflow,

@@ -67,8 +67,15 @@ fn show_status(
         },
         status.at.strftime("%Y-%m-%dT%H:%M:%SZ"),
     );
-    let problems = status_problems::summary(status, executions, obligations);
-    let under_way = super::workflow::under_way(executions);
+    let problems = status_problems::summary(status, executions, obligations, filter.problems);
+
+    // An incident has said what its executions mean for clients.
+    let is_told = |view: &ExecutionView| {
+        let mut incidents = status.incidents.iter();
+        !filter.problems && incidents.any(|it| it.executions.contains(&view.id.0))
+    };
+    let untold = Vec::from_iter(executions.iter().filter(|view| !is_told(view)).cloned());
+    let under_way = super::workflow::under_way(&untold);
     out.push_str(if problems.is_empty() && under_way.is_empty() {
         "no problems\n"
     } else {

@@ -2,18 +2,21 @@
 
 use pointsman_base::listed;
 use pointsman_decide::view::Status;
-use pointsman_report::problems::{Problem, ProblemKind, Regions, Routing, Tally, merged, problems};
+use pointsman_report::problems::{
+    Problem, ProblemKind, Regions, Routing, Tally, grouped, merged, problems,
+};
 use pointsman_workflow::{ExecutionView, ObligationView};
 
 use super::status_tables::severity_paint;
 use super::text::{self, paint};
 
-/// One line for each problem, or for each kind of which there can be many. Empty if there is no
-/// problem.
+/// Each incident, and one line for each other problem, or for each kind of which there can be many.
+/// Empty if there is no problem. `with_details`: also lists the problems that an incident explains.
 pub(super) fn summary(
     status: &Status,
     executions: &[ExecutionView],
     obligations: &[ObligationView],
+    with_details: bool,
 ) -> String {
     let regions = Regions::new(&status.regions);
     let services: Vec<_> = status
@@ -21,12 +24,62 @@ pub(super) fn summary(
         .iter()
         .map(|service| Routing::of(service, &regions))
         .collect();
-    let problems = merged(problems(status, &services, executions, obligations));
+    let found = problems(status, &services, executions, obligations);
+    let items = grouped(status, &services, found);
+
+    let (incidents, others): (Vec<_>, Vec<_>) =
+        items.iter().cloned().partition(|it| it.incident.is_some());
+    let mut out = String::new();
+    for item in &incidents {
+        out += &incident(item, with_details);
+    }
+    if !incidents.is_empty() {
+        out.push('\n');
+    }
+    out += &by_kind(&others);
+
+    let tally = Tally::of(&items);
+    if tally != Tally::default() {
+        out += &format!("in total: {tally}");
+        if !incidents.is_empty() && !with_details {
+            out += "; `pointsman status --problems` has the details";
+        }
+        out.push('\n');
+    }
+    out
+}
+
+/// An incident, after an empty line.
+fn incident(item: &Problem, with_details: bool) -> String {
+    let Some(incident) = &item.incident else {
+        return String::new();
+    };
+
+    let mut body = incident.brief().to_string();
+    if with_details {
+        let symptoms = by_kind(&merged(item.members.clone()));
+        let details = incident.details.iter().map(String::as_str);
+        body += "\nDetails:";
+        for line in symptoms.lines().chain(details) {
+            body += &format!("\n  {line}");
+        }
+    }
+
+    let (impact, rest) = body.split_once('\n').unwrap_or((&body, ""));
+    let impact = paint(impact, severity_paint(item.severity), text::colour(false));
+    let mut out = format!("\n{impact}\n");
+    for line in rest.lines() {
+        let is_command = item.commands.iter().any(|command| command == line);
+        let indent = if is_command { "      " } else { "  " };
+        out += &format!("{indent}{line}\n");
+    }
+    out
+}
+
+fn by_kind(problems: &[Problem]) -> String {
     let kinds = problems.chunk_by(|one, other| one.kind == other.kind);
-    let tally = Some(Tally::of(&problems)).filter(|tally| *tally != Tally::default());
     kinds
         .map(|of_a_kind| lines(of_a_kind[0].kind, of_a_kind))
-        .chain(tally.map(|tally| format!("in total: {tally}\n")))
         .collect()
 }
 

@@ -6,7 +6,7 @@ use pointsman_base::{Health, Timestamp, listed, rounded_span};
 use pointsman_check::Verdict;
 use pointsman_config::SwitchedBy;
 use pointsman_decide::anycast::AdviceCause;
-use pointsman_decide::view::{GeoView, ServiceView, Status};
+use pointsman_decide::view::{GeoView, ServiceView, Status, WorkflowView};
 use pointsman_decide::{AliasState, AliasView};
 use pointsman_geo::Database;
 use pointsman_policy::Duty;
@@ -434,7 +434,7 @@ fn workflows(status: &Status, in_full: bool) -> Table {
                         )
                     },
                 ),
-                workflow.description.as_str().into(),
+                why_of_workflow(workflow).into(),
             ]
         })
         .collect();
@@ -443,6 +443,21 @@ fn workflows(status: &Status, in_full: bool) -> Table {
         rows,
     )
     .with_notes(left_out)
+}
+
+/// What a workflow waits for, or else why the next outage would need an operator.
+fn why_of_workflow(workflow: &WorkflowView) -> String {
+    match &workflow.rehearsal {
+        Some(rehearsal) if !rehearsal.why.is_empty() => {
+            let reason = format!("if {} is lost: {}", rehearsal.lost, rehearsal.why);
+            if workflow.description.is_empty() {
+                reason
+            } else {
+                format!("{}; {reason}", workflow.description)
+            }
+        }
+        _ => workflow.description.clone(),
+    }
 }
 
 pub(super) fn describe_answers(answers: &[(String, Option<u32>)]) -> String {

@@ -32,10 +32,8 @@ expect: |
   4m10s      flip     fra unreachable -> healthy (generation 2): every layer passes
   4m10s      flip     ams degraded -> healthy (generation 2): every layer passes
   4m10s      trigger  failover idle: fra is healthy
-  4m10s      duty     fra active -> held
   5m         world    fra/reach/tcp finds fail: refused
   5m         world    shop-db is xw
   5m5s       flip     fra healthy -> unreachable (generation 3): fra/reach/tcp: refused
   5m5s       flip     ams healthy -> degraded (generation 3): ams/quorum/shop-db: 192.0.2.2:5432 is the writer; no standby follows
   5m5s       trigger  failover idle: nothing to move out of fra
-  5m5s       duty     fra held -> active

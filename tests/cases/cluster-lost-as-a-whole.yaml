@@ -32,3 +32,6 @@ expect: |
   4m10s      duty     us-east active -> held
   4m10s      duty     ap-south active -> held
   4m40s      answers  table 12: wallet = eu-west + us-east + ap-south for 10s (policy all)
+  4m40s      duty     eu-west held -> active
+  4m40s      duty     us-east held -> active
+  4m40s      duty     ap-south held -> active

@@ -59,6 +59,8 @@ expect: |
   22m34s     answers  table 33: shop = ap-south for 6s (policy failover)
   22m35s     answers  table 34: shop = ap-south for 5s (policy failover)
   22m40s     answers  table 35: shop = eu-west for 10s (policy failover)
+  22m40s     duty     eu-west held -> active
+  22m40s     duty     us-east held -> active
   24m        world    ap-south/reach/tcp finds silent: no answer within 2s
   24m        world    eu-west/reach/tcp finds silent: no answer within 2s
   24m        world    eu-west/service/tcp finds silent: no answer within 2s
@@ -72,5 +74,3 @@ expect: |
   26m        world    us-east/reach/tcp finds pass
   26m        answers  table 1002: shop = eu-west for 10s (policy failover); ledger = eu-west for 10s (not dialled yet: the policy's first choice)
   26m18s     sighted  enough targets respond again
-  26m18s     duty     eu-west active -> held
-  26m18s     duty     us-east active -> held

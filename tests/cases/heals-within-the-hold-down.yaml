@@ -29,3 +29,4 @@ expect: |
   3m19s      answers  table 10: storefront = us-east for 6s (policy failover)
   3m20s      answers  table 11: storefront = us-east for 5s (policy failover)
   3m25s      answers  table 12: storefront = eu-west for 10s (policy failover)
+  3m25s      duty     eu-west held -> active

@@ -40,3 +40,4 @@ expect: |
   4m         answers  table 15: storefront = us-east for 6s (policy failover)
   4m1s       answers  table 16: storefront = us-east for 5s (policy failover)
   4m7s       answers  table 17: storefront = eu-west for 10s (policy failover)
+  4m7s       duty     eu-west held -> active

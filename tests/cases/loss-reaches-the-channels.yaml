@@ -20,7 +20,9 @@ expect: |
   10s10ms    call     promote (database), attempt 1
   11s        world    db is xws
   11s10ms    outcome  promote: applied, done
-  11s10ms    tell     on-call: Recent writes to `db` may be lost: move-7-xth3 promoted ams without an operator, and it lacks at least 4096 bytes of log and 2 s of writes. The exact loss is counted when the old writer can be reached.
+  11s10ms    tell     on-call: Recent writes to `db` may be lost: move-7-xth3 promoted ams without an operator, and it lacks at least 4096 bytes of log and 2 s of writes.
+                      The exact loss is counted when the old writer can be reached.
+                      Details: done
   11s15ms    duty     fra active -> quarantined
   11s20ms    call     promote/owed-9 (database), attempt 1, last promotion 1.7
   11s20ms    answers  table 3: shop = ams for 5s (dialled by move-7-xth3/dial: a workflow's stage)
@@ -46,13 +48,14 @@ expect: |
   43s        world    db is fws
   43s5ms     outcome  promote/owed-9: applied, done
   43s5ms     tell     on-call: 25 transactions of `db` are lost: they exist only in fra (move-7-xth3).
-  43s10ms    duty     fra quarantined -> held
+                      Details: done
+  43s10ms    duty     fra quarantined -> active
   45s5ms     tell     on-call: 25 transactions of `db` are lost: they exist only in fra (move-7-xth3).
+                      Details: done
   46s500ms   world    the process is killed and started again
   46s500ms   answers  table 2001: shop = ams for 5s (dialled by move-7-xth3/dial: a workflow's stage)
-  46s500ms   duty     fra active -> held
   46s500ms   tell     on-call: 25 transactions of `db` are lost: they exist only in fra (move-7-xth3).
+                      Details: done
   2m         world    the process is killed and started again
   2m         answers  table 3001: shop = ams for 5s (dialled by move-7-xth3/dial: a workflow's stage)
-  2m         duty     fra active -> held
   3m         counted  move-7-xth3: 25 transactions of `db` are lost: they exist only in fra

@@ -35,3 +35,5 @@ expect: |
   6m34s      answers  table 14: wallet = ap-south for 6s (policy all)
   6m35s      answers  table 15: wallet = ap-south for 5s (policy all)
   6m40s      answers  table 16: wallet = eu-west + us-east + ap-south for 10s (policy all)
+  6m40s      duty     eu-west held -> active
+  6m40s      duty     us-east held -> active

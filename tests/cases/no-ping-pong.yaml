@@ -23,7 +23,16 @@ expect: |
   1m16s20ms  answers  table 4: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
   1m16s25ms  answers  table 5: shop = ams for 10s (dialled by failover-14-xth3/dial: a workflow's stage)
   1m16s30ms  over     failover succeeded
-  1m16s30ms  tell     on-call: failover-14-xth3 (from fra to ams) has ended, succeeded
+  1m16s30ms  tell     on-call: Clients of shop had an outage of 16 s, and use `shop-db` in ams since 1970-01-01T00:01:16Z.
+                      Cause: fra/reach/tcp: refused
+                      Pointsman has promoted `shop-db` in ams. It has sent clients to ams.
+                      No failover back to fra is possible until it has a standby again.
+                      Your choices:
+                      - Repair fra. To repeat its checks:
+                      pointsman probe fra
+                      Details: failover-14-xth3 (from fra to ams) has ended, succeeded
+                      It started because fra turned unreachable: fra/reach/tcp: refused
+                      ams was made the writer of `shop-db` at 1970-01-01T00:01:16Z
   1m20s      world    shop-db is xw
   1m20s      flip     ams healthy -> degraded (generation 1): ams/quorum/shop-db: 192.0.2.2:5432 is the writer; no standby follows
   2m         world    fra/reach/tcp finds pass
@@ -31,33 +40,44 @@ expect: |
   2m10s      flip     fra unreachable -> healthy (generation 2): every layer passes
   2m10s      flip     ams degraded -> healthy (generation 2): every layer passes
   2m10s      trigger  failover idle: fra is healthy
-  2m10s      duty     fra active -> held
   10m        world    ams/reach/tcp finds fail: refused
   10m        world    shop-db is sx
   10m        answers  table 6: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
   10m5s      flip     ams healthy -> unreachable (generation 3): ams/reach/tcp: refused
   10m5s      trigger  failover blocked: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
   10m5s      answers  table 7: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
-  10m5s      tell     on-call: failover cannot start automatically: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
+  10m5s      tell     on-call: Clients of shop cannot write to `shop-db` since 1970-01-01T00:10:00Z.
+                      Cause: ams/reach/tcp: refused
+                      The primary 192.0.2.2:5432 (ams) refuses connections.
+                      failover cannot start automatically: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
+                      Your choices:
+                      - Repair ams. To repeat its checks:
+                      pointsman probe ams
   10m20s     flip     fra healthy -> degraded (generation 3): fra/quorum/shop-db: 192.0.2.1:5432 is a standby and can be promoted; the writer 192.0.2.2:5432 refuses connections
   10m23s     stalled  test sees ams lost, and failover has not failed over: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`. To override: pointsman workflow run failover --from ams --to fra --reason 'ams is lost'
-  10m30s     tell     on-call: Applications cannot write to `shop-db`: fra is a standby, ams refuses connections. To make fra the writer:
+  10m30s     tell     on-call: Clients of shop cannot write to `shop-db` since 1970-01-01T00:10:00Z.
+                      Cause: ams/reach/tcp: refused
+                      The primary 192.0.2.2:5432 (ams) refuses connections.
+                      Your choices:
+                      - Repair ams. To repeat its checks:
+                      pointsman probe ams
+                      - To make fra the writer. Risk: Commits that have not been replicated are lost.
+                      pointsman workflow run failover --from ams --to fra --reason no_writer
+                      Details: Applications cannot write to `shop-db`: fra is a standby, ams refuses connections.
   12m        world    the process is killed and started again
   12m        trigger  failover blocked: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
   12m        answers  table 1001: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
-  12m15s     duty     fra active -> held
   12m18s     stalled  test sees ams lost, and failover has not failed over: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`. To override: pointsman workflow run failover --from ams --to fra --reason 'ams is lost'
   15m        order    run failover ams fra
   15m        trigger  failover blocked: workflow `failover` is in use by `failover`, which is not over
-  15m5ms     trigger  failover blocked: workflow `failover` is in use by `failover-53-g7zp`, which is not over
-  15m5ms     reply    failover-53-g7zp
+  15m5ms     trigger  failover blocked: workflow `failover` is in use by `failover-51-g7zp`, which is not over
+  15m5ms     reply    failover-51-g7zp
   15m10ms    call     promote (database), attempt 1
   15m1s10ms  outcome  promote: applied, done
-  15m1s20ms  answers  table 1002: shop = fra for 5s (dialled by failover-53-g7zp/dial: a workflow's stage)
-  15m1s20ms  duty     fra held -> active
+  15m1s20ms  answers  table 1002: shop = fra for 5s (dialled by failover-51-g7zp/dial: a workflow's stage)
   15m1s30ms  over     failover succeeded
   15m1s30ms  trigger  failover idle: nothing to move out of ams
-  15m1s30ms  answers  table 1003: shop = fra for 10s (dialled by failover-53-g7zp/dial: a workflow's stage)
+  15m1s30ms  answers  table 1003: shop = fra for 10s (dialled by failover-51-g7zp/dial: a workflow's stage)
   15m1s30ms  tell     on-call: failover is no longer blocked: nothing to move out of ams
   15m2s      world    shop-db is wx
   15m10s     tell     on-call: The alert no_writer for `shop-db` is resolved: fra accepts writes, ams refuses connections.
@@ -66,4 +86,3 @@ expect: |
   16m10s     flip     fra degraded -> healthy (generation 4): every layer passes
   16m10s     flip     ams unreachable -> healthy (generation 4): every layer passes
   16m10s     trigger  failover idle: ams is healthy
-  16m10s     duty     ams active -> held

@@ -22,4 +22,9 @@ expect: |
   36s        world    db is ffs
   54s        database Applications cannot write to `db`: fra is fenced, ams (192.0.2.2:5432) is fenced, ams (192.0.2.3:5432) is a standby. To make ams the writer:
                       pointsman workflow run move --from fra --to ams --reason no_writer
-  54s        tell     on-call: Applications cannot write to `db`: fra is fenced, ams (192.0.2.2:5432) is fenced, ams (192.0.2.3:5432) is a standby. To make ams the writer:
+  54s        tell     on-call: Clients of shop cannot write to `db` since 1970-01-01T00:00:36Z.
+                      Cause: The primary 192.0.2.1:5432 (fra) is running, but closed to applications.
+                      Your choices:
+                      - To make ams the writer. Risk: Commits that have not been replicated are lost.
+                      pointsman workflow run move --from fra --to ams --reason no_writer
+                      Details: Applications cannot write to `db`: fra is fenced, ams (192.0.2.2:5432) is fenced, ams (192.0.2.3:5432) is a standby.

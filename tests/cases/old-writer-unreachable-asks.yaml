@@ -80,6 +80,6 @@ expect: |
   9m41s      answers  table 9: storefront = us-east for 6s (policy failover)
   9m42s      answers  table 10: storefront = us-east for 5s (policy failover)
   9m48s      answers  table 11: storefront = eu-west for 10s (policy failover)
+  9m48s      duty     eu-west held -> active
   12m        order    release eu-west
-  12m        duty     eu-west held -> active
   12m5ms     reply    eu-west is released; petstore moves when it is dialled; workflows may move back to it automatically

@@ -20,7 +20,16 @@ expect: |
   1m16s20ms  answers  table 4: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
   1m16s25ms  answers  table 5: shop = ams for 10s (dialled by failover-14-xth3/dial: a workflow's stage)
   1m16s30ms  over     failover succeeded
-  1m16s30ms  tell     on-call: failover-14-xth3 (from fra to ams) has ended, succeeded
+  1m16s30ms  tell     on-call: Clients of shop had an outage of 16 s, and use `shop-db` in ams since 1970-01-01T00:01:16Z.
+                      Cause: fra/reach/tcp: refused
+                      Pointsman has promoted `shop-db` in ams. It has sent clients to ams.
+                      No failover back to fra is possible until it has a standby again.
+                      Your choices:
+                      - Repair fra. To repeat its checks:
+                      pointsman probe fra
+                      Details: failover-14-xth3 (from fra to ams) has ended, succeeded
+                      It started because fra turned unreachable: fra/reach/tcp: refused
+                      ams was made the writer of `shop-db` at 1970-01-01T00:01:16Z
   1m20s      world    shop-db is xw
   1m20s      flip     ams healthy -> degraded (generation 1): ams/quorum/shop-db: 192.0.2.2:5432 is the writer; no standby follows
   2m         world    fra/reach/tcp finds pass
@@ -28,7 +37,6 @@ expect: |
   2m10s      flip     fra unreachable -> healthy (generation 2): every layer passes
   2m10s      flip     ams degraded -> healthy (generation 2): every layer passes
   2m10s      trigger  failover idle: fra is healthy
-  2m10s      duty     fra active -> held
   1h10m      world    ams/reach/tcp finds fail: refused
   1h10m      world    shop-db is sx
   1h10m      answers  table 6: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
@@ -37,10 +45,18 @@ expect: |
   1h10m5s    answers  table 7: shop = ams for 5s (dialled by failover-14-xth3/dial: a workflow's stage)
   1h10m15s10ms call     promote (database), attempt 1
   1h10m16s10ms outcome  promote: applied, done
-  1h10m16s20ms answers  table 8: shop = fra for 5s (dialled by failover-39-a325/dial: a workflow's stage)
-  1h10m16s20ms duty     fra held -> active
-  1h10m16s25ms answers  table 9: shop = fra for 10s (dialled by failover-39-a325/dial: a workflow's stage)
+  1h10m16s20ms answers  table 8: shop = fra for 5s (dialled by failover-38-a325/dial: a workflow's stage)
+  1h10m16s25ms answers  table 9: shop = fra for 10s (dialled by failover-38-a325/dial: a workflow's stage)
   1h10m16s30ms over     failover succeeded
-  1h10m16s30ms tell     on-call: failover-39-a325 (from ams to fra) has ended, succeeded
+  1h10m16s30ms tell     on-call: Clients of shop had an outage of 16 s, and use `shop-db` in fra since 1970-01-01T01:10:16Z.
+                      Cause: ams/reach/tcp: refused
+                      Pointsman has promoted `shop-db` in fra. It has sent clients to fra.
+                      No failover back to ams is possible until it has a standby again.
+                      Your choices:
+                      - Repair ams. To repeat its checks:
+                      pointsman probe ams
+                      Details: failover-38-a325 (from ams to fra) has ended, succeeded
+                      It started because ams turned unreachable: ams/reach/tcp: refused
+                      fra was made the writer of `shop-db` at 1970-01-01T01:10:16Z
   1h10m17s   world    shop-db is wx
   1h10m20s   flip     fra healthy -> degraded (generation 3): fra/quorum/shop-db: 192.0.2.1:5432 is the writer; no standby follows

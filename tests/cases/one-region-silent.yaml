@@ -34,3 +34,4 @@ expect: |
   3m34s      answers  table 13: shop = us-east for 6s (policy failover)
   3m35s      answers  table 14: shop = us-east for 5s (policy failover)
   3m40s      answers  table 15: shop = eu-west for 10s (policy failover)
+  3m40s      duty     eu-west held -> active

@@ -40,6 +40,7 @@ expect: |
   3m24s      answers  table 7: storefront = us-east for 6s (policy failover)
   3m25s      answers  table 8: storefront = us-east for 5s (policy failover)
   3m30s      answers  table 9: storefront = eu-west for 10s (policy failover)
+  3m30s      duty     eu-west held -> active
   5m         order    hold eu-west 10m
   5m5ms      reply    eu-west: hold by alice until 1970-01-01T00:15:00Z: scenario
   5m10s      world    eu-west/service/http finds fail: status 503
@@ -47,7 +48,6 @@ expect: |
   5m15s      flip     eu-west healthy -> unreachable (generation 1): eu-west/service/http: status 503
   5m15s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   5m15s      answers  table 11: storefront = us-east for 10s (policy failover); petstore = us-east for 5s (dialled by alice: scenario (--even-if-standby: `petstore-db` in us-east is a standby; its writer is in eu-west))
-  5m15s      duty     eu-west held -> active
   5m25s10ms  call     prescale (capacity), attempt 1
   5m25s10ms  call     promote-database (database), attempt 1
   5m26s10ms  outcome  prescale: applied, done

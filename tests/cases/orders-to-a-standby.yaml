@@ -35,11 +35,11 @@ expect: |
   40s10ms    call     promote (database), attempt 1
   41s10ms    outcome  promote: asks: may it be done?
   49s        order    skip move
-  49s        refused  `ledger-db` in us-east is a standby; its writer is in eu-west
+  49s        refused  without the stage `promote`, clients would be sent where all writes fail: `ledger-db` in us-east is a standby; its writer is in eu-west
                       to do it anyway:
                         pointsman workflow skip move-12-xth3 --even-if-standby --reason scenario
   50s        order    skip move promote
-  50s        refused  `ledger-db` in us-east is a standby; its writer is in eu-west
+  50s        refused  without the stage `promote`, clients would be sent where all writes fail: `ledger-db` in us-east is a standby; its writer is in eu-west
                       to do it anyway:
                         pointsman workflow skip move-12-xth3 promote --even-if-standby --reason scenario
   1m         order    approve move promote

@@ -17,7 +17,12 @@ expect: |
   1m25s      flip     eu-west healthy -> degraded (generation 1): eu-west/quorum/ledger-db: connection refused; the writer is still working
   1m25s5ms   reply    eu-west is released; workflows may move back to it automatically
   1m30s      clock    pointsman workflow run move --from eu-west --to us-east --reason 'the writer of ledger-db has moved to us-east at 1970-01-01T00:01:20Z'
-  1m30s      tell     on-call: Clients cannot write to `ledger-db`: DNS points `ledger-api` to eu-west, but the writer is in us-east (192.0.2.2:5432). To send them to us-east:
+  1m30s      tell     on-call: Clients of ledger-api cannot write to `ledger-db` since 1970-01-01T00:01:20Z.
+                      Cause: DNS still points to eu-west, but the primary is in us-east.
+                      Your choices:
+                      - To send them to us-east:
+                      pointsman dial ledger-api us-east=100 --reason misdirected_clients
+                      Details: Clients cannot write to `ledger-db`: DNS points `ledger-api` to eu-west, but the writer is in us-east (192.0.2.2:5432).
   1m30s5ms   answers  table 5: ledger-api = eu-west for 5s (not dialled yet: the policy's first choice)
   1m30s5ms   reply    move-17-xth3
   1m30s10ms  call     promote (database), attempt 1
@@ -31,4 +36,9 @@ expect: |
   3m         order    dial ledger-api eu-west=100 --even-if-standby
   3m         answers  table 8: ledger-api = eu-west for 10s (dialled by alice: scenario (--even-if-standby: `ledger-db` in eu-west is a standby; its writer is in us-east))
   3m5ms      reply    ledger-api is dialled: eu-west 100
-  3m10s      tell     on-call: Clients cannot write to `ledger-db`: DNS points `ledger-api` to eu-west, but the writer is in us-east (192.0.2.2:5432). To send them to us-east:
+  3m10s      tell     on-call: Clients of ledger-api cannot write to `ledger-db` since 1970-01-01T00:03:00Z.
+                      Cause: DNS still points to eu-west, but the primary is in us-east.
+                      Your choices:
+                      - To send them to us-east:
+                      pointsman dial ledger-api us-east=100 --reason misdirected_clients
+                      Details: Clients cannot write to `ledger-db`: DNS points `ledger-api` to eu-west, but the writer is in us-east (192.0.2.2:5432).

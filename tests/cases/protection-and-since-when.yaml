@@ -35,7 +35,12 @@ expect: |
   50s        world    db is fws
   55s        exposed  db NoStandby since 20s: the writer in ams (192.0.2.2:5432) has no standby in another region: fra is fenced
   55s        world    db is sws
-  1m1s       tell     on-call: Clients cannot write to `db`: DNS points `shop` to fra, but the writer is in ams (192.0.2.2:5432). To send them to ams:
+  1m1s       tell     on-call: Clients of shop cannot write to `db` since 1970-01-01T00:00:51Z.
+                      Cause: DNS still points to fra, but the primary is in ams.
+                      Your choices:
+                      - To send them to ams:
+                      pointsman dial shop ams=100 --reason misdirected_clients
+                      Details: Clients cannot write to `db`: DNS points `shop` to fra, but the writer is in ams (192.0.2.2:5432).
   1m5s       safe     db: the standby in fra streams from the writer in ams (192.0.2.2:5432)
   1m5s       world    db is xws
   1m5s       world    the process is killed and started again

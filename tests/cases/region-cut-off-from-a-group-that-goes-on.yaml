@@ -32,3 +32,4 @@ expect: |
   4m34s      answers  table 14: wallet = us-east + ap-south for 6s (policy all)
   4m35s      answers  table 15: wallet = us-east + ap-south for 5s (policy all)
   4m40s      answers  table 16: wallet = eu-west + us-east + ap-south for 10s (policy all)
+  4m40s      duty     eu-west held -> active

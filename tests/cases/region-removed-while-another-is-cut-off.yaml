@@ -28,3 +28,4 @@ expect: |
   5m34s      answers  table 9: wallet = eu-west + us-east for 6s (policy all)
   5m35s      answers  table 10: wallet = eu-west + us-east for 5s (policy all)
   5m40s      answers  table 11: wallet = eu-west + us-east + ap-south for 10s (policy all)
+  5m40s      duty     ap-south held -> active

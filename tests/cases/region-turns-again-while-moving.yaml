@@ -27,12 +27,12 @@ expect: |
   2m44s      answers  table 9: storefront = us-east for 6s (policy failover)
   2m45s      answers  table 10: storefront = us-east for 5s (policy failover)
   2m50s      answers  table 11: storefront = eu-west for 10s (policy failover)
+  2m50s      duty     eu-west held -> active
   3m         world    sessions/eu-west is n--
   3m10s      answers  table 13: storefront = eu-west for 5s (policy failover)
   3m15s      flip     eu-west healthy -> no_quorum (generation 3): eu-west/quorum/sessions: 1 of 3 voters answer and know of no leader (2 silent)
   3m15s      trigger  petstore-failover holding: eu-west changed health; the workflow starts in 10s
   3m15s      answers  table 14: storefront = us-east for 10s (policy failover)
-  3m15s      duty     eu-west held -> active
   3m20s20ms  look     promote-database (database), attempt 1
   3m21s20ms  outcome  promote-database: not applied, it was not done
   3m21s811ms call     promote-database (database), attempt 2

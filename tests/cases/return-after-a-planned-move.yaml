@@ -43,7 +43,20 @@ expect: |
   1m33s15ms  call     promote-other/owed-19 (database), attempt 2
   1m33s20ms  call     confirm (approval), attempt 1
   1m34s20ms  outcome  confirm: asks: Rebuild fra from ams?
-  1m34s25ms  tell     on-call: rejoin-27-fbea (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
+  1m34s25ms  tell     on-call: Clients are not affected, but a server of `db` is out of service. Your decision is needed.
+                      Cause: The old primary 192.0.2.1:5432 (fra) is running, but closed to applications.
+                      Pointsman asks: Rebuild fra from ams?
+                      Your choices:
+                      - Approve.
+                      pointsman workflow approve rejoin-27-fbea --question 880715b2f2c5 --reason "…"
+                      - Decline. You can still approve later.
+                      pointsman workflow decline rejoin-27-fbea --question 880715b2f2c5 --reason "…"
+                      - Continue without this stage.
+                      pointsman workflow skip rejoin-27-fbea --reason "…"
+                      - End the workflow. What it has done stays.
+                      pointsman workflow cancel rejoin-27-fbea --reason "…"
+                      Details: rejoin-27-fbea (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
+                      Applications can write to `db` in ams since 1970-01-01T00:00:06Z
   1m40s      order    approve rejoin
   1m40s5ms   reply    rejoin-27-fbea
   1m40s10ms  call     confirm (approval), attempt 2, approved
@@ -54,8 +67,13 @@ expect: |
   1m42s30ms  call     tidy (exec), attempt 1
   1m43s30ms  outcome  tidy: applied, done
   1m43s40ms  over     rejoin succeeded
-  1m43s40ms  tell     on-call: rejoin-27-fbea (from ams to fra) has ended, succeeded
+  1m43s40ms  tell     on-call: The workflow `rejoin` for fra has succeeded.
+                      Details: rejoin-27-fbea (from ams to fra) has ended, succeeded
+                      Applications can write to `db` in ams since 1970-01-01T00:00:06Z
   1m44s      trigger  rejoin idle
   2m         world    db is tws
   2m         trigger  rejoin ran: fra does not follow the writer of `db`, and the workflow starts at most once for each promotion; to run it: `pointsman workflow run rejoin --from ams --to fra --reason rejoin`
-  2m30s      tell     on-call: Reads from `db` in fra return old data: nothing arrives there from the writer in ams. Run a `role: standby` stage for each of them, or rebuild them.
+  2m30s      tell     on-call: Reads from `db` in fra return old data since 1970-01-01T00:02:00Z.
+                      Cause: nothing arrives there from the writer in ams.
+                      Your choices:
+                      - Run a `role: standby` stage for each of them, or rebuild them.

@@ -25,7 +25,8 @@ expect: |
   51s30ms    outcome  rejoin: not applied, not yet
   1m31s40ms  call     rejoin (database), attempt 4
   1m32s40ms  outcome  rejoin: not applied, not yet
-  1m51s      tell     on-call: fra may have no standby for the next failover: it has not rejoined in 4 attempts. `pointsman workflow show standby-16-a325` says why.
+  1m51s      tell     on-call: fra may have no standby for the next failover.
+                      Cause: it has not rejoined in 4 attempts. `pointsman workflow show standby-16-a325` says why.
   2m52s50ms  call     rejoin (database), attempt 5
   2m53s      world    db is sws
   2m53s50ms  outcome  rejoin: applied, done
@@ -39,4 +40,8 @@ expect: |
   4m1s10ms   outcome  promote: applied, done
   4m1s20ms   answers  table 3: shop = fra for 5s (dialled by move-30-vfbe/dial: a workflow's stage)
   4m1s30ms   over     move succeeded
-  4m1s30ms   tell     on-call: move-30-vfbe (from ams to fra) has ended, succeeded
+  4m1s30ms   tell     on-call: Clients of shop have left ams, and use `db` in fra.
+                      Pointsman has promoted `db` in fra. It has sent clients to fra.
+                      Details: move-30-vfbe (from ams to fra) has ended, succeeded
+                      It started because its schedule says 00:04 (UTC)
+                      fra was made the writer of `db` at 1970-01-01T00:04:01Z

@@ -20,7 +20,18 @@ expect: |
   18s        trigger  script ran: fra has to follow the writer of `db`; the workflow has started
   18s10ms    call     confirm (approval), attempt 1
   19s10ms    outcome  confirm: asks: Rebuild fra from ams?
-  19s15ms    tell     on-call: script-17-a325 (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
+  19s15ms    tell     on-call: The workflow `script` for fra is waiting, and no check shows that clients are affected. Your decision is needed.
+                      Pointsman asks: Rebuild fra from ams?
+                      Your choices:
+                      - Approve.
+                      pointsman workflow approve script-17-a325 --question 95ac5cecbe99 --reason "…"
+                      - Decline. You can still approve later.
+                      pointsman workflow decline script-17-a325 --question 95ac5cecbe99 --reason "…"
+                      - Continue without this stage.
+                      pointsman workflow skip script-17-a325 --reason "…"
+                      - End the workflow. What it has done stays.
+                      pointsman workflow cancel script-17-a325 --reason "…"
+                      Details: script-17-a325 (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
   25s        world    db is sws
   30s        order    run move ams fra
   30s5ms     reply    move-21-vfbe
@@ -29,6 +40,8 @@ expect: |
   31s10ms    outcome  promote: applied, done
   31s20ms    answers  table 3: shop = fra for 5s (dialled by move-21-vfbe/dial: a workflow's stage)
   31s25ms    over     script cancelled
-  31s25ms    tell     on-call: script-17-a325 (from ams to fra) has ended, cancelled: pointsman: fra has become the writer of `db`
+  31s25ms    tell     on-call: The workflow `script` for fra was cancelled.
+                      Cause: pointsman: fra has become the writer of `db`
+                      Details: script-17-a325 (from ams to fra) has ended, cancelled: pointsman: fra has become the writer of `db`
   31s35ms    over     move succeeded
   32s        trigger  script idle

@@ -20,6 +20,25 @@ expect: |
   19s10ms    outcome  fence: applied, done
   19s20ms    call     confirm (approval), attempt 1
   20s20ms    outcome  confirm: asks: Rebuild fra from ams?
-  20s25ms    tell     on-call: rejoin-17-a325 (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
+  20s25ms    tell     on-call: Clients are not affected, but a server of `db` is out of service. Your decision is needed.
+                      Cause: The old primary 192.0.2.1:5432 (fra) is running, but closed to applications.
+                      Pointsman asks: Rebuild fra from ams?
+                      Your choices:
+                      - Approve.
+                      pointsman workflow approve rejoin-17-a325 --question c63bba58358d --reason "…"
+                      - Decline. You can still approve later.
+                      pointsman workflow decline rejoin-17-a325 --question c63bba58358d --reason "…"
+                      - Continue without this stage.
+                      pointsman workflow skip rejoin-17-a325 --reason "…"
+                      - End the workflow. What it has done stays.
+                      pointsman workflow cancel rejoin-17-a325 --reason "…"
+                      Details: rejoin-17-a325 (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
+                      Applications can write to `db` in ams since 1970-01-01T00:00:06Z
   30s        world    db is fxt
-  48s        tell     on-call: Applications cannot write to `db`: fra is fenced, ams refuses connections, lon is a standby. rejoin-17-a325 is open and holds the database. First cancel it:
+  48s        tell     on-call: Clients of shop cannot write to `db` since 1970-01-01T00:00:30Z.
+                      Cause: The primary 192.0.2.2:5432 (ams) refuses connections.
+                      Your choices:
+                      - Start the database server on 192.0.2.2.
+                      - rejoin-17-a325 is open and holds the database. First cancel it:
+                      pointsman workflow cancel rejoin-17-a325 --reason no_writer
+                      Details: Applications cannot write to `db`: fra is fenced, ams refuses connections, lon is a standby.

@@ -22,7 +22,20 @@ expect: |
   19s10ms    outcome  fence: applied, done
   19s20ms    call     confirm (approval), attempt 1
   20s20ms    outcome  confirm: asks: Rebuild fra from ams?
-  20s25ms    tell     on-call: rejoin-17-a325 (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
+  20s25ms    tell     on-call: Clients are not affected, but a server of `db` is out of service. Your decision is needed.
+                      Cause: The old primary 192.0.2.1:5432 (fra) is running, but closed to applications.
+                      Pointsman asks: Rebuild fra from ams?
+                      Your choices:
+                      - Approve.
+                      pointsman workflow approve rejoin-17-a325 --question c63bba58358d --reason "…"
+                      - Decline. You can still approve later.
+                      pointsman workflow decline rejoin-17-a325 --question c63bba58358d --reason "…"
+                      - Continue without this stage.
+                      pointsman workflow skip rejoin-17-a325 --reason "…"
+                      - End the workflow. What it has done stays.
+                      pointsman workflow cancel rejoin-17-a325 --reason "…"
+                      Details: rejoin-17-a325 (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
+                      Applications can write to `db` in ams since 1970-01-01T00:00:06Z
   25s        order    approve rejoin
   25s5ms     reply    rejoin-17-a325
   25s10ms    call     confirm (approval), attempt 2, approved
@@ -36,12 +49,36 @@ expect: |
   32s        trigger  move holding: ams changed health; the workflow starts in 2s
   34s        trigger  move blocked: cluster `db` is in use by `rejoin-17-a325`, which is not over
   42s        stalled  test sees ams lost, and move has not failed over: cluster `db` is in use by `rejoin-17-a325`, which is not over. To override: pointsman workflow run move --from ams --to fra --reason 'ams is lost'
-  48s        tell     on-call: Applications cannot write to `db`: fra is a standby, ams refuses connections, lon is a standby. rejoin-17-a325 is still running: see `pointsman workflow show rejoin-17-a325`.
+  48s        tell     on-call: Clients of shop cannot write to `db` since 1970-01-01T00:00:30Z.
+                      Cause: ams/reach/tcp: refused
+                      The primary 192.0.2.2:5432 (ams) refuses connections.
+                      Your choices:
+                      - Repair ams. To repeat its checks:
+                      pointsman probe ams
+                      - rejoin-17-a325 is still running: see `pointsman workflow show rejoin-17-a325`.
+                      Details: Applications cannot write to `db`: fra is a standby, ams refuses connections, lon is a standby.
   1m31s35ms  over     rejoin cancelled
-  1m31s35ms  tell     on-call: rejoin-17-a325 (from ams to fra) has ended, cancelled: pointsman: it gives way to `move`, because ams is lost
+  1m31s35ms  tell     on-call: Clients of shop cannot write to `db` since 1970-01-01T00:00:30Z.
+                      Cause: ams/reach/tcp: refused
+                      The primary 192.0.2.2:5432 (ams) refuses connections.
+                      The workflow `rejoin` for fra was cancelled: pointsman: it gives way to `move`, because ams is lost
+                      Your choices:
+                      - Repair ams. To repeat its checks:
+                      pointsman probe ams
+                      Details: rejoin-17-a325 (from ams to fra) has ended, cancelled: pointsman: it gives way to `move`, because ams is lost
+                      Nobody can write to `db` since 1970-01-01T00:00:30Z: ams refuses connections, fra is a standby, lon is a standby. To run it again: pointsman workflow run rejoin --from ams --to fra --reason "…"
   1m31s45ms  call     promote (database), attempt 1
   1m32s      trigger  rejoin idle
   1m32s45ms  outcome  promote: applied, done
   1m32s55ms  answers  table 4: shop = fra for 5s (dialled by move-38-fbea/dial: a workflow's stage)
   1m32s65ms  over     move succeeded
-  1m32s65ms  tell     on-call: move-38-fbea (from ams to fra) has ended, succeeded
+  1m32s65ms  tell     on-call: Clients of shop had an outage of 1 min 2 s, and use `db` in fra since 1970-01-01T00:01:32Z.
+                      Cause: ams/reach/tcp: refused
+                      Pointsman has promoted `db` in fra. It has sent clients to fra.
+                      No failover back to ams is possible until it has a standby again.
+                      Your choices:
+                      - Repair ams. To repeat its checks:
+                      pointsman probe ams
+                      Details: move-38-fbea (from ams to fra) has ended, succeeded
+                      It started because ams turned unreachable: ams/reach/tcp: refused
+                      fra was made the writer of `db` at 1970-01-01T00:01:32Z

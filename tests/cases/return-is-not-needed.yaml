@@ -15,7 +15,12 @@ until: 3m
 expect: |
   0s         answers  table 1: shop = fra for 5s (not dialled yet: the policy's first choice)
   2s         world    db is fws
-  12s        tell     on-call: Clients cannot write to `db`: DNS points `shop` to fra, but the writer is in ams. To send them to ams:
+  12s        tell     on-call: Clients of shop cannot write to `db` since 1970-01-01T00:00:02Z.
+                      Cause: DNS still points to fra, but the primary is in ams.
+                      Your choices:
+                      - To send them to ams:
+                      pointsman workflow run move --from fra --to ams --reason misdirected_clients
+                      Details: Clients cannot write to `db`: DNS points `shop` to fra, but the writer is in ams.
   20s        world    db is wss
   24s        tell     on-call: The alert misdirected_clients for `db` is resolved: fra accepts writes, ams is a standby, lon is a standby.
   25s        order    run move fra ams
@@ -25,7 +30,11 @@ expect: |
   26s10ms    outcome  promote: applied, done
   26s20ms    answers  table 2: shop = ams for 5s (dialled by move-8-xth3/dial: a workflow's stage)
   26s30ms    over     move succeeded
-  32s        tell     on-call: Writes to `db` can be lost: it has more than one writer, in ams and lon. ams was promoted last. To keep only ams as the writer:
+  32s        tell     on-call: Writes to `db` can be lost since 1970-01-01T00:00:26Z, because it has more than one primary.
+                      Cause: it has more than one writer, in ams and lon.
+                      Your choices:
+                      - ams was promoted last. To keep only ams as the writer:
+                      pointsman workflow run move --from lon --to ams --reason several_writers
   45s        world    db is sws
   50s        tell     on-call: The alert several_writers for `db` is resolved: fra is a standby, ams accepts writes, lon is a standby.
   1m         world    db is tws
@@ -50,4 +59,15 @@ expect: |
   2m12s      trigger  script ran: fra has to follow the writer of `db`; the workflow has started
   2m12s10ms  call     confirm (approval), attempt 1
   2m13s10ms  outcome  confirm: asks: Rebuild fra from ams?
-  2m13s15ms  tell     on-call: script-37-a5dp (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
+  2m13s15ms  tell     on-call: The workflow `script` for fra is waiting, and no check shows that clients are affected. Your decision is needed.
+                      Pointsman asks: Rebuild fra from ams?
+                      Your choices:
+                      - Approve.
+                      pointsman workflow approve script-37-a5dp --question 3cb54706a105 --reason "…"
+                      - Decline. You can still approve later.
+                      pointsman workflow decline script-37-a5dp --question 3cb54706a105 --reason "…"
+                      - Continue without this stage.
+                      pointsman workflow skip script-37-a5dp --reason "…"
+                      - End the workflow. What it has done stays.
+                      pointsman workflow cancel script-37-a5dp --reason "…"
+                      Details: script-37-a5dp (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?

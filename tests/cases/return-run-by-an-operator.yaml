@@ -28,7 +28,23 @@ expect: |
   13s20ms    call     confirm (approval), attempt 1
   14s        trigger  rejoin ran: fra has to follow the writer of `db`; the workflow has started
   14s20ms    outcome  confirm: asks: Rebuild fra from ams?
-  14s25ms    tell     on-call: rejoin-19-a325 (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
+  14s25ms    tell     on-call: Clients are not affected, but a server of `db` is out of service. Your decision is needed.
+                      Cause: fra/reach/tcp: refused
+                      The old primary 192.0.2.1:5432 (fra) is running, but closed to applications.
+                      Pointsman asks: Rebuild fra from ams?
+                      Your choices:
+                      - Repair fra. To repeat its checks:
+                      pointsman probe fra
+                      - Approve.
+                      pointsman workflow approve rejoin-19-a325 --question 076ff423f4c4 --reason "…"
+                      - Decline. You can still approve later.
+                      pointsman workflow decline rejoin-19-a325 --question 076ff423f4c4 --reason "…"
+                      - Continue without this stage.
+                      pointsman workflow skip rejoin-19-a325 --reason "…"
+                      - End the workflow. What it has done stays.
+                      pointsman workflow cancel rejoin-19-a325 --reason "…"
+                      Details: rejoin-19-a325 (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
+                      Applications can write to `db` in ams since 1970-01-01T00:00:06Z
   20s        order    approve rejoin
   20s5ms     reply    rejoin-19-a325
   20s10ms    call     confirm (approval), attempt 2, approved
@@ -46,11 +62,28 @@ expect: |
   42s        trigger  move holding: ams changed health; the workflow starts in 2s
   44s        trigger  move blocked: cluster `db` is in use by `rejoin-19-a325`, which is not over
   44s20ms    over     rejoin cancelled
-  44s20ms    tell     on-call: rejoin-19-a325 (from ams to fra) has ended, cancelled: pointsman: it gives way to `move`, because ams is lost
+  44s20ms    tell     on-call: Clients of shop cannot write to `db` since 1970-01-01T00:00:40Z.
+                      Cause: ams/reach/tcp: refused
+                      The primary 192.0.2.2:5432 (ams) refuses connections.
+                      The workflow `rejoin` for fra was cancelled: pointsman: it gives way to `move`, because ams is lost
+                      Your choices:
+                      - Repair ams. To repeat its checks:
+                      pointsman probe ams
+                      Details: rejoin-19-a325 (from ams to fra) has ended, cancelled: pointsman: it gives way to `move`, because ams is lost
+                      Nobody can write to `db` since 1970-01-01T00:00:40Z: ams refuses connections, fra is fenced (applications cannot write there), lon is a standby
   44s30ms    call     promote (database), attempt 1
   45s30ms    outcome  promote: applied, done
   45s40ms    answers  table 1003: shop = lon for 5s (dialled by move-50-g7zp/dial: a workflow's stage)
   45s50ms    over     move succeeded
-  45s50ms    tell     on-call: move-50-g7zp (from ams to lon) has ended, succeeded
+  45s50ms    tell     on-call: Clients of shop had an outage of 5 s, and use `db` in lon since 1970-01-01T00:00:45Z.
+                      Cause: ams/reach/tcp: refused
+                      Pointsman has promoted `db` in lon. It has sent clients to lon.
+                      No failover back to ams is possible until it has a standby again.
+                      Your choices:
+                      - Repair ams. To repeat its checks:
+                      pointsman probe ams
+                      Details: move-50-g7zp (from ams to lon) has ended, succeeded
+                      It started because ams turned unreachable: ams/reach/tcp: refused
+                      lon was made the writer of `db` at 1970-01-01T00:00:45Z
   46s        world    db is fxw
   46s        trigger  rejoin holding: fra has to follow the writer of `db`; the workflow starts when its hold-down is over

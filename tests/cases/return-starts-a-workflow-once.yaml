@@ -50,27 +50,55 @@ expect: |
   41s10ms    outcome  fence: applied, done
   41s20ms    call     confirm (approval), attempt 1
   42s20ms    outcome  confirm: asks: Rebuild fra from ams?
-  42s25ms    tell     on-call: rejoin-43-g7zp (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
+  42s25ms    tell     on-call: Clients are not affected, but a server of `db` is out of service. Your decision is needed.
+                      Cause: fra/reach/tcp: refused
+                      The old primary 192.0.2.1:5432 (fra) is running, but closed to applications.
+                      Pointsman asks: Rebuild fra from ams?
+                      Your choices:
+                      - Repair fra. To repeat its checks:
+                      pointsman probe fra
+                      - Approve.
+                      pointsman workflow approve rejoin-43-g7zp --question 86963247114d --reason "…"
+                      - Decline. You can still approve later.
+                      pointsman workflow decline rejoin-43-g7zp --question 86963247114d --reason "…"
+                      - Continue without this stage.
+                      pointsman workflow skip rejoin-43-g7zp --reason "…"
+                      - End the workflow. What it has done stays.
+                      pointsman workflow cancel rejoin-43-g7zp --reason "…"
+                      Details: rejoin-43-g7zp (from ams to fra) waits for an operator: confirm is asking: Rebuild fra from ams?
+                      Applications can write to `db` in ams since 1970-01-01T00:00:12Z
   50s        world    fra/reach/tcp finds pass
   52s        flip     fra unreachable -> healthy (generation 2): every layer passes
-  52s        duty     fra active -> held
   1m         world    the process is killed and started again
   1m         trigger  rejoin ran: fra has to follow the writer of `db`; the workflow has started
   1m         answers  table 2001: shop = ams for 5s (dialled by move-11-xth3/dial: a workflow's stage)
-  1m         duty     fra active -> held
   1m10s      world    db is f-s
   1m15s      world    db is fws
   2m         order    decline rejoin
   2m5ms      reply    rejoin-43-g7zp
-  2m5ms      tell     on-call: rejoin-43-g7zp (from ams to fra) waits for an operator: confirm is declined: declined by alice: scenario
+  2m5ms      tell     on-call: Clients are not affected, but a server of `db` is out of service. Your decision is needed.
+                      Cause: The old primary 192.0.2.1:5432 (fra) is running, but closed to applications.
+                      The stage `confirm` was declined by alice: scenario. It can still be approved: Rebuild fra from ams?
+                      Your choices:
+                      - Approve.
+                      pointsman workflow approve rejoin-43-g7zp --question 59f1a704d151 --reason "…"
+                      - Continue without this stage.
+                      pointsman workflow skip rejoin-43-g7zp --reason "…"
+                      - End the workflow. What it has done stays.
+                      pointsman workflow cancel rejoin-43-g7zp --reason "…"
+                      Details: rejoin-43-g7zp (from ams to fra) waits for an operator: confirm is declined: declined by alice: scenario
+                      Its question: Rebuild fra from ams?
+                      Applications can write to `db` in ams since 1970-01-01T00:01:16Z
   2m10s      order    cancel rejoin
   2m10s5ms   reply    rejoin-43-g7zp
   2m10s10ms  call     tidy (exec), attempt 1
   2m11s10ms  outcome  tidy: applied, done
   2m11s20ms  over     rejoin cancelled
-  2m11s20ms  tell     on-call: rejoin-43-g7zp (from ams to fra) has ended, cancelled: alice: scenario
+  2m11s20ms  tell     on-call: The workflow `rejoin` for fra was cancelled.
+                      Cause: alice: scenario
+                      Details: rejoin-43-g7zp (from ams to fra) has ended, cancelled: alice: scenario
+                      Applications can write to `db` in ams since 1970-01-01T00:01:16Z
   2m12s      trigger  rejoin ran: fra does not follow the writer of `db`, and the workflow starts at most once for each promotion; to run it: `pointsman workflow run rejoin --from ams --to fra --reason rejoin`
   3m         world    the process is killed and started again
   3m         trigger  rejoin ran: fra does not follow the writer of `db`, and the workflow starts at most once for each promotion; to run it: `pointsman workflow run rejoin --from ams --to fra --reason rejoin`
   3m         answers  table 3001: shop = ams for 5s (dialled by move-11-xth3/dial: a workflow's stage)
-  3m         duty     fra active -> held

@@ -23,7 +23,6 @@ expect: |
   1m25s      trigger  failover idle: fra is healthy
   1m25s      trigger  failover idle: nothing to move out of ams
   1m25s      answers  table 4: shop = fra for 10s (not dialled yet: the policy's first choice)
-  1m25s      duty     fra active -> held
   10m        world    fra/reach/tcp finds fail: refused
   10m        world    shop-db is xs
   10m        answers  table 5: shop = fra for 5s (not dialled yet: the policy's first choice)
@@ -31,13 +30,21 @@ expect: |
   10m5s      trigger  failover holding: fra changed health; the workflow starts in 10s
   10m5s      trigger  failover idle: fra is unreachable
   10m5s      answers  table 6: shop = fra for 5s (not dialled yet: the policy's first choice)
-  10m5s      duty     fra held -> active
   10m15s10ms call     promote (database), attempt 1
   10m16s10ms outcome  promote: applied, done
-  10m16s20ms answers  table 7: shop = ams for 5s (dialled by failover-30-xth3/dial: a workflow's stage)
-  10m16s25ms answers  table 8: shop = ams for 10s (dialled by failover-30-xth3/dial: a workflow's stage)
+  10m16s20ms answers  table 7: shop = ams for 5s (dialled by failover-28-xth3/dial: a workflow's stage)
+  10m16s25ms answers  table 8: shop = ams for 10s (dialled by failover-28-xth3/dial: a workflow's stage)
   10m16s30ms over     failover succeeded
-  10m16s30ms tell     on-call: failover-30-xth3 (from fra to ams) has ended, succeeded
+  10m16s30ms tell     on-call: Clients of shop had an outage of 16 s, and use `shop-db` in ams since 1970-01-01T00:10:16Z.
+                      Cause: fra/reach/tcp: refused
+                      Pointsman has promoted `shop-db` in ams. It has sent clients to ams.
+                      No failover back to fra is possible until it has a standby again.
+                      Your choices:
+                      - Repair fra. To repeat its checks:
+                      pointsman probe fra
+                      Details: failover-28-xth3 (from fra to ams) has ended, succeeded
+                      It started because fra turned unreachable: fra/reach/tcp: refused
+                      ams was made the writer of `shop-db` at 1970-01-01T00:10:16Z
   10m17s     world    shop-db is xw
   10m20s     flip     ams healthy -> degraded (generation 1): ams/quorum/shop-db: 192.0.2.2:5432 is the writer; no standby follows
   11m        world    fra/reach/tcp finds pass
@@ -46,13 +53,16 @@ expect: |
   11m10s     flip     ams degraded -> healthy (generation 2): every layer passes
   11m10s     trigger  failover idle: fra is healthy
   11m10s     trigger  failover holding: fra changed health, but the target region is in its cooldown; the workflow starts at 1970-01-01T01:10:16Z
-  11m10s     answers  table 9: shop = ams for 5s (dialled by failover-30-xth3/dial: a workflow's stage)
-  11m10s     duty     fra active -> held
+  11m10s     answers  table 9: shop = ams for 5s (dialled by failover-28-xth3/dial: a workflow's stage)
   1h10m16s30ms call     promote (database), attempt 1
   1h10m17s30ms outcome  promote: applied, done
-  1h10m17s40ms answers  table 10: shop = fra for 5s (dialled by failover-50-a325/dial: a workflow's stage)
-  1h10m17s40ms duty     fra held -> active
-  1h10m17s45ms answers  table 11: shop = fra for 10s (dialled by failover-50-a325/dial: a workflow's stage)
+  1h10m17s40ms answers  table 10: shop = fra for 5s (dialled by failover-47-a325/dial: a workflow's stage)
+  1h10m17s45ms answers  table 11: shop = fra for 10s (dialled by failover-47-a325/dial: a workflow's stage)
   1h10m17s50ms over     failover succeeded
-  1h10m17s50ms tell     on-call: failover-50-a325 (from ams to fra) has ended, succeeded
+  1h10m17s50ms tell     on-call: Clients of shop have left ams, and use `shop-db` in fra.
+                      Cause: every layer passes
+                      Pointsman has promoted `shop-db` in fra. It has sent clients to fra.
+                      Details: failover-47-a325 (from ams to fra) has ended, succeeded
+                      It started because fra turned healthy: every layer passes
+                      fra was made the writer of `shop-db` at 1970-01-01T01:10:17Z
   1h10m19s   world    shop-db is ws

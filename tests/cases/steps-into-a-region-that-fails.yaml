@@ -21,7 +21,6 @@ expect: |
   2m5s20ms   answers  table 6: cart = eu-west for 10s (dialled by move-5-xth3/dial.5.rollback: a workflow's stage)
   3m         world    us-east/reach/tcp finds pass
   3m10s      flip     us-east unreachable -> healthy (generation 2): every layer passes
-  3m10s      duty     us-east active -> held
   5m         world    eu-west/reach/tcp finds fail: connection refused
   5m         answers  table 7: cart = eu-west for 5s (dialled by move-5-xth3/dial.5.rollback: a workflow's stage)
   5m5s       flip     eu-west healthy -> unreachable (generation 1): eu-west/reach/tcp: connection refused
@@ -31,7 +30,6 @@ expect: |
   5m11s      answers  table 10: cart = eu-west for 3s (dialled by move-5-xth3/dial.5.rollback: a workflow's stage)
   5m12s      answers  table 11: cart = eu-west for 2s (dialled by move-5-xth3/dial.5.rollback: a workflow's stage)
   5m13s      answers  table 12: cart = eu-west for 1s (dialled by move-5-xth3/dial.5.rollback: a workflow's stage)
-  5m15s10ms  answers  table 13: cart = us-east for 1s (dialled by move-25-a325/dial: a workflow's stage)
-  5m15s10ms  duty     us-east held -> active
-  5m15s15ms  answers  table 14: cart = us-east for 10s (dialled by move-25-a325/dial: a workflow's stage)
+  5m15s10ms  answers  table 13: cart = us-east for 1s (dialled by move-24-a325/dial: a workflow's stage)
+  5m15s15ms  answers  table 14: cart = us-east for 10s (dialled by move-24-a325/dial: a workflow's stage)
   5m15s20ms  over     move succeeded

@@ -24,3 +24,4 @@ expect: |
   3m55s      answers  table 7: storefront = us-east for 6s (policy failover)
   3m56s      answers  table 8: storefront = us-east for 5s (policy failover)
   4m1s       answers  table 9: storefront = eu-west for 10s (policy failover)
+  4m1s       duty     eu-west held -> active

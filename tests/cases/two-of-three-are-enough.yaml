@@ -25,3 +25,4 @@ expect: |
   3m4s       answers  table 10: shop = us-east for 6s (policy failover); blog = us-east for 6s (policy failover)
   3m5s       answers  table 11: shop = us-east for 5s (policy failover); blog = us-east for 5s (policy failover)
   3m10s      answers  table 12: shop = eu-west for 10s (policy failover); blog = eu-west for 10s (policy failover)
+  3m10s      duty     eu-west held -> active

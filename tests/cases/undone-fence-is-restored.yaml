@@ -26,30 +26,38 @@ expect: |
   32s        database fra accepts writes to `db` although ams was promoted; fencing it again
   32s        database Writes to `db` can be lost: it has more than one writer, in fra and ams (192.0.2.2:5432). Pointsman is fencing fra. If that fails:
                       pointsman workflow run move --from fra --to ams --reason several_writers
-  32s        tell     on-call: Writes to `db` can be lost: it has more than one writer, in fra and ams (192.0.2.2:5432). Pointsman is fencing fra. If that fails:
+  32s        tell     on-call: Writes to `db` can be lost since 1970-01-01T00:00:32Z, because it has more than one primary.
+                      Cause: it has more than one writer, in fra and ams (192.0.2.2:5432).
+                      Your choices:
+                      - Pointsman is fencing fra. If that fails:
+                      pointsman workflow run move --from fra --to ams --reason several_writers
   32s5ms     duty     fra active -> quarantined
   32s10ms    call     promote/owed-21 (database), attempt 1, last promotion 1.7
   33s        world    db is fws
   33s10ms    outcome  promote/owed-21: applied, done
-  33s15ms    duty     fra quarantined -> held
+  33s15ms    duty     fra quarantined -> active
   38s        database The alert several_writers for `db` is resolved: fra is fenced, ams (192.0.2.2:5432) accepts writes, ams (192.0.2.3:5432) is a standby.
   38s        tell     on-call: The alert several_writers for `db` is resolved: fra is fenced, ams (192.0.2.2:5432) accepts writes, ams (192.0.2.3:5432) is a standby.
   1m1s       world    db is wws
   1m2s       database fra accepts writes to `db` although ams was promoted; fencing it again
   1m2s       database Writes to `db` can be lost: it has more than one writer, in fra and ams (192.0.2.2:5432). Pointsman is fencing fra. If that fails:
                       pointsman workflow run move --from fra --to ams --reason several_writers
-  1m2s       tell     on-call: Writes to `db` can be lost: it has more than one writer, in fra and ams (192.0.2.2:5432). Pointsman is fencing fra. If that fails:
-  1m2s5ms    duty     fra held -> quarantined
+  1m2s       tell     on-call: Writes to `db` can be lost since 1970-01-01T00:01:02Z, because it has more than one primary.
+                      Cause: it has more than one writer, in fra and ams (192.0.2.2:5432).
+                      Your choices:
+                      - Pointsman is fencing fra. If that fails:
+                      pointsman workflow run move --from fra --to ams --reason several_writers
+  1m2s5ms    duty     fra active -> quarantined
   1m2s10ms   call     promote/owed-28 (database), attempt 1, last promotion 1.7
   1m3s10ms   outcome  promote/owed-28: applied, done
-  1m3s15ms   duty     fra quarantined -> held
+  1m3s15ms   duty     fra quarantined -> active
   1m32s      database fra accepts writes to `db` although ams was promoted; fencing it again
-  1m32s5ms   duty     fra held -> quarantined
+  1m32s5ms   duty     fra active -> quarantined
   1m32s10ms  call     promote/owed-34 (database), attempt 1, last promotion 1.7
   1m33s10ms  outcome  promote/owed-34: applied, done
-  1m33s15ms  duty     fra quarantined -> held
+  1m33s15ms  duty     fra quarantined -> active
   2m32s      database fra accepts writes to `db` although ams was promoted; fencing it again
-  2m32s5ms   duty     fra held -> quarantined
+  2m32s5ms   duty     fra active -> quarantined
   2m32s10ms  call     promote/owed-39 (database), attempt 1, last promotion 1.7
   2m33s10ms  outcome  promote/owed-39: applied, done
-  2m33s15ms  duty     fra quarantined -> held
+  2m33s15ms  duty     fra quarantined -> active

@@ -29,11 +29,19 @@ expect: |
   21s        world    db is wws
   28s        database Writes to `db` can be lost: it has more than one writer, in fra and ams (192.0.2.2:5432). Automation is off. First turn it on:
                       pointsman automation on --reason several_writers
-  28s        tell     on-call: Writes to `db` can be lost: it has more than one writer, in fra and ams (192.0.2.2:5432). Automation is off. First turn it on:
+  28s        tell     on-call: Writes to `db` can be lost since 1970-01-01T00:00:22Z, because it has more than one primary.
+                      Cause: it has more than one writer, in fra and ams (192.0.2.2:5432).
+                      Your choices:
+                      - Automation is off. First turn it on:
+                      pointsman automation on --reason several_writers
   41s        world    db is w-t
   42s        database Writes to `db` can be lost: fra accepts writes, but the last promotion replaced it, and ams (192.0.2.2:5432) does not answer. Automation is off. First turn it on:
                       pointsman automation on --reason replaced_writer
-  42s        tell     on-call: Writes to `db` can be lost: fra accepts writes, but the last promotion replaced it, and ams (192.0.2.2:5432) does not answer. Automation is off. First turn it on:
+  42s        tell     on-call: Writes to `db` can be lost since 1970-01-01T00:00:42Z, because an old primary accepts them.
+                      Cause: fra accepts writes, but the last promotion replaced it, and ams (192.0.2.2:5432) does not answer.
+                      Your choices:
+                      - Automation is off. First turn it on:
+                      pointsman automation on --reason replaced_writer
   45s        order    automation on
   45s        automation on: scenario
   45s5ms     reply    automation is on
@@ -43,13 +51,17 @@ expect: |
   1m12s      database fra accepts writes to `db` although ams was promoted; fencing it again
   1m12s      database Writes to `db` can be lost: it has more than one writer, in fra and ams (192.0.2.2:5432). Pointsman is fencing fra. If that fails:
                       pointsman workflow run move --from fra --to ams --reason several_writers
-  1m12s      tell     on-call: Writes to `db` can be lost: it has more than one writer, in fra and ams (192.0.2.2:5432). Pointsman is fencing fra. If that fails:
+  1m12s      tell     on-call: Writes to `db` can be lost since 1970-01-01T00:01:12Z, because it has more than one primary.
+                      Cause: it has more than one writer, in fra and ams (192.0.2.2:5432).
+                      Your choices:
+                      - Pointsman is fencing fra. If that fails:
+                      pointsman workflow run move --from fra --to ams --reason several_writers
   1m12s5ms   duty     fra active -> quarantined
   1m12s10ms  call     promote/owed-20 (database), attempt 1, last promotion 1.7
   1m13s      world    db is w-t
   1m13s10ms  outcome  promote/owed-20: unreachable, no answer
   1m13s29ms  call     promote/owed-20 (database), attempt 2, last promotion 1.7
   1m14s29ms  outcome  promote/owed-20: unreachable, no answer
-  1m14s39ms  duty     fra quarantined -> held
+  1m14s39ms  duty     fra quarantined -> active
   1m18s      database The alert several_writers for `db` is resolved: fra accepts writes, ams (192.0.2.2:5432) does not answer, ams (192.0.2.3:5432) is a standby.
   1m18s      tell     on-call: The alert several_writers for `db` is resolved: fra accepts writes, ams (192.0.2.2:5432) does not answer, ams (192.0.2.3:5432) is a standby.

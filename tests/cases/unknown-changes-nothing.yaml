@@ -34,3 +34,4 @@ expect: |
   7m4s       answers  table 10: storefront = us-east for 6s (policy failover)
   7m5s       answers  table 11: storefront = us-east for 5s (policy failover)
   7m10s      answers  table 12: storefront = eu-west for 10s (policy failover)
+  7m10s      duty     eu-west held -> active

@@ -20,4 +20,3 @@ expect: |
   3m         world    ledger-db is xw
   3m10s      flip     eu-west no_quorum -> degraded (generation 2): eu-west/quorum/ledger-db: connection refused; the writer is still working
   3m10s      trigger  move idle
-  3m10s      duty     eu-west active -> held

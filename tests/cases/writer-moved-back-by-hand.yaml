@@ -23,7 +23,12 @@ expect: |
   21s        world    db is wss
   32s        database Clients cannot write to `db`: DNS points `shop` to ams, but the writer is in fra. To send them to fra:
                       pointsman dial shop fra=100 --reason misdirected_clients
-  32s        tell     on-call: Clients cannot write to `db`: DNS points `shop` to ams, but the writer is in fra. To send them to fra:
+  32s        tell     on-call: Clients of shop cannot write to `db` since 1970-01-01T00:00:22Z.
+                      Cause: DNS still points to ams, but the primary is in fra.
+                      Your choices:
+                      - To send them to fra:
+                      pointsman dial shop fra=100 --reason misdirected_clients
+                      Details: Clients cannot write to `db`: DNS points `shop` to ams, but the writer is in fra.
   40s        order    pointsman dial shop fra=100 --reason misdirected_clients
   40s        answers  table 3: shop = fra for 5s (dialled by alice: scenario)
   40s5ms     reply    shop is dialled: fra 100
@@ -35,4 +40,8 @@ expect: |
   1m21s      world    db is wws
   1m28s      database Writes to `db` can be lost: it has more than one writer, in fra and ams (192.0.2.2:5432). fra was the only writer before, so it has the writes that were acknowledged until then. Save what the other has accepted since. To keep only fra as the writer:
                       pointsman workflow run move --from ams --to fra --reason several_writers
-  1m28s      tell     on-call: Writes to `db` can be lost: it has more than one writer, in fra and ams (192.0.2.2:5432). fra was the only writer before, so it has the writes that were acknowledged until then. Save what the other has accepted since. To keep only fra as the writer:
+  1m28s      tell     on-call: Writes to `db` can be lost since 1970-01-01T00:01:22Z, because it has more than one primary.
+                      Cause: it has more than one writer, in fra and ams (192.0.2.2:5432).
+                      Your choices:
+                      - fra was the only writer before, so it has the writes that were acknowledged until then. Save what the other has accepted since. To keep only fra as the writer:
+                      pointsman workflow run move --from ams --to fra --reason several_writers

@@ -23,8 +23,16 @@ expect: |
                       pointsman workflow run move --from ams --to fra --reason replaced_writer
   32s        database Clients cannot write to `db`: DNS points `shop` to ams, but the writer is in fra. To send them to fra:
                       pointsman workflow run move --from ams --to fra --reason misdirected_clients
-  32s        tell     on-call: Clients cannot write to `db`: DNS points `shop` to ams, but the writer is in fra. To send them to fra:
-  32s        tell     on-call: Writes to `db` can be lost: fra accepts writes, but the last promotion replaced it, and ams (192.0.2.2:5432) is fenced. Restore the promoted server, or make fra the writer:
+  32s        tell     on-call: Clients cannot write to `db` since 1970-01-01T00:00:22Z.
+                      Cause: DNS points `shop` to ams, but the writer is in fra.
+                      Your choices:
+                      - To send them to fra:
+                      pointsman workflow run move --from ams --to fra --reason misdirected_clients
+  32s        tell     on-call: Writes to `db` can be lost since 1970-01-01T00:00:22Z, because an old primary accepts them.
+                      Cause: fra accepts writes, but the last promotion replaced it, and ams (192.0.2.2:5432) is fenced.
+                      Your choices:
+                      - Restore the promoted server, or make fra the writer:
+                      pointsman workflow run move --from ams --to fra --reason replaced_writer
   52s        database the writer of `db` was moved without a workflow (fra accepts writes, ams (192.0.2.2:5432) is fenced, ams (192.0.2.3:5432) is a standby); the promotion of ams is no longer enforced
   58s        database The alert replaced_writer for `db` is resolved: fra accepts writes, ams (192.0.2.2:5432) is fenced, ams (192.0.2.3:5432) is a standby.
   58s        tell     on-call: The alert replaced_writer for `db` is resolved: fra accepts writes, ams (192.0.2.2:5432) is fenced, ams (192.0.2.3:5432) is a standby.

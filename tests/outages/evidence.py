@@ -65,6 +65,15 @@ class Page:
         return min(commands, key=lambda command: " approve " not in command, default=None)
 
     @property
+    def first_line(self) -> str:
+        """All that a pager shows."""
+        return self.text.partition("\n")[0]
+
+    @property
+    def without_details(self) -> str:
+        return self.text.partition("\nDetails: ")[0]
+
+    @property
     def is_question(self) -> bool:
         return " approve " in (self.command or "")
 
@@ -154,6 +163,8 @@ class Evidence:
     restarts: tuple[Restart, ...] = ()
     # True if servers were only shut down cleanly. No commit may then be lost, and no question asked, at any time.
     is_clean: bool = False
+    # For each site that could be asked just before the repair, the first lines of the incidents in its status.
+    incidents: dict[str, list[str]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)

@@ -28,10 +28,14 @@ ELECTION_TIME = 60
 # A page may describe what was true this long ago.
 PAGE_DELAY = 20
 CLAIM_OF_OUTAGE = re.compile(
-    rf"(Applications|Clients) cannot write to|Nobody can write|Region {WRITER.place.value} cannot serve clients"
+    rf"(Applications|Clients)( of \S+)? cannot write to|Nobody can write|Region {WRITER.place.value} cannot serve clients"
 )
 # How a question must begin if the writer may be working.
 WARNING = re.compile(r"asking: (The old writer is alive|Clients may be unaffected)")
+# A pager shows only the first line, on the screen of a phone.
+FIRST_LINE_WORDS_MAX = 30
+NAMES_IMPACT = re.compile(r"[Cc]lients|Applications|[Ww]rites|Reads|[Ff]ailover|Resolvers|is down|sees \S+ failing")
+INTERNAL_TERM = re.compile(r"\b(obligation|bar|barred|vouch\w*|duty|flip|verdict|standing)\b")
 
 
 class Outcome(StrEnum):
@@ -70,6 +74,8 @@ class Flag(StrEnum):
     NO_CAUSE = "no-cause"
     FALSE_PAGE = "false-page"
     FALSE_ALERT = "false-alert"
+    UNCLEAR_PAGE = "unclear-page"
+    NOT_ONE_INCIDENT = "not-one-incident"
     SLOW_PROXY = "slow-proxy"
     LOST_REQUESTS = "lost-requests"
     STUCK_POOL = "stuck-pool"
@@ -116,6 +122,8 @@ def judge(evidence: Evidence, right: Outcome, cause: str | None) -> Verdict:
         check_loss(evidence),
         check_writers(evidence),
         check_pages(evidence, right, cause),
+        check_wording(evidence),
+        check_incidents(evidence),
         check_proxies(evidence),
         check_pool(evidence.ledger, evidence.pool),
     )
@@ -398,3 +406,22 @@ def check_pages(evidence: Evidence, right: Outcome, cause: str | None) -> Findin
         if worked and (CLAIM_OF_OUTAGE.search(page.text) or page.command):
             flag = Flag.FALSE_ALERT if page.from_prometheus else Flag.FALSE_PAGE
             yield flag, f"while the customer committed: {' '.join(page.text.split())}"
+
+
+def check_wording(evidence: Evidence) -> Findings:
+    for page in (it for it in pages_since_fault(evidence) if not it.from_prometheus):
+        if (words := len(page.first_line.split())) > FIRST_LINE_WORDS_MAX:
+            yield Flag.UNCLEAR_PAGE, f"a first line has {words} words: {page.first_line}"
+        if page.command and not NAMES_IMPACT.search(page.first_line):
+            yield Flag.UNCLEAR_PAGE, f"a first line names no impact: {page.first_line}"
+        if term := INTERNAL_TERM.search(page.without_details):
+            yield Flag.UNCLEAR_PAGE, f"a page says `{term[0]}` before its details: {page.first_line}"
+
+
+def check_incidents(evidence: Evidence) -> Findings:
+    """Each scenario has one fault, which may have ended before the repair."""
+    for site, incidents in evidence.incidents.items():
+        if len(incidents) > 1 or (not incidents and is_down(evidence, evidence.repair)):
+            yield Flag.NOT_ONE_INCIDENT, f"{site} shows {len(incidents)} incidents: {' | '.join(incidents)}"
+        for line in (it for it in incidents if not NAMES_IMPACT.search(it)):
+            yield Flag.NOT_ONE_INCIDENT, f"an incident at {site} names no impact: {line}"

@@ -162,6 +162,7 @@ class Play:
                     # The operator must not approve an earlier question while the customer reconnects.
                     time.sleep(HARMLESS_PAUSE)
                 self.watch_outage(fault, bound or ASSUMED_BOUND)
+                incidents = self.incidents()
                 self.record_status()
                 logging.info("REPAIR")
                 repair = time.monotonic()
@@ -186,6 +187,7 @@ class Play:
             is_loss_countable=self.system.logs_transactions,
             restarts=tuple(self.lab.restarts),
             is_clean=scenario.is_clean,
+            incidents=incidents,
         )
 
     def play_timed(self, logs: Path) -> Evidence:
@@ -274,6 +276,17 @@ class Play:
         writer = self.clients.writer()
         return self.system.orders(writer) if writer else None
 
+    def incidents(self) -> dict[str, list[str]]:
+        """Only of the sites that share their state. The others cannot tell one fault from several."""
+        found = {}
+        for site in self.lab.sites:
+            with suppress(StepError, json.JSONDecodeError):
+                status = json.loads(site.shell("timeout 5 pointsman status -o json || true"))
+                if all(it["connected"] for it in status.get("sites", []) if it["here"]):
+                    found[site.node.name] = [it["impact"] for it in status.get("incidents", [])]
+        logging.info("incidents: %s", found)
+        return found
+
     def record_status(self) -> None:
         """Adds each site's view to its log of commands."""
         for site in self.lab.sites:
@@ -333,6 +346,9 @@ class PatroniPlay(Play):
 
     def wait_for_loss_report(self, fault: float) -> None:
         """Patroni sends none."""
+
+    def incidents(self) -> dict[str, list[str]]:
+        return {}
 
     def record_status(self) -> None:
         with suppress(StepError):

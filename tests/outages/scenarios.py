@@ -138,13 +138,8 @@ def writer_returns(step: str, message: str, fault: Fault, right: Outcome) -> Sce
 
 WRITER_FROZEN = Scenario("writer-frozen", faults.writer_frozen, FAIL_OVER, WRITER_IS_SILENT, bound=FREEZE_BOUND)
 WRITER_KILLED = Scenario("writer-killed", faults.writer_killed, FAIL_OVER, WRITER_REFUSES)
-ALERT_HAS_NO_DELAY = KnownFailure(
-    "PointsmanRegionNotHealthy fires as soon as most sites lose a region", {Flag.FALSE_ALERT}
-)
 # Without a guard, nothing restarts PostgreSQL. MariaDB's unit restarts its server.
-WRITER_CRASHED = Scenario(
-    "writer-crashed", maintenance.writer_crashed, (Outcome.STAY, None), known=(ALERT_HAS_NO_DELAY,)
-)
+WRITER_CRASHED = Scenario("writer-crashed", maintenance.writer_crashed, (Outcome.STAY, None))
 # These are played with PostgreSQL and with MariaDB.
 ROUTINE_EVENTS = [
     Scenario("writer-restarted", maintenance.writer_restarted, STAY),
@@ -341,13 +336,7 @@ SCENARIOS = [
         WRITER_REGION_IS_LOST,
         layouts=(Layout.TWO_DATA_CENTRES,),
     ),
-    Scenario(
-        "short-partitions",
-        partitions.short_partitions,
-        (Outcome.STAY, None),
-        layouts=SEVERAL_SITES,
-        known=(ALERT_HAS_NO_DELAY,),
-    ),
+    Scenario("short-partitions", partitions.short_partitions, (Outcome.STAY, None), layouts=SEVERAL_SITES),
     Scenario("standby-region-power-cut", powered_off(Place.US_EAST), STAY, STANDBY_REGION_IS_LOST),
     Scenario("site-power-cut", powered_off(outer_site), STAY, SITE_IS_AWAY, layouts=SEVERAL_SITES),
     *(

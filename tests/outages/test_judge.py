@@ -23,8 +23,8 @@ from layouts import DATABASES, SECOND_SERVERS, STANDBY, WRITER, Node, Place
 FAULT, REPAIR, END = 100, 200, 250
 APPROVE = 'pointsman workflow approve failover-1 promote --question 7 --reason "…"'
 CAUSE = Page(120, "Applications cannot write to `db`: eu-west does not answer.")
-QUESTION = Page(130, f'Promote?\n  pointsman workflow retry failover-1 --reason "…"\n  {APPROVE}')
-ADVICE = Page(130, 'Run `pointsman workflow run failover --from eu-west --to us-east --reason "…"`.')
+QUESTION = Page(130, f'Clients may fail. Promote?\n  pointsman workflow retry failover-1 --reason "…"\n  {APPROVE}')
+ADVICE = Page(130, 'Clients may fail. Run `pointsman workflow run failover --from eu-west --to us-east --reason "…"`.')
 NEIGHBOUR = SECOND_SERVERS[Place.EU_WEST]
 POOL = Pool(size=2, ttl=10)
 PAIRS = {
@@ -102,6 +102,18 @@ def proxied(base: Evidence, failing: range, dial: int | None = None, until: int 
 class JudgeTest(unittest.TestCase):
     def expect(self, given: Evidence, right: Outcome, *flags: Flag, cause: str | None = None) -> None:
         self.assertEqual(set(judge(given, right, cause).findings), set(flags))
+
+    def test_a_page_must_begin_with_a_short_impact_in_plain_words(self) -> None:
+        self.expect(moved(Page(120, "Clients fail.\nDetails: obligation 7 is open")), Outcome.MOVE)
+        for text in ["Clients fail" + " badly" * 29, "Clients fail.\nObserve obligation 7.", f"Promote?\n{ADVICE.text}"]:
+            self.expect(moved(Page(120, text)), Outcome.MOVE, Flag.UNCLEAR_PAGE)
+
+    def test_one_fault_must_be_one_incident(self) -> None:
+        self.expect(replace(moved(), incidents={"lon1": ["Clients are not affected."], "fra1": []}), Outcome.MOVE)
+        for shown in (["Clients fail.", "eu-west is down."], ["eu-west has no quorum."]):
+            self.expect(replace(moved(), incidents={"lon1": shown}), Outcome.MOVE, Flag.NOT_ONE_INCIDENT)
+        silent = replace(moved(at=REPAIR + 1), incidents={"lon1": []})
+        self.expect(silent, Outcome.MOVE, Flag.NO_RECOVERY, Flag.NOT_ONE_INCIDENT)
 
     def test_each_pooled_connection_must_follow_soon_after_the_ttl(self) -> None:
         before = pooled(1, WRITER, 0, FAULT)

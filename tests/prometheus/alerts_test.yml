@@ -2,15 +2,15 @@
 rule_files: [../../config/prometheus/alerts.yml]
 evaluation_interval: 15s
 tests:
-  - name: a region without quorum pages at once, a healthy one never
+  - name: a region without quorum pages after 30 s, a healthy one never
     interval: 15s
     input_series:
       - {series: 'pointsman_region_health{region="eu-west",state="healthy"}', values: '1 1 0 0 0 1'}
       - {series: 'pointsman_region_health{region="eu-west",state="no_quorum"}', values: '0 0 1 1 1 0'}
       - {series: 'pointsman_region_health{region="us-east",state="no_quorum"}', values: '0x5'}
     alert_rule_test:
-      - {eval_time: 15s, alertname: PointsmanRegionNotHealthy, exp_alerts: []}
-      - eval_time: 30s
+      - {eval_time: 45s, alertname: PointsmanRegionNotHealthy, exp_alerts: []}
+      - eval_time: 60s
         alertname: PointsmanRegionNotHealthy
         exp_alerts:
           - exp_labels: {severity: critical, region: eu-west, state: no_quorum}
@@ -917,6 +917,22 @@ tests:
               summary: "Region eu-west cannot serve clients: it is unreachable"
               description: "Run `pointsman status` to see the failing layer and where clients are sent."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanregionnothealthy"
+
+  - name: PointsmanDatabaseFailedOver fires and ends
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_database_failover_timestamp_seconds{cluster="db"}', values: '0 60x20'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: PointsmanDatabaseFailedOver, exp_alerts: []}
+      - eval_time: 1m
+        alertname: PointsmanDatabaseFailedOver
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: db}
+            exp_annotations:
+              summary: "db has failed over to another region"
+              description: "Run `pointsman status` for the state of the old primary, and `pointsman workflow report` for the outage."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasefailedover"
+      - {eval_time: 17m, alertname: PointsmanDatabaseFailedOver, exp_alerts: []}
 
   - name: PointsmanDatabaseCommitsLost fires and ends
     interval: 1m

@@ -505,6 +505,7 @@ async fn notify_sends_a_deduplication_key() {
             settled: false,
             incident: None,
             resolves: Vec::new(),
+            opens: None,
         })
     };
 
@@ -541,6 +542,7 @@ async fn chats_and_pagers_get_their_own_format() {
             settled,
             incident: None,
             resolves: Vec::new(),
+            opens: None,
         })
     };
 
@@ -580,6 +582,17 @@ async fn chats_and_pagers_get_their_own_format() {
         );
     }
 
+    // The end of an unattended failover.
+    let pagerduty = service.clone();
+    let Op::Notify(message) = op(Receiver::Pagerduty { pagerduty }, true) else {
+        panic!()
+    };
+    let opens = Some("failover-from-eu".to_owned());
+    is_applied(
+        &apply(Op::Notify(NotifyOp { opens, ..message })).await,
+        "`ops`",
+    );
+
     let bodies: Vec<serde_json::Value> = seen
         .lock()
         .unwrap()
@@ -597,6 +610,8 @@ async fn chats_and_pagers_get_their_own_format() {
     assert_eq!(brief(&bodies[1]), ["key", "trigger", "petstore-failover-7"]);
     assert_eq!(brief(&bodies[2]), ["key", "resolve", "petstore-failover-7"]);
     assert_eq!(bodies[1]["payload"]["summary"], "<!channel> eu & us");
+    assert_eq!(brief(&bodies[6]), ["key", "trigger", "failover-from-eu"]);
+    assert_eq!(brief(&bodies[7]), ["key", "resolve", "petstore-failover-7"]);
     let [question, failure, resolved] = [3, 4, 5].map(|n| brief(&bodies[n]));
     assert_eq!(
         [&question[1], &failure[1], &resolved[1]],
@@ -665,6 +680,7 @@ class Handler(Debugging):
             settled: false,
             incident: None,
             resolves: Vec::new(),
+            opens: None,
         })
     };
 

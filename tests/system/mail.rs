@@ -114,6 +114,7 @@ impl MailServer {
             settled,
             incident: None,
             resolves: Vec::new(),
+            opens: None,
         };
         let call = Call {
             execution: ExecutionId("failover-7".to_owned()),

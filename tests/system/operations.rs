@@ -881,6 +881,7 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
         "pointsman_database_alert",
         "pointsman_api_certificate_expiry_timestamp_seconds",
         "pointsman_api_credential_expiry_timestamp_seconds",
+        "pointsman_database_failover_timestamp_seconds",
         "pointsman_database_loss_timestamp_seconds",
         "pointsman_database_protected",
         "pointsman_forecast_shortfall",

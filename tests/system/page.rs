@@ -11,6 +11,7 @@ mod login;
 mod operator;
 mod orders;
 mod phone;
+mod picture;
 mod scale;
 mod world;
 

@@ -52,6 +52,7 @@ pub(super) fn text(common: &Common, report: &Examination) -> String {
             ),
             Some([]) => row("ok", Paint::Good, area.passed()),
             Some(findings) => {
+                let findings = Vec::from_iter(findings.iter().filter(|it| !it.is_symptom));
                 for Diagnosis {
                     severity,
                     message,
@@ -83,7 +84,7 @@ pub(super) fn text(common: &Common, report: &Examination) -> String {
     }
 
     let [errors, warnings, unchecked] =
-        [Urgency::Error, Urgency::Warning, Urgency::Unchecked].map(|it| report.count(it));
+        [Urgency::Error, Urgency::Warning, Urgency::Unchecked].map(|it| report.count_shown(it));
     out + &format!(
         "\n{}, {}, {unchecked} unchecked\n",
         count(errors, "error"),

@@ -1,7 +1,7 @@
 //! The problems that `top` lists. No other file of `top` knows where their rules are.
 
 use pointsman_decide::view::Status;
-use pointsman_report::problems::{Regions, Routing, Severity, Tally, merged, problems};
+use pointsman_report::problems::{Regions, Routing, Severity, Tally, grouped, problems};
 use pointsman_workflow::{ExecutionView, ObligationView};
 
 use super::fit::one_line;
@@ -64,7 +64,8 @@ fn of_status(
         .iter()
         .map(|service| Routing::of(service, &regions))
         .collect();
-    let found = merged(problems(status, &services, executions, obligations));
+    let found = problems(status, &services, executions, obligations);
+    let found = grouped(status, &services, found);
     let tally = Tally::of(&found);
     let found = found.into_iter().map(|found| {
         let level = match found.severity {
@@ -75,7 +76,7 @@ fn of_status(
         };
         Problem {
             level,
-            text: found.to_string(),
+            text: found.to_string().replace('\n', " "),
             commands: found.commands,
         }
     });

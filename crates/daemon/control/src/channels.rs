@@ -23,6 +23,7 @@ fn notify_op(name: &str, channel: &Channel, message: String) -> Op {
         settled: false,
         incident: None,
         resolves: Vec::new(),
+        opens: None,
     })
 }
 

@@ -459,6 +459,10 @@ fn describe_databases() {
          role is changed."
     );
     describe_gauge!(
+        "pointsman_database_failover_timestamp_seconds",
+        "When a database last failed over, unless its writer has been moved since; otherwise 0."
+    );
+    describe_gauge!(
         "pointsman_database_loss_timestamp_seconds",
         "When lost commits of a database were last counted; 0 if never."
     );

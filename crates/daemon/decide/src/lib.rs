@@ -18,6 +18,7 @@
 mod daemon;
 pub mod databases;
 mod events;
+mod faults;
 mod incidents;
 mod notifications;
 mod orders;

@@ -12,6 +12,7 @@ mod audience;
 mod channels;
 mod deliver;
 pub(crate) mod disarmed;
+mod execution_texts;
 pub(crate) mod outages;
 mod queue;
 pub(crate) mod site_blockers;
@@ -115,6 +116,8 @@ struct Pending {
     /// For a success that people need not read in full: its move, by which it is merged with
     /// others.
     routine: Option<String>,
+    /// See [`NotifyOp::opens`](pointsman_workflow::NotifyOp::opens).
+    opens: Option<String>,
     /// The executions whose successes were merged into this attempt.
     merged: Vec<String>,
 }

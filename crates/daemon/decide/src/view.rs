@@ -3,6 +3,7 @@
 //! Everything here is a copy, made on request; changing it does not change the daemon.
 
 mod health;
+mod incident;
 mod pools;
 pub(crate) mod reported;
 mod services;
@@ -21,6 +22,7 @@ use pointsman_workflow::Readiness;
 use serde::{Deserialize, Serialize};
 
 pub use self::health::{CheckView, GroupView, PlaceView, ProofView, RegionView};
+pub use self::incident::{IncidentChoice, IncidentText, IncidentView};
 pub use self::pools::{AddressState, AddressView, PartDrainView, PartView, PoolView};
 pub use self::services::{
     ClientView, ElsewhereView, ServiceView, StayingService, Stranded, answers, elsewhere,
@@ -48,6 +50,9 @@ pub struct Status {
     pub generation: Generation,
     /// DNS is being served.
     pub serving: bool,
+    /// One entry for each fault, those that affect clients first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub incidents: Vec<IncidentView>,
     /// The advice for a BGP speaker; `None` from a release that gives none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anycast: Option<Announcement>,

@@ -4,7 +4,7 @@ use pointsman_base::{
     CheckId, Health, Index as _, Now, Prefix, RegionId, ServiceId, legible, listed,
 };
 use pointsman_cluster::{Linearizable, LinearizableResult};
-use pointsman_config::{Config, Layers};
+use pointsman_config::{Config, Layers, SwitchedBy};
 use pointsman_decide::view::{
     CheckView, ClientView, GroupView, PlaceView, ProofView, RegionView, ServiceView, answers,
     elsewhere,
@@ -28,7 +28,9 @@ pub(crate) fn regions(
         let duty = duties[region];
         let obligations = obligations(name);
         let held = || {
-            let services = traffic.held_services(region);
+            let services = traffic
+                .held_services(region)
+                .filter(|id| config.services[*id].switched_by == SwitchedBy::Health);
             listed(
                 &services
                     .map(|id| config.services.name(id).to_string())
@@ -38,7 +40,10 @@ pub(crate) fn regions(
 
         let duty_why = match duty {
             Duty::Active => traffic.override_of(region).map(ToString::to_string),
-            Duty::Held => Some(format!("healthy again; held out of {}", held())),
+            Duty::Held => Some(format!(
+                "it has recovered, but the clients of {} have not returned to it",
+                held()
+            )),
             Duty::Quarantined => Some(obligations.join("; ")),
             Duty::Drained | Duty::Forced => traffic.override_of(region).map(ToString::to_string),
         };

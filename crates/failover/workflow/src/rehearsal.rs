@@ -139,6 +139,7 @@ impl Rehearsal {
             }
             Survival::Asks => "will ask".to_owned(),
             Survival::Unknown => "unknown".to_owned(),
+            Survival::Fails if self.by_design => "no automatic failover".to_owned(),
             Survival::Fails => "will not recover".to_owned(),
         }
     }

@@ -355,6 +355,7 @@ mod tests {
             settled: false,
             incident: None,
             resolves: Vec::new(),
+            opens: None,
         };
         let dial = DialOp::of("s", BTreeMap::new());
         let table = [

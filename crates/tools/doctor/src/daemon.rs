@@ -33,24 +33,57 @@ pub fn problems(
         .iter()
         .map(|service| Routing::of(service, &regions))
         .collect();
-    let all = problems::problems(status, &services, executions, obligations).into_iter();
-    let shown = all.filter(|it| {
-        it.kind != ProblemKind::NotReady && !is_normal_for_witness(it, config, status)
-    });
-    let findings = shown.filter_map(|problem| {
-        let severity = match problem.severity {
-            problems::Severity::Critical => Error,
-            problems::Severity::Warning => Warning,
-            problems::Severity::Notice => return None,
+    let mut all = problems::problems(status, &services, executions, obligations);
+    all.retain(|it| it.kind != ProblemKind::NotReady && !is_normal_for_witness(it, config, status));
+
+    let mut findings = Vec::new();
+    for item in problems::grouped(status, &services, all) {
+        let Some(incident) = &item.incident else {
+            let single = std::slice::from_ref(&item);
+            let each = if item.members.is_empty() {
+                single
+            } else {
+                &item.members
+            };
+            findings.extend(each.iter().filter_map(finding));
+            continue;
         };
-        Some(Diagnosis::new(
+
+        // The incident changes no exit status, so it is as serious as its worst symptom.
+        let symptoms = Vec::from_iter(item.members.iter().filter_map(finding));
+        let Some(severity) = symptoms.iter().map(|symptom| symptom.severity).max() else {
+            continue;
+        };
+
+        let mut choices = Vec::from_iter(incident.choices.iter().map(ToString::to_string));
+        if choices.is_empty() {
+            choices.push("wait; `pointsman status` shows the progress".to_owned());
+        }
+        let kind = Kind::Problem(item.kind);
+        findings.push(Diagnosis::new(
             severity,
-            Kind::Problem(problem.kind),
-            problem.to_string(),
-            fix(&problem),
-        ))
-    });
-    findings.collect()
+            kind,
+            item.to_string(),
+            choices.join("\nor: "),
+        ));
+        findings.extend(symptoms.into_iter().map(Diagnosis::into_symptom));
+    }
+    findings
+}
+
+fn finding(problem: &Problem) -> Option<Diagnosis> {
+    let severity = match problem.severity {
+        problems::Severity::Critical => Error,
+        problems::Severity::Warning => Warning,
+        problems::Severity::Notice => return None,
+    };
+    let kind = Kind::Problem(problem.kind);
+    Some(Diagnosis::new(
+        severity,
+        kind,
+        problem.to_string(),
+        fix(problem),
+    ))
 }
 
 /// A witness is configured to run no workflow.

@@ -45,14 +45,15 @@ pub fn compaction(store: &EtcdStore, status: &Status) -> Vec<Diagnosis> {
         ),
         None => (
             Warning,
-            "start etcd with `--auto-compaction-retention=1h`; this finding ends after that hour",
+            "none if etcd runs with `--auto-compaction-retention=1h` and has started within the \
+             last hour; otherwise add that option",
         ),
     };
 
     vec![Diagnosis::new(
         severity,
         Kind::NotCompacted,
-        "etcd has never compacted its history, and refuses writes once it is full",
+        "etcd has not compacted its history yet; without that, it fills up and refuses writes",
         fix,
     )]
 }

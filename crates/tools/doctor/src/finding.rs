@@ -157,6 +157,9 @@ pub struct Diagnosis {
     pub message: String,
     /// What to do.
     pub fix: String,
+    /// A finding of the kind `incident` explains this one, and the text shows only that incident.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_symptom: bool,
 }
 
 impl Diagnosis {
@@ -171,7 +174,20 @@ impl Diagnosis {
             kind,
             message: message.into(),
             fix: fix.into(),
+            is_symptom: false,
         }
+    }
+
+    pub(crate) fn into_symptom(self) -> Self {
+        Self {
+            is_symptom: true,
+            ..self
+        }
+    }
+
+    /// Whether the finding stands for its symptoms.
+    pub fn is_incident(&self) -> bool {
+        self.kind == Kind::Problem(ProblemKind::Incident)
     }
 
     /// A check that could not be made.

@@ -48,12 +48,17 @@ impl Examination {
         self.examined.get(&area).map(Vec::as_slice)
     }
 
-    /// The number of findings with this severity.
+    /// The number of findings with this severity. Incidents are not counted, but their symptoms are.
     pub fn count(&self, severity: Urgency) -> usize {
-        self.examined
-            .values()
-            .flatten()
-            .filter(|finding| finding.severity == severity)
+        let all = self.examined.values().flatten();
+        all.filter(|finding| finding.severity == severity && !finding.is_incident())
+            .count()
+    }
+
+    /// The same number for the text, which shows incidents in place of their symptoms.
+    pub fn count_shown(&self, severity: Urgency) -> usize {
+        let all = self.examined.values().flatten();
+        all.filter(|finding| finding.severity == severity && !finding.is_symptom)
             .count()
     }
 }

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pointsman_base::{RegionId, Timestamp, listed};
-use pointsman_config::{Config, Service, SwitchedBy};
+use pointsman_base::{RegionId, ServiceId, Timestamp, listed};
+use pointsman_config::{Config, SwitchedBy};
 use pointsman_decide::view::Status;
 use pointsman_decide::{LiveState, Setup};
 use pointsman_sim::predict::{Loss, Start, predict, rehearse};
@@ -20,6 +20,7 @@ enum Cause {
     OnlyRegion,
     NoFitRegion,
     NoTrigger,
+    NoTarget,
 }
 
 /// Starts from the daemon's state and rehearsals, or else from a healthy state.
@@ -81,7 +82,7 @@ fn of_workflows(rehearsals: &Rehearsals) -> impl Iterator<Item = Diagnosis> {
                 Warning,
                 Kind::NeedsApproval,
                 "make sure that `channels` or an alert pages somebody. To promote unattended, run \
-                 `pointsman guard` at the database servers",
+                 `pointsman guard` at the database servers; new guards count within a minute",
             ),
             Survival::Unknown => (Note, Kind::NotChecked, repair),
             Survival::Fails if rehearsal.by_design && rehearsal.lost.writer_of.is_some() => {
@@ -187,7 +188,7 @@ fn of_region(
             .filter(|id| !rehearsed.contains(id))
         {
             stranded
-                .entry(cause(&config.services[service]))
+                .entry(cause(setup, service, id))
                 .or_default()
                 .push(name);
         }
@@ -215,6 +216,11 @@ fn of_region(
                 "the answers do not move to a working region",
                 "repair or release another region, and give every region a check",
             ),
+            Cause::NoTarget => lost(
+                Error,
+                "their workflow has a trigger, but could not fail over now",
+                "make another region ready to take over, and run most sites outside this one",
+            ),
             Cause::NoTrigger => lost(
                 Error,
                 "no workflow starts that moves them",
@@ -233,10 +239,20 @@ fn of_region(
     findings.chain(doubt).collect()
 }
 
-fn cause(service: &Service) -> Cause {
+fn cause(setup: &Setup, id: ServiceId, lost: RegionId) -> Cause {
+    let has_trigger = || {
+        let mut workflows = setup.workflows.iter().zip(&setup.config.workflows);
+        workflows.any(|(workflow, entry)| {
+            entry.when.iter().any(|it| it.region == lost && it.leaves())
+                && workflow.services().contains(&id)
+        })
+    };
+
+    let service = &setup.config.services[id];
     match service.switched_by {
         _ if service.regions.len() == 1 => Cause::OnlyRegion,
         SwitchedBy::Health => Cause::NoFitRegion,
+        SwitchedBy::Workflow if has_trigger() => Cause::NoTarget,
         SwitchedBy::Workflow => Cause::NoTrigger,
     }
 }

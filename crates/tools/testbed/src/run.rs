@@ -162,10 +162,7 @@ impl Run<'_> {
             Happening::Reply(Err(refused)) => self.line("refused", &refused.message),
             Happening::Scheduled(command) => self.line("clock", &command),
             Happening::Notice { channel, message } => {
-                self.line(
-                    "tell",
-                    &format!("{channel}: {}", message.lines().next().unwrap_or_default()),
-                );
+                self.line("tell", &format!("{channel}: {message}"));
             }
             Happening::Written(entries) => {
                 for entry in entries

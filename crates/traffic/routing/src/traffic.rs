@@ -230,6 +230,12 @@ impl Traffic {
         self.services[service].choice.as_ref()
     }
 
+    /// The longest TTL that a service has had while its regions served, in seconds; `None` if this
+    /// process has not seen them serve.
+    pub fn longest_ttl(&self, service: ServiceId) -> Option<u32> {
+        self.services[service].longest_ttl
+    }
+
     /// The regions that were withdrawn from a service and have not returned.
     pub fn withdrawn_regions(&self, service: ServiceId) -> impl Iterator<Item = RegionId> {
         self.services[service].withdrawn_regions()

@@ -99,15 +99,15 @@ fn a_subscriber_hears_once_of_each_step_of_an_outage() {
                 "eu-west is down. Clients are served elsewhere.\n\
                  Cause: eu-west/service/http: status 503\n\
                  Pointsman sends the clients of www, blog to us-east.\n\
-                 Repair eu-west. To repeat its checks: pointsman probe eu-west",
+                 Your choices:\n- Repair eu-west. To repeat its checks:\npointsman probe eu-west",
                 "Clients of www, blog get no working region.\n\
                  Cause: eu-west/service/http: status 503\nus-east/service/http: status 503\n\
                  Pointsman sends the clients of www, blog to eu-west, us-east.\n\
-                 Repair one of the regions; its clients return automatically.",
+                 Your choices:\n- Repair one of the regions; its clients return automatically.",
                 "us-east is down. Clients are served elsewhere.\n\
                  Cause: us-east/service/http: status 503\n\
                  Pointsman sends the clients of www, blog to eu-west.\n\
-                 Repair us-east. To repeat its checks: pointsman probe us-east",
+                 Your choices:\n- Repair us-east. To repeat its checks:\npointsman probe us-east",
                 "Resolved: eu-west works again.",
                 "Resolved: clients of www, blog get a working region again.\n\
                  Pointsman sends the clients of www, blog to eu-west.",

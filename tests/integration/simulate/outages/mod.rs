@@ -9,6 +9,7 @@ mod incidents;
 mod installation;
 mod isolation;
 mod missed_promotions;
+mod pages;
 mod promotions;
 mod rehearsals;
 mod restarts;
@@ -186,7 +187,7 @@ fn a_standby_that_had_stopped_streaming_proves_nothing_but_a_guard_does() {
     it.pass(10);
     it.servers[EU] = PoweredOff;
     it.starts_nothing();
-    assert!(it.was_paged("Applications cannot write"));
+    assert!(it.was_paged("Clients of shop cannot write"));
     it.store.set(GUARD_LEASE, None);
     it.is_asked_by("promote");
 }
@@ -198,7 +199,7 @@ fn silent_means_unknown_only_pages() {
     it.servers[EU] = PoweredOff;
     it.store.set(GUARD_LEASE, None);
     it.starts_nothing();
-    assert!(it.was_paged("Applications cannot write"));
+    assert!(it.was_paged("Clients of shop cannot write"));
 }
 
 #[test]

@@ -28,6 +28,7 @@ pub(super) const FILES: &[(&str, &str)] = files![
     "/parts/land.js",
     "/parts/layout.js",
     "/parts/map.js",
+    "/parts/picture.js",
     "/parts/poll.js",
     "/parts/pools.js",
     "/parts/problems.js",

@@ -19,7 +19,12 @@ pub fn figures(report: &Report) -> Vec<(&str, String)> {
     let execution = &report.execution;
     let since =
         |span: Option<String>| span.map_or_else(String::new, |span| format!(", {span} after that"));
-    let mut figures = Vec::from_iter(
+    let mut figures = Vec::new();
+    if let Some(outage) = after(report.moved, report.broke) {
+        let measured = format!("{outage}, from the first failed check until clients were moved");
+        figures.push(("outage", measured));
+    }
+    figures.extend(
         report
             .verdicts
             .iter()

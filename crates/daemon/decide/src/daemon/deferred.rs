@@ -192,9 +192,7 @@ impl Daemon {
         }
 
         if std::mem::take(&mut self.notices.stale) {
-            let obsolete_keys = self
-                .notices
-                .gather_notices(situation!(self), &self.oversight, now);
+            let obsolete_keys = self.notices.gather_notices(planner!(self), now);
             for key in obsolete_keys {
                 self.storage.remove_local(key);
             }

@@ -43,7 +43,7 @@ impl Daemon {
             engine: &self.engine,
             assessed: if is_observing { &[] } else { assessed },
             has_asked: &|execution| self.notices.has_asked(execution),
-            view: &|cluster, kind| planner.database_alert(cluster, kind, now),
+            explain: &|cluster, kind| planner.explain_alert(cluster, kind, now),
             now,
         };
 
@@ -80,18 +80,19 @@ impl Daemon {
 
     /// Reviews what prevents a failover now, and what would prevent the next one.
     fn review_failovers(&mut self, role: SiteRole, now: Now) -> Vec<Notice> {
-        let situation = situation!(self);
+        let planner = planner!(self);
+        let situation = planner.situation;
         let triggers = &self.triggers;
         let incidents = &mut self.incidents;
 
         let blocked = BlockedTriggers {
             triggers,
-            situation,
+            planner,
             now,
         };
         let stalled = StalledFailovers {
             triggers,
-            situation,
+            planner,
             now,
         };
         let store = StoreRecovery {
@@ -99,7 +100,7 @@ impl Daemon {
             now,
         };
         let site_blockers = SiteBlockers {
-            situation,
+            planner,
             reported: &self.reported,
             triggers,
             evacuations: &self.evacuations,
@@ -116,6 +117,7 @@ impl Daemon {
 
         if let Some(rehearsed) = &self.reported.rehearsed {
             let alarm = RehearsalAlarm {
+                setup: situation.setup,
                 results: &rehearsed.rehearsals,
                 unattended: &self.unattended,
                 now,

@@ -31,6 +31,20 @@ pub struct AlertView {
     /// The order that this command gives.
     #[serde(skip)]
     pub order: Option<OrderKind>,
+    /// The parts of `what`.
+    #[serde(skip)]
+    pub(crate) parts: AlertParts,
+}
+
+/// The text of an alert, in the parts that an incident needs.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct AlertParts {
+    /// Who cannot do what, without a full stop.
+    pub impact: String,
+    /// A clause.
+    pub cause: String,
+    /// The sentences that lead up to the command.
+    pub advice: String,
 }
 
 impl AlertView {
@@ -139,11 +153,17 @@ impl Alerts {
         current.map(|(kind, _)| *kind)
     }
 
+    /// A problem that the newest round has shown, and when it was first seen. It may be too young
+    /// for an alert.
+    pub(crate) fn present(&self, kind: AlertKind) -> Option<(&Problem, Timestamp)> {
+        let tracked = self.tracked.get(&kind)?;
+        let is_present = tracked.absent_since.is_none();
+        is_present.then_some((&tracked.problem, tracked.since.wall))
+    }
+
     /// Whether the newest round has shown this problem.
     pub(crate) fn is_present(&self, kind: AlertKind) -> bool {
-        self.tracked
-            .get(&kind)
-            .is_some_and(|tracked| tracked.absent_since.is_none())
+        self.present(kind).is_some()
     }
 
     /// Whether this problem has been absent long enough to resolve an alert, even if an earlier

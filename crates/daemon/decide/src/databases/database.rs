@@ -52,7 +52,7 @@ pub(crate) struct DatabaseConfig {
     /// Positions of the workflows that change its roles.
     pub workflows: Vec<usize>,
     /// The services that these workflows dial.
-    pub(super) services: BTreeSet<ServiceId>,
+    pub services: BTreeSet<ServiceId>,
 }
 
 /// What one server has reported.
@@ -161,7 +161,7 @@ impl Database {
     }
 
     /// Whether a standby or another site reaches a writer that does not answer this site.
-    pub(super) fn has_hidden_writer(&self) -> bool {
+    pub(crate) fn has_hidden_writer(&self) -> bool {
         self.probed.iter().any(|server| server.has_silent_sender) || self.writes_for_other_sites()
     }
 
@@ -177,7 +177,7 @@ impl Database {
 
     /// Whether another site sees a writer that this site does not reach, and the sites do not agree
     /// on its loss.
-    pub(super) fn writes_for_other_sites(&self) -> bool {
+    pub(crate) fn writes_for_other_sites(&self) -> bool {
         self.hidden
             .values()
             .any(|region| region.has_writer() && !region.is_agreed_absent)

@@ -6,29 +6,47 @@ use pointsman_workflow::{NodeRole, Promotion};
 use super::database::Database;
 use super::{AlertKind, Problem};
 
-/// The impact and the cause of a problem, as full sentences.
-pub(crate) fn problem(
+/// Who cannot do what because of a problem, without a full stop.
+pub(crate) fn impact(database: &Database, problem: &Problem) -> String {
+    let cluster = &database.scope.op.cluster;
+    match problem {
+        Problem::NoWriter => format!("Applications cannot write to `{cluster}`"),
+        Problem::UnreachableWriter => {
+            format!("Applications may be unable to connect to `{cluster}`")
+        }
+        Problem::CrashingWriter => format!("Writes to `{cluster}` fail repeatedly"),
+        Problem::SeveralWriters(_) | Problem::ReplacedWriter(_) => {
+            format!("Writes to `{cluster}` can be lost")
+        }
+        Problem::MisdirectedClients(_) => format!("Clients cannot write to `{cluster}`"),
+        Problem::UnfencedServers(_) => format!("`{cluster}` may have a second writer"),
+        Problem::StrandedStandbys(servers) => format!(
+            "Reads from `{cluster}` in {} return old data",
+            names(database, servers.iter().copied())
+        ),
+        Problem::DivergedStandbys(servers) => format!(
+            "Reads from `{cluster}` in {} may return wrong data, and a failover needs an approval",
+            names(database, servers.iter().copied())
+        ),
+        Problem::IdleSlots(_) => format!("Disks of `{cluster}` can fill up"),
+        Problem::LoweredDurability(_) | Problem::Asynchronous(..) => {
+            format!("Writes to `{cluster}` can be lost with one server")
+        }
+    }
+}
+
+/// The cause of a problem, as a clause.
+pub(crate) fn cause(
     database: &Database,
     problem: &Problem,
     last_promotion: Option<&Promotion>,
 ) -> String {
-    let cluster = &database.scope.op.cluster;
+    let writers = || names(database, database.with_role(NodeRole::Writer));
     match problem {
-        Problem::NoWriter => {
-            format!(
-                "Applications cannot write to `{cluster}`: {}.",
-                all_roles(database)
-            )
-        }
-        Problem::UnreachableWriter => format!(
-            "Applications may be unable to connect to `{cluster}`: {}.",
-            all_roles(database)
-        ),
-        Problem::CrashingWriter => {
-            format!("Writes to `{cluster}` fail repeatedly: its writer keeps crashing.")
-        }
+        Problem::NoWriter | Problem::UnreachableWriter => all_roles(database),
+        Problem::CrashingWriter => "its writer keeps crashing".to_owned(),
         Problem::SeveralWriters(servers) => format!(
-            "Writes to `{cluster}` can be lost: it has more than one writer, in {}.",
+            "it has more than one writer, in {}",
             names(database, servers.iter().copied())
         ),
         Problem::ReplacedWriter(server) => {
@@ -36,8 +54,7 @@ pub(crate) fn problem(
                 .map(|promotion| database.successor(promotion).servers)
                 .unwrap_or_default();
             format!(
-                "Writes to `{cluster}` can be lost: {} accepts writes, but the last promotion \
-                 replaced it, and {}.",
+                "{} accepts writes, but the last promotion replaced it, and {}",
                 database.name_of(*server),
                 roles(database, promoted)
             )
@@ -48,35 +65,28 @@ pub(crate) fn problem(
                 .map(|route| format!("`{}` to {}", route.service, route.region))
                 .collect();
             format!(
-                "Clients cannot write to `{cluster}`: DNS points {}, but the writer is in {}.",
+                "DNS points {}, but the writer is in {}",
                 routes.join(", "),
-                names(database, database.with_role(NodeRole::Writer))
+                writers()
             )
         }
         Problem::UnfencedServers(servers) => format!(
-            "`{cluster}` may have a second writer: Pointsman cannot reach {} to fence it, and \
-             keeps trying.",
+            "Pointsman cannot reach {} to fence it, and keeps trying",
             names(database, servers.iter().copied())
         ),
-        Problem::StrandedStandbys(servers) => format!(
-            "Reads from `{cluster}` in {} return old data: nothing arrives there from the writer \
-             in {}.",
-            names(database, servers.iter().copied()),
-            names(database, database.with_role(NodeRole::Writer))
-        ),
-        Problem::DivergedStandbys(servers) => format!(
-            "Reads from `{cluster}` in {} may return wrong data, and a failover needs an approval: \
-             the writer's log went backwards, as after a restore.",
-            names(database, servers.iter().copied())
-        ),
+        Problem::StrandedStandbys(_) => {
+            format!("nothing arrives there from the writer in {}", writers())
+        }
+        Problem::DivergedStandbys(_) => {
+            "the writer's log went backwards, as after a restore".to_owned()
+        }
         Problem::IdleSlots(slots) => format!(
-            "Disks of `{cluster}` can fill up: unused replication slots on {} keep log files, and \
-             may keep VACUUM on the writer from removing rows.",
+            "unused replication slots on {} keep log files, and may keep VACUUM on the writer from \
+             removing rows",
             names(database, slots.iter().map(|(server, _)| *server))
         ),
         Problem::LoweredDurability(server) | Problem::Asynchronous(server, _) => format!(
-            "Writes to `{cluster}` can be lost with one server: {} commits without a synchronous \
-             standby.",
+            "{} commits without a synchronous standby",
             database.name_of(*server)
         ),
     }

@@ -128,7 +128,7 @@ impl Losses {
             detail: detail.clone(),
             at: now,
         };
-        let message = format!("{} ({execution}).\n{detail}", loss.summary());
+        let message = format!("{} ({execution}).\nDetails: {detail}", loss.summary());
         let harmless = transactions == 0 && !loss.at_least;
 
         if !self.record(execution, loss) {
@@ -192,8 +192,8 @@ impl AppliedCall {
         let detail = &self.detail;
         let message = format!(
             "Recent writes to `{cluster}` may be lost: {execution} promoted {} without an \
-             operator{lack}. The exact loss is counted when the old writer can be \
-             reached{unless}.\n{detail}",
+             operator{lack}.\nThe exact loss is counted when the old writer can be \
+             reached{unless}.\nDetails: {detail}",
             op.region,
         );
         Some(LossMessage {

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use pointsman_base::Now;
+use pointsman_base::{Now, Timestamp};
 use pointsman_workflow::{Engine, ExecutionId};
 
-use super::{AlertKind, AlertView, Oversight, describe};
+use super::{AlertKind, Oversight, describe};
 use crate::incidents::{Condition, Finding, Incidents, Message, Opening, Reporter, Source};
 
 /// Reports the raised alerts of all databases.
@@ -17,8 +17,8 @@ pub(crate) struct DatabaseAlerts<'a> {
     pub assessed: &'a [String],
     /// Whether an execution has sent a question to the channels.
     pub has_asked: &'a dyn Fn(&ExecutionId) -> bool,
-    /// An alert of a database with its remedy.
-    pub view: &'a dyn Fn(&str, AlertKind) -> Option<AlertView>,
+    /// Since when an alert has lasted, and the message about it.
+    pub explain: &'a dyn Fn(&str, AlertKind) -> Option<(Timestamp, String)>,
     pub now: Now,
 }
 
@@ -70,11 +70,11 @@ impl Reporter for DatabaseAlerts<'_> {
             return None;
         };
 
-        let alert = (self.view)(cluster, *kind)?;
+        let (since, text) = (self.explain)(cluster, *kind)?;
         Some(Opening {
-            incident: Condition::incident_of_alert(cluster, *kind, alert.since),
-            since: alert.since,
-            message: Message::raised(alert.message()),
+            incident: Condition::incident_of_alert(cluster, *kind, since),
+            since,
+            message: Message::raised(text),
         })
     }
 

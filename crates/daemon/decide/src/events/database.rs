@@ -68,6 +68,19 @@ impl AlertKind {
         }
     }
 
+    /// Whether writes fail or can be lost now. The other kinds are risks.
+    pub fn affects_clients(self) -> bool {
+        matches!(
+            self,
+            Self::NoWriter
+                | Self::CrashingWriter
+                | Self::SeveralWriters
+                | Self::ReplacedWriter
+                | Self::MisdirectedClients
+                | Self::Other
+        )
+    }
+
     pub(crate) fn of(problem: &Problem) -> Self {
         match problem {
             Problem::NoWriter => Self::NoWriter,

@@ -1,4 +1,4 @@
-//! Works out which messages the channels must get, and writes their text.
+//! Works out which messages the channels must get.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,11 +10,13 @@ use pointsman_workflow::{
     OrderVerb, Outcome, Receiver, State, spans,
 };
 
+use super::execution_texts::{end, question};
 use super::{CALL_TIMEOUT, COLLECTOR, KEY, OVER, QUESTION, RETRY, SentNotice, TRACE, Which};
-use crate::databases::Oversight;
+use crate::faults::is_unplanned_promotion;
 use crate::notifications::Notices;
 use crate::situation::Situation;
 use crate::storage::Storage;
+use crate::workflows::planner::Planner;
 use crate::workflows::schedule::SCHEDULE;
 
 /// Takes the place of the stage in the subject of a paused execution.
@@ -183,12 +185,12 @@ impl Notices {
 
     /// Computes every message that a channel must still get.
     /// Returns the state keys that are no longer needed.
-    pub(crate) fn gather_notices(
-        &mut self,
-        situation: Situation<'_>,
-        oversight: &Oversight,
-        now: Now,
-    ) -> Vec<String> {
+    pub(crate) fn gather_notices(&mut self, planner: Planner<'_>, now: Now) -> Vec<String> {
+        let Planner {
+            situation,
+            oversight,
+            ..
+        } = planner;
         let mut obsolete = Vec::new();
         let channels: Vec<String> = situation.setup.config.channels.keys().cloned().collect();
         let collector = situation.setup.config.traces.is_some();
@@ -204,16 +206,14 @@ impl Notices {
             situation.engine.waiting(now)
         };
         oversight.add_headlines(situation, &mut waiting);
-        let console = situation.setup.config.console_url.as_deref();
         for view in &waiting {
-            let ask = |decision: &Decision| {
-                (
-                    view.id.0.clone(),
-                    subject(decision),
-                    (question(view, decision, console), false),
-                )
-            };
-            wanted.extend(view.decisions.iter().map(ask));
+            for decision in &view.decisions {
+                let subject = subject(decision);
+                if !self.is_delivered(situation.setup, &view.id.0, &subject) {
+                    let text = question(planner, view, decision, now);
+                    wanted.push((view.id.0.clone(), subject, (text, false)));
+                }
+            }
         }
 
         let reported = &self.messages;
@@ -223,6 +223,7 @@ impl Notices {
         wanted
             .extend(own.map(|((of, state), message)| (of.clone(), state.clone(), message.clone())));
         let mut routine = BTreeMap::new();
+        let mut opened = BTreeMap::new();
         let notified: Vec<String> = self
             .delivered
             .keys()
@@ -258,7 +259,12 @@ impl Notices {
                         );
                     }
 
-                    wanted.push((execution, OVER.to_owned(), (end(&view), settled)));
+                    if settled && is_unplanned_promotion(&view) && !self.has_sent_question(&view) {
+                        opened.insert(execution.clone(), failover_incident(situation, &view));
+                    }
+
+                    let text = end(planner, &view, now);
+                    wanted.push((execution, OVER.to_owned(), (text, settled)));
                 }
                 Some(_) => {}
                 None => {
@@ -286,11 +292,28 @@ impl Notices {
             }
         }
 
-        for ((execution, ..), pending) in &mut self.pending {
+        for ((execution, about, _), pending) in &mut self.pending {
             pending.routine = routine.get(execution).cloned();
+
+            // A retry must not open a second incident because the region has recovered meanwhile.
+            if about == OVER && pending.opens.is_none() {
+                pending.opens = opened.get(execution).cloned();
+            }
         }
 
         obsolete
+    }
+
+    /// Whether every channel has accepted a message.
+    fn is_delivered(&self, setup: &Setup, execution: &str, subject: &str) -> bool {
+        let accepted = self.delivered.get(execution).and_then(|it| it.get(subject));
+        accepted.is_some_and(|channels| self.audience(setup, execution).is_subset(channels))
+    }
+
+    /// Whether a channel has accepted a question of an execution, so that somebody knows of it.
+    fn has_sent_question(&self, view: &ExecutionView) -> bool {
+        let mut sent = self.delivered.get(&view.id.0).into_iter().flatten();
+        sent.any(|(subject, channels)| subject.contains(QUESTION) && !channels.is_empty())
     }
 
     /// The messages to send now.
@@ -335,6 +358,7 @@ impl Notices {
                         settled: pending.settled,
                         incident,
                         resolves,
+                        opens: pending.opens.clone(),
                     }),
                     timeout: CALL_TIMEOUT,
                     began: None,
@@ -344,6 +368,20 @@ impl Notices {
                 })
             });
         calls.collect()
+    }
+}
+
+/// The key of the incident that tells a pager of an unattended failover. All databases that leave a
+/// lost region share one, so that their failovers wake one person once.
+fn failover_incident(situation: Situation<'_>, view: &ExecutionView) -> String {
+    let source = situation.setup.config.regions.id(&view.deactivate);
+    let known = source.and_then(|region| situation.agreed(region).known());
+    match known.filter(|known| known.health.is_bad()) {
+        Some(known) => {
+            let since = known.since.strftime("%Y%m%dT%H%M%SZ");
+            format!("failover-from-{}-{since}", view.deactivate)
+        }
+        None => format!("{}/failover", view.id),
     }
 }
 
@@ -417,86 +455,6 @@ pub(super) fn numberless(text: &str) -> String {
             }
         });
     numberless.collect::<Vec<_>>().join(" ")
-}
-
-fn question(view: &ExecutionView, decision: &Decision, console: Option<&str>) -> String {
-    let about = decision.stage.as_deref().unwrap_or("the execution");
-    let mut text = format!(
-        "{} (from {} to {}) waits for an operator: {about} is {}",
-        view.id,
-        view.deactivate,
-        view.activate,
-        decision.describe()
-    );
-    text += &cause(view);
-    let link = console.map(|console| link(console, &view.id, decision));
-
-    // Each command has a line of its own, so that it can be copied.
-    for line in std::iter::once(&view.headline)
-        .chain(&link)
-        .chain(&decision.commands)
-        .filter(|line| !line.is_empty())
-    {
-        text.push('\n');
-        text.push_str(line);
-    }
-
-    text
-}
-
-/// A line that says why a trigger has started the execution.
-fn cause(view: &ExecutionView) -> String {
-    match &view.cause {
-        Cause::Flip {
-            region,
-            health,
-            why,
-            ..
-        } => {
-            format!("\nIt started because {region} turned {health}: {why}")
-        }
-        Cause::Person(by) if by.who == SCHEDULE => format!("\nIt started because {}", by.why),
-        Cause::Person(_) => String::new(),
-    }
-}
-
-/// The page of an execution. All of it is after `#`, so a chat program that fetches the link
-/// requests only the page.
-fn link(console: &str, execution: &ExecutionId, decision: &Decision) -> String {
-    let encoded = |byte: u8| {
-        if byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) {
-            char::from(byte).to_string()
-        } else {
-            format!("%{byte:02X}")
-        }
-    };
-
-    let execution: String = execution.0.bytes().map(encoded).collect();
-    let question = decision
-        .question
-        .as_ref()
-        .map_or_else(String::new, |id| format!("?question={id}"));
-    format!("{console}#/executions/{execution}{question}")
-}
-
-fn end(view: &ExecutionView) -> String {
-    let why = view
-        .why
-        .as_ref()
-        .map_or_else(String::new, |why| format!(": {why}"));
-    let cause = cause(view);
-    let headline = if view.headline.is_empty() {
-        String::new()
-    } else {
-        format!("\n{}", view.headline)
-    };
-    format!(
-        "{} (from {} to {}) has ended, {}{why}{cause}{headline}",
-        view.id,
-        view.deactivate,
-        view.activate,
-        view.state.describe()
-    )
 }
 
 #[cfg(test)]

@@ -8,59 +8,14 @@ mod describe;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use pointsman_base::{Health, Now, RegionId, ServiceId};
+use pointsman_base::{Now, RegionId, ServiceId};
 use pointsman_config::{Mode, Subscription, SwitchedBy};
-use pointsman_policy::EndpointReadiness;
 
 use crate::incidents::{Condition, Finding, Incidents, Message, Opening, Reporter, Source};
 use crate::situation::Situation;
 
 /// Long enough for the sites to agree, and for regions that fail together to be seen together.
 const NOTIFY_AFTER: Duration = Duration::from_secs(10);
-
-impl Situation<'_> {
-    /// How many of a service's regions work for it, and may get its clients.
-    pub fn fit_regions(&self, service: ServiceId) -> usize {
-        let is_fit = |region: &&RegionId| {
-            let Some(eligibility) = self.traffic.eligibility_for(service, **region) else {
-                return true;
-            };
-
-            let is_excluded = eligibility.drained || eligibility.quarantined;
-            !is_excluded && !self.fails_in(service, **region)
-        };
-        let regions = &self.setup.config.services[service].regions;
-        regions.iter().filter(is_fit).count()
-    }
-
-    /// Whether a service fails in a region, for whatever reason.
-    fn fails_in(&self, service: ServiceId, region: RegionId) -> bool {
-        let Some(eligibility) = self.traffic.eligibility_for(service, region) else {
-            return false;
-        };
-
-        // An operator has declared the checks wrong.
-        if eligibility.forced {
-            return false;
-        }
-
-        let fails_here = eligibility.known.is_some_and(Health::is_bad)
-            && !self.agreement().outvotes_this_site(region);
-        fails_here
-            || self.is_region_lost(region)
-            || eligibility.readiness == EndpointReadiness::Unready
-    }
-
-    fn is_region_lost(&self, region: RegionId) -> bool {
-        self.agreement().health(region).is_bad()
-    }
-
-    /// The regions that some client of a service gets.
-    fn answered(&self, service: ServiceId) -> Vec<RegionId> {
-        let choice = self.traffic.choice(service);
-        choice.map(|choice| choice.regions()).unwrap_or_default()
-    }
-}
 
 /// What the three reporters read.
 #[derive(Clone, Copy)]

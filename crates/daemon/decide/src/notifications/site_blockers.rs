@@ -9,14 +9,16 @@ use std::time::Duration;
 use pointsman_base::{GroupId, Health, Now, RegionId};
 use pointsman_cluster::LinearizableResult;
 use pointsman_config::Mode;
-use pointsman_workflow::{ExecutionId, NodeRole};
+use pointsman_workflow::{ExecutionId, NodeRole, quoted};
 
 use crate::incidents::{Condition, Finding, Incidents, Message, Opening, Reporter, Source};
 use crate::notifications::Notices;
 use crate::situation::Situation;
 use crate::triggers::Triggers;
 use crate::view::reported::ReportedFacts;
+use crate::view::{IncidentChoice, IncidentText};
 use crate::workflows::evacuations::Evacuations;
+use crate::workflows::planner::Planner;
 
 const NOTIFY_AFTER: Duration = Duration::from_secs(60);
 /// For blockers that clients suffer from. A site that has just started reaches etcd sooner.
@@ -26,7 +28,7 @@ const HARMLESS_ATTEMPTS: u32 = 2;
 
 /// Reports what keeps this site from judging or acting.
 pub(crate) struct SiteBlockers<'a> {
-    pub situation: Situation<'a>,
+    pub planner: Planner<'a>,
     pub reported: &'a ReportedFacts,
     pub triggers: &'a Triggers,
     pub evacuations: &'a Evacuations,
@@ -41,7 +43,7 @@ impl Reporter for SiteBlockers<'_> {
     const SOURCE: Source = Source::SiteBlockers;
 
     fn findings(&self, _: &Incidents) -> Vec<Finding<String>> {
-        let situation = self.situation;
+        let situation = self.planner.situation;
         let sharing = situation.sharing_site_blockers(self.triggers, self.evacuations, self.now);
         let blockers = situation.site_blockers(self.now).into_iter();
 
@@ -57,17 +59,22 @@ impl Reporter for SiteBlockers<'_> {
     }
 
     fn describe(&self, due: &[Finding<String>]) -> Option<Opening> {
-        let site = &self.situation.setup.config.site.name;
+        let site = &self.planner.situation.setup.config.site.name;
         let finding = due.first()?;
+        let mut text = describe(&finding.condition, site, &finding.detail);
+        if let Condition::Unjudged(region) = &finding.condition {
+            text.choices.extend(self.planner.remedy_for_unknown(region));
+        }
+
         Some(Opening {
             incident: finding.condition.incident_of_blocker(site)?,
             since: self.now.wall,
-            message: Message::raised(describe(&finding.condition, site, &finding.detail)),
+            message: Message::raised(text.to_string()),
         })
     }
 
     fn describe_end(&self, ended: &[Condition]) -> Message {
-        let site = &self.situation.setup.config.site.name;
+        let site = &self.planner.situation.setup.config.site.name;
         Message::resolved(ended.iter().map(|it| describe_end(it, site)).collect())
     }
 }
@@ -75,7 +82,7 @@ impl Reporter for SiteBlockers<'_> {
 impl SiteBlockers<'_> {
     /// Each failing channel, with the first site that reports it.
     fn failing_channels(&self) -> BTreeMap<Condition, String> {
-        let config = &self.situation.setup.config;
+        let config = &self.planner.situation.setup.config;
         let mut failing = BTreeMap::new();
         for fault in self.notices.site_faults(config, self.reported) {
             if let Some(channel) = fault.channel {
@@ -97,28 +104,46 @@ fn notify_after(blocker: &Condition) -> Duration {
     }
 }
 
-fn describe(blocker: &Condition, site: &str, why: &str) -> String {
-    match blocker {
+fn describe(blocker: &Condition, site: &str, why: &str) -> IncidentText {
+    let impact = match blocker {
         Condition::Channel(channel) => {
-            format!("Questions and alerts may not reach the channel `{channel}`: {why}")
+            format!("Questions and alerts may not reach the channel `{channel}`.")
         }
         Condition::Rejoin(_, region) => {
-            format!("{region} may have no standby for the next failover: {why}")
+            format!("{region} may have no standby for the next failover.")
         }
-        Condition::Promotion => format!("Clients are still waiting for a failover: {why}"),
-        Condition::Outdated => format!("Clients that reach only {site} fail: {why}"),
-        Condition::Disk => format!(
-            "Failovers and orders at {site} are at risk, because it cannot store its state: {why}"
-        ),
+        Condition::Promotion => "Clients are still waiting for a failover.".to_owned(),
+        Condition::Outdated => format!("Clients that reach only {site} fail."),
+        Condition::Disk => {
+            format!(
+                "Failovers and orders at {site} are at risk, because it cannot store its state."
+            )
+        }
         Condition::Unjudged(region) => format!(
             "An outage of {region} may start no failover, because {site} cannot determine its \
-             health: {why}"
+             health."
         ),
         Condition::Heartbeat(group) => format!(
             "Writes to `{group}` may fail without starting a failover, because the heartbeat of \
-             {site} does not pass: {why}"
+             {site} does not pass."
         ),
-        _ => why.to_owned(),
+        _ => return IncidentText::new(why),
+    };
+
+    let remedy = match blocker {
+        Condition::Channel(channel) => Some(IncidentChoice::with_command(
+            "Repair the channel. Then test it:",
+            format!("pointsman channel test {}", quoted(channel)),
+        )),
+        Condition::Disk => Some(IncidentChoice::new(format!(
+            "Repair the disk of the state directory at {site}, or free space on it."
+        ))),
+        _ => None,
+    };
+    IncidentText {
+        causes: vec![why.to_owned()],
+        choices: Vec::from_iter(remedy),
+        ..IncidentText::new(impact)
     }
 }
 

@@ -280,6 +280,12 @@ impl Situation<'_> {
 
         let mut added = self.dial_to_standby_blockers(&progress);
         added.retain(|blocker| !existing.contains(blocker));
+        for blocker in &mut added {
+            blocker.why = format!(
+                "without the stage `{stage}`, clients would be sent where all writes fail: {}",
+                blocker.why
+            );
+        }
         added
     }
 }

@@ -8,13 +8,13 @@ use pointsman_failover::TriggerState;
 use super::summary::TriggerSummary;
 use super::{NOTIFY_BLOCKED_AFTER, Triggers, Watch};
 use crate::incidents::{Condition, Finding, Incidents, Message, Opening, Reporter, Source};
-use crate::situation::Situation;
+use crate::workflows::planner::Planner;
 
 /// Reports blocked triggers: at once if only an operator can decide, and otherwise after
 /// [`NOTIFY_BLOCKED_AFTER`].
 pub(crate) struct BlockedTriggers<'a> {
     pub triggers: &'a Triggers,
-    pub situation: Situation<'a>,
+    pub planner: Planner<'a>,
     pub now: Now,
 }
 
@@ -32,7 +32,7 @@ impl Reporter for BlockedTriggers<'_> {
                 continue;
             }
 
-            let (workflow, region) = watch.names(self.situation.setup);
+            let (workflow, region) = watch.names(self.planner.situation.setup);
             let condition = Condition::BlockedTrigger(workflow.to_owned(), region.to_owned());
             let delay = if watch.forecast.asks() {
                 Duration::ZERO
@@ -57,26 +57,26 @@ impl Reporter for BlockedTriggers<'_> {
             )
         };
         self.triggers
-            .watches_named(self.situation.setup, workflow, region)
+            .watches_named(self.planner.situation.setup, workflow, region)
             .any(is_waiting)
     }
 
     fn describe(&self, due: &[Finding<usize>]) -> Option<Opening> {
         let watch = &self.triggers.all()[due.first()?.detail];
-        let situation = watch.narrow(self.situation);
+        let situation = watch.narrow(self.planner.situation);
         let (workflow, region) = watch.names(situation.setup);
 
         let TriggerSummary { phase, description } = situation.describe_watch(watch, self.now.mono);
-        let mut text = format!("{workflow} cannot start automatically: {description}");
-        if let Some(disagreement) = situation.agreement().disagreement(region) {
-            text += &format!("\n{disagreement}.");
-        }
+        let mut text = watch.describe_fault(self.planner);
+        text.actions.push(format!(
+            "{workflow} cannot start automatically: {description}"
+        ));
 
         let turn = watch.state.turn().unwrap_or_default();
         Some(Opening {
             incident: format!("{workflow}-{turn}-{}", region.replace('-', "_")),
             since: self.now.wall,
-            message: Message::new(phase.label(), text),
+            message: Message::new(phase.label(), text.to_string()),
         })
     }
 
@@ -85,12 +85,12 @@ impl Reporter for BlockedTriggers<'_> {
             return Message::resolved(String::new());
         };
 
-        let setup = self.situation.setup;
+        let setup = self.planner.situation.setup;
         let Some(watch) = self.triggers.watches_named(setup, workflow, region).next() else {
             return Message::resolved(format!("{workflow} no longer has a trigger for {region}."));
         };
 
-        let situation = watch.narrow(self.situation);
+        let situation = watch.narrow(self.planner.situation);
         let TriggerSummary {
             phase,
             mut description,

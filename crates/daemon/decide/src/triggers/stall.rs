@@ -239,7 +239,7 @@ impl Triggers {
         self.all().iter().filter_map(view).collect()
     }
 
-    fn stall_view(
+    pub(super) fn stall_view(
         &self,
         situation: Situation<'_>,
         watch: &Watch,

@@ -11,7 +11,7 @@ use pointsman_base::Now;
 use pointsman_order::{OrderKind, command};
 
 use crate::Event;
-use crate::databases::alerts::AlertChange;
+use crate::databases::alerts::{AlertChange, AlertParts};
 use crate::databases::{AlertKind, AlertView, describe};
 use crate::events::database::DatabaseEvent;
 use crate::workflows::planner::Planner;
@@ -53,7 +53,7 @@ impl Planner<'_> {
         alerts
     }
 
-    /// One alert with its remedy; `None` if the alert is not raised.
+    /// One alert with its remedy; `None` unless the alert is raised and its problem lasts.
     pub(crate) fn database_alert(
         &self,
         cluster: &str,
@@ -62,32 +62,34 @@ impl Planner<'_> {
     ) -> Option<AlertView> {
         let database = self.oversight.database(cluster)?;
         let (problem, since) = database.alerts.raised(kind)?;
-        let alert = |text, order: Option<OrderKind>| AlertView {
+
+        // The alert ends a moment later, and its text is no longer true.
+        if !database.alerts.is_present(kind) {
+            return None;
+        }
+
+        let last_promotion = self.situation.last_promotion(cluster);
+        let impact = describe::impact(database, problem);
+        let cause = describe::cause(database, problem, last_promotion);
+        let disagreement = describe::disagreement(database, &self.situation.setup.config.site.name);
+        let Remedy { advice, order } = self.remedy(database, problem, now);
+
+        let order = order.map(|order| *order);
+        Some(AlertView {
             cluster: cluster.to_owned(),
             kind,
             since,
-            what: text,
+            what: format!("{impact}: {cause}. {disagreement}{advice}"),
             command: order
                 .as_ref()
                 .map(|order| command(order, kind.as_str(), now.wall)),
             order,
-        };
-
-        if !database.alerts.is_present(kind) {
-            let text = format!(
-                "The alert {} for `{cluster}` is about to be resolved.",
-                kind.as_str()
-            );
-            return Some(alert(text, None));
-        }
-
-        let last_promotion = self.situation.last_promotion(cluster);
-        let impact = describe::problem(database, problem, last_promotion);
-        let disagreement = describe::disagreement(database, &self.situation.setup.config.site.name);
-        let Remedy { advice, order } = self.remedy(database, problem, now);
-
-        let text = format!("{impact} {disagreement}{advice}");
-        Some(alert(text, order.map(|order| *order)))
+            parts: AlertParts {
+                impact,
+                cause: format!("{cause}. {disagreement}").trim_end().to_owned(),
+                advice,
+            },
+        })
     }
 
     /// Describes a changed alert, with its remedy.

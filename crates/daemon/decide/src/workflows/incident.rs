@@ -1,5 +1,7 @@
 //! Records in a plan the facts that the report about its execution will need.
 
+use std::time::Duration;
+
 use pointsman_base::{RegionId, ServiceId, Timestamp};
 use pointsman_workflow::{DatabaseRole, Incident, LossObjective, Plan};
 
@@ -24,7 +26,7 @@ impl Situation<'_> {
         let services = || plan.dialled().filter_map(|name| config.services.id(name));
 
         let failure = self.source_failure(plan);
-        let longest_ttl = services().map(|id| config.services[id].ttl.max).max();
+        let longest_ttl = services().map(|id| self.ttl_before_failure(id)).max();
         let cached_until = match (failure, longest_ttl) {
             (Some(failure), Some(ttl)) => failure.first_seen.checked_add(ttl).ok(),
             _ => None,
@@ -93,6 +95,15 @@ impl Situation<'_> {
             .filter_map(|cluster| self.databases.get(cluster)?.regions()?.nobody_since)
             .filter(|&since| region_failed.duration_since(since).as_secs() <= SILENCE_MAX_SECONDS)
             .fold(region_failed, Ord::min)
+    }
+
+    /// For how long resolvers may keep an answer from before a failure. The TTL follows from the
+    /// checks' intervals, and is often far below its maximum.
+    fn ttl_before_failure(&self, service: ServiceId) -> Duration {
+        match self.traffic.longest_ttl(service) {
+            Some(seconds) => Duration::from_secs(seconds.into()),
+            None => self.setup.config.services[service].ttl.max,
+        }
     }
 
     /// The TTL that a service's answers will have when a plan moves it, in seconds.

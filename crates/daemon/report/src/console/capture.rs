@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use pointsman_base::{Health, Named, Now, RegionId, ServiceId, Timestamp};
 use pointsman_config::Config;
-use pointsman_decide::view::{PartView, ServiceView, Status};
+use pointsman_decide::view::{DatabaseStatus, PartView, ServiceView, Status};
 use pointsman_decide::{Daemon, OrderKind, suggested};
 use pointsman_policy::{Choice, Override};
 use pointsman_workflow::{ExecutionView, ObligationView};
@@ -31,6 +31,7 @@ pub struct Capture {
     pub(super) overrides: Vec<(String, Override)>,
     /// The region of each cluster's writer.
     pub(super) writers: Vec<(String, String)>,
+    pub(super) databases: Vec<DatabaseStatus>,
     pub(super) waiting: Vec<ExecutionView>,
     pub(super) executions: Vec<ExecutionRow>,
     /// How many executions are open, including those that are not listed.
@@ -97,6 +98,7 @@ pub fn capture(daemon: &Daemon, serving: bool, now: Now) -> Capture {
             .map(|id, _| capture_service(daemon, id, now)),
         overrides: overrides.collect(),
         writers: writers.collect(),
+        databases: daemon.situation().database_statuses(),
         waiting,
         executions,
         open: daemon.engine().len(),

@@ -8,10 +8,11 @@ use pointsman_policy::UNKNOWN;
 
 use super::capture::Capture;
 use super::offers::Offer;
+use super::picture::Picture;
 use super::rows::{ClusterRow, ExecutionRow, RegionRow, ServiceRow, SiteRow};
 use super::timeline::{Happening, timeline};
 use crate::problems::{
-    Entry, Problem, ProblemKind, Regions, Routing, Severity, Subject, cluster_of, merged, problems,
+    Entry, Problem, ProblemKind, Regions, Routing, Severity, Subject, cluster_of, grouped, problems,
 };
 
 /// The daemon's state at one moment. Each list has its most serious entries first.
@@ -21,10 +22,12 @@ pub struct ConsoleState {
     pub status: Status,
     /// All problems.
     pub problems: Vec<Problem>,
-    /// The same, with equal ones merged.
+    /// The same, grouped under their incidents, and with equal ones merged.
     pub items: Vec<Problem>,
     /// The orders that the console offers for regions and problems.
     pub offers: Vec<Offer>,
+    /// The drawing of the installation.
+    pub picture: Picture,
     /// All regions.
     pub regions: Vec<RegionRow>,
     /// All services.
@@ -67,6 +70,9 @@ impl ConsoleState {
             )
         });
 
+        let items = grouped(&status, &routings, problems.clone());
+        let picture = Picture::of(&regions, &routings, capture.databases);
+
         let services = routings
             .into_iter()
             .zip(config.services.values())
@@ -103,7 +109,8 @@ impl ConsoleState {
         let sites = status.sites.iter().map(SiteRow::of).collect();
         let open_executions = capture.open;
         Self {
-            items: merged(problems.clone()),
+            items,
+            picture,
             status,
             problems,
             offers,

@@ -81,6 +81,10 @@ impl Offer {
 
     /// Whether the order is a response to this problem.
     pub fn responds_to(&self, problem: &Problem) -> bool {
+        if problem.kind == ProblemKind::Incident {
+            return self.responds_to_incident(&problem.members);
+        }
+
         let is_about = |name: &String| problem.about.name() == Some(name);
         match (&self.occasion, &self.what, problem.kind) {
             (Some(Occasion::Decision(subject)), ..) => problem.decision.as_ref() == Some(subject),
@@ -97,6 +101,17 @@ impl Offer {
             (_, OrderKind::Release { region }, ProblemKind::RegionDuty) => is_about(region),
             (_, OrderKind::AutomationOn, ProblemKind::Automation | ProblemKind::Stall) => true,
             _ => false,
+        }
+    }
+
+    /// While an execution waits, only its choices are offered. If several wait, each has its buttons
+    /// beside its own question.
+    fn responds_to_incident(&self, members: &[Problem]) -> bool {
+        let mut decisions = members.iter().filter(|it| it.kind == ProblemKind::Decision);
+        match (decisions.next(), decisions.next()) {
+            (Some(only), None) => self.responds_to(only),
+            (Some(_), Some(_)) => false,
+            (None, _) => members.iter().any(|member| self.responds_to(member)),
         }
     }
 

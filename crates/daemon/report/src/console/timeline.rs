@@ -126,7 +126,10 @@ fn start_and_end(row: &ExecutionRow) -> impl Iterator<Item = Happening> {
     };
 
     let cause = match &row.cause {
-        Cause::Flip { region, health, .. } => format!("{region} turned {health}"),
+        Cause::Flip { region, health, .. } => match health {
+            Health::NoQuorum => format!("{region} lost its quorum"),
+            health => format!("{region} became {health}"),
+        },
         Cause::Person(by) => by.to_string(),
     };
     let started = format!("{} started from {} to {}", row.id, row.from, row.to);

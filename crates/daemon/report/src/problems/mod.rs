@@ -6,6 +6,7 @@ mod anycast_rules;
 mod declared_rules;
 mod entry;
 mod evacuation_rules;
+mod incidents;
 mod load_rules;
 mod pool_rules;
 mod problem;
@@ -17,6 +18,7 @@ mod summary;
 
 pub use entry::{Entry, Severity};
 pub(crate) use entry::{check_severity, health_severity};
+pub use incidents::grouped;
 pub use problem::{Problem, ProblemKind, Subject};
 pub(crate) use routing::Place;
 pub use routing::{Condition, Regions, Routing, Target};

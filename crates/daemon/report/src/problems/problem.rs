@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use pointsman_decide::databases::AlertKind;
+use pointsman_decide::view::IncidentText;
 use pointsman_workflow::QuestionId;
 use serde::Serialize;
 
@@ -42,7 +44,13 @@ pub struct Problem {
     /// always listed alone.
     #[serde(skip)]
     pub(super) plural: Option<String>,
-    /// The equal problems that this one stands for.
+    /// The text of an incident, of which `summary`, `detail` and `commands` are parts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub incident: Option<Box<IncidentText>>,
+    /// The kind of a database's alert.
+    #[serde(skip)]
+    pub(super) alert: Option<AlertKind>,
+    /// The problems that this one stands for: equal ones, or those that an incident explains.
     #[serde(skip)]
     pub members: Vec<Problem>,
 }
@@ -51,6 +59,8 @@ pub struct Problem {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProblemKind {
+    /// One fault, which explains other problems.
+    Incident,
     /// A region is not healthy.
     RegionHealth,
     /// A region is drained, forced, held or quarantined.
@@ -212,6 +222,8 @@ impl Problem {
             blocks_recovery: false,
             decision: None,
             plural: kind.plural().map(str::to_owned),
+            incident: None,
+            alert: None,
             members: Vec::new(),
         }
     }
@@ -251,6 +263,8 @@ impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.detail.is_empty() {
             f.write_str(&self.summary)
+        } else if self.incident.is_some() {
+            write!(f, "{}\n{}", self.summary, self.detail)
         } else {
             write!(f, "{}: {}", self.summary, self.detail)
         }

@@ -252,17 +252,6 @@ fn store(status: &Status) -> Vec<Problem> {
         );
     }
 
-    if let Some(since) = status.state_new_since {
-        let summary = format!(
-            "the state directory was created {} ago",
-            ago(since, status.at)
-        );
-        found.push(
-            problem(Notice, &summary)
-                .because("earlier dials, overrides and executions are unknown"),
-        );
-    }
-
     if let Some(why) = &status.disarmed {
         let disarmed = problem(Critical, "no database can fail over").because(why);
         found.push(disarmed.waiting_for([suggested(&OrderKind::Adopt, status.at)]));
@@ -304,11 +293,14 @@ fn databases(status: &Status) -> Vec<Problem> {
             about,
             summary,
         );
-        let affects_clients = !is_risk && alert.kind != AlertKind::UnfencedServers;
+        let problem = Problem {
+            alert: Some(alert.kind),
+            ..problem
+        };
         problem
             .because(&alert.what)
             .waiting_for(alert.command.clone())
-            .affecting_clients(affects_clients)
+            .affecting_clients(alert.kind.affects_clients())
     });
     let unprotected = status
         .protection

@@ -159,7 +159,10 @@ pub(super) fn staying(
 
 /// The checks that do not pass. Those of an unhealthy region are left out, because its problem
 /// names the cause.
-pub(super) fn checks(status: &Status, services: &[Routing]) -> Option<Problem> {
+pub(super) fn checks<'a>(
+    status: &'a Status,
+    services: impl IntoIterator<Item = &'a Routing>,
+) -> Option<Problem> {
     let healthy = status
         .regions
         .iter()
@@ -171,7 +174,11 @@ pub(super) fn checks(status: &Status, services: &[Routing]) -> Option<Problem> {
         .filter(|check| check.has_problem())
         .map(|check| &check.name);
     let names: Vec<_> = names
-        .chain(services.iter().flat_map(|service| &service.failing_checks))
+        .chain(
+            services
+                .into_iter()
+                .flat_map(|service| &service.failing_checks),
+        )
         .collect();
     (!names.is_empty()).then(|| {
         Problem::new(

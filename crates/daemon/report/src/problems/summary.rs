@@ -83,7 +83,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Counts the result of [`merged`].
+    /// Counts the result of [`grouped`](super::grouped).
     pub fn of(problems: &[Problem]) -> Self {
         let count = |severity| {
             problems

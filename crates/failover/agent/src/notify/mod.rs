@@ -86,7 +86,12 @@ async fn notify(
 
             // The message goes first, so that an incident is open at all times while somebody is
             // needed.
-            let outcome = send(event(call, op, &key)).await?;
+            if let Some(incident) = &op.opens {
+                send(event(call, op, &key, "trigger", incident)).await?;
+            }
+            let action = if op.settled { "resolve" } else { "trigger" };
+            let own = dedup_key(call, op.incident.as_ref());
+            let outcome = send(event(call, op, &key, action, &own)).await?;
             for incident in &op.resolves {
                 let dedup_key = dedup_key(call, Some(incident));
                 send(
@@ -144,7 +149,8 @@ fn webhook_body(call: &Call, op: &NotifyOp, template: Option<&BodyTemplate>) -> 
     };
 
     let summary = op.message.lines().next().unwrap_or_default();
-    let status = if op.settled { "resolved" } else { "firing" };
+    let is_resolved = op.settled && op.opens.is_none();
+    let status = if is_resolved { "resolved" } else { "firing" };
     template.fill([
         &op.message,
         summary,
@@ -175,13 +181,12 @@ fn dedup_key(call: &Call, incident: Option<&String>) -> String {
 }
 
 /// An event for PagerDuty (Events API v2).
-fn event(call: &Call, op: &NotifyOp, key: &str) -> Value {
+fn event(call: &Call, op: &NotifyOp, key: &str, action: &str, dedup_key: &str) -> Value {
     let first = op.message.lines().next().unwrap_or_default();
-    let action = if op.settled { "resolve" } else { "trigger" };
     json!({
         "routing_key": key,
         "event_action": action,
-        "dedup_key": dedup_key(call, op.incident.as_ref()),
+        "dedup_key": dedup_key,
         "payload": {
             "summary": first.chars().take(SUMMARY_MAX).collect::<String>(),
             "source": "pointsman",

@@ -52,6 +52,7 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
         settled: false,
         incident: None,
         resolves: Vec::new(),
+        opens: None,
     })))
 }
 
@@ -75,6 +76,10 @@ pub struct NotifyOp {
     /// The execution's other incidents that this message resolves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub resolves: Vec<String>,
+    /// The key of an incident that this message opens at a pager, although its execution has
+    /// succeeded. Several executions can share that key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub opens: Option<String>,
 }
 
 /// The receiver of a notification.

@@ -101,7 +101,7 @@ impl Engine {
     }
 
     /// The ended execution with this id.
-    pub(super) fn ended_execution(&self, id: &ExecutionId) -> Option<&ExecutionView> {
+    pub fn ended_execution(&self, id: &ExecutionId) -> Option<&ExecutionView> {
         let view = self.settled.get(&id.number()?);
         view.filter(|view| view.id == *id)
     }

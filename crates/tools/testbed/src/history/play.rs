@@ -1,5 +1,7 @@
 //! Plays the episodes of a history, and checks the rules that need patience.
 
+mod incidents;
+
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -27,8 +29,6 @@ const FAULT_SHOWS_WITHIN: Duration = Duration::from_secs(30);
 const MOVE_SHOWS_WITHIN: Duration = Duration::from_secs(40);
 /// A site gets this long to notice that a region has recovered.
 const RECOVERY_SHOWS_WITHIN: Duration = Duration::from_secs(20);
-/// The manual: an incident ends two minutes after its cause. Readiness is tested once a minute.
-const INCIDENTS_END_WITHIN: Duration = Duration::from_secs(180);
 /// The commands that one outage may need: to run the workflow, to approve it, and to repeat a
 /// stage.
 const COMMANDS_MAX: usize = 3;
@@ -161,6 +161,8 @@ impl<'a> History<'a> {
 
         self.first_page = self.it.pages.len();
         let promotions = self.it.promotions();
+        let unplanned_moves = self.unplanned_moves();
+        let wakings = self.it.wakings;
         let is_over = self.plan(episode, &deeds);
         if let Some((
             Action {
@@ -179,6 +181,7 @@ impl<'a> History<'a> {
         self.it.note("EVERYTHING IS REPAIRED");
         self.it.repair();
         self.recover()?;
+        self.check_move_was_paged(unplanned_moves, wakings)?;
 
         if self.it.promotions() > promotions {
             self.may_be_cooling_down = !matches!(deeds[..], [Deed::Move(_)]);
@@ -326,6 +329,10 @@ impl<'a> History<'a> {
             };
         }
 
+        if must_end && self.commands == 0 && !self.it.serves() {
+            self.check_outage_is_shown()?;
+        }
+
         let has_command = on_call::follow_pages(&mut self.it, self.first_page)?;
         self.commands += 1;
         self.commanded_at = self.it.now;
@@ -437,27 +444,6 @@ impl<'a> History<'a> {
 
         if let Some(cancel) = self.it.steering(OrderVerb::Cancel) {
             on_call::order_or_follow_refusal(&mut self.it, cancel)?;
-        }
-        Ok(())
-    }
-
-    /// Everything has been repaired, so no incident may stay open.
-    fn check_incidents(&mut self) -> Result<(), Violation> {
-        let end = self.it.now + INCIDENTS_END_WITHIN;
-        while let Some(open) = self.it.lasting_incidents().first().map(|it| (*it).clone()) {
-            if self.it.now >= end {
-                let what = format!("{} is still open as {}", open.execution.0, open.stage);
-                return Err(self.it.violate(Rule::Incidents, what));
-            }
-
-            // The simulated sites make their periodic tests only when they are asked to.
-            let key = &open.execution.0;
-            if key.starts_with("unready") || key.starts_with("channel") {
-                self.it.test_channels();
-                self.it.rehearse()?;
-                self.pass(SECOND * 30)?;
-            }
-            self.pass(SECOND)?;
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! What the channels have been told.
 
 use pointsman_decide::ChannelTest;
+use pointsman_decide::view::IncidentView;
 use pointsman_workflow::{Call, Op};
 
 use super::{Installation, Moment, Node, SITES};
@@ -26,6 +27,13 @@ impl Installation {
         } else {
             let incident = key(op.incident.as_ref());
             self.open_incidents.insert(incident, Box::new(call.clone()));
+        }
+        if let Some(incident) = &op.opens {
+            let incident = (op.channel.clone(), incident.clone());
+            self.open_incidents.insert(incident, Box::new(call.clone()));
+        }
+        if op.channel != "chat" && (!op.settled || op.opens.is_some()) {
+            self.wakings += 1;
         }
         for incident in &op.resolves {
             self.open_incidents.remove(&key(Some(incident)));
@@ -55,6 +63,13 @@ impl Installation {
                 }
             });
         }
+    }
+
+    /// The incidents that `pointsman status` shows at a site; none if its daemon does not run.
+    pub fn incidents_at(&self, site: usize) -> Vec<IncidentView> {
+        let status = |daemon| pointsman_report::status(daemon, true, self.clock_of(site));
+        let status = self.daemon_of(site).map(status);
+        status.map(|status| status.incidents).unwrap_or_default()
     }
 
     /// The open incidents that Pointsman must resolve when their cause ends. The others report

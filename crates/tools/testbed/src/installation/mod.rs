@@ -67,6 +67,8 @@ pub struct Installation {
     pub pages: Vec<String>,
     /// The same for the channel `chat`, if the configuration has one.
     pub chat: Vec<String>,
+    /// How many messages would have made a pager ring.
+    pub wakings: usize,
     /// The last message of each incident that a pager would show as open, by channel and key.
     pub open_incidents: BTreeMap<(String, String), Box<Call>>,
     /// What has happened, as a time line.
@@ -125,6 +127,7 @@ impl Installation {
             now: Mono::default(),
             pages: Vec::new(),
             chat: Vec::new(),
+            wakings: 0,
             open_incidents: BTreeMap::new(),
             story: Vec::new(),
             cloud: Cloud::default(),

@@ -59,7 +59,7 @@ pub enum Rule {
     Prediction,
     /// No site keeps sending clients to a region that it can know to be without the writer.
     Answers,
-    /// No incident outlives its cause.
+    /// No incident outlives its cause, and no outage lacks one.
     Incidents,
     /// The product's code does not panic.
     NoPanic,

@@ -39,6 +39,8 @@ pub(super) struct ServiceState {
     pub note: Note,
     /// See [`Traffic::last_resort`](super::Traffic::last_resort).
     pub last_resort: Vec<RegionId>,
+    /// See [`Traffic::longest_ttl`](super::Traffic::longest_ttl).
+    pub longest_ttl: Option<u32>,
 }
 
 /// The part of a service's state that is kept in the store.
@@ -314,6 +316,17 @@ impl ServiceState {
             Some(isolation) => self.failures.out_of_sight(isolation, inputs.eligibility),
             None => Vec::new(),
         };
+    }
+
+    /// Records the TTL of a new choice, if its regions are known to serve.
+    pub fn note_ttl(&mut self, choice: &Choice, eligibility: &Named<RegionId, Eligibility>) {
+        let serves = |region: &RegionId| {
+            let region = &eligibility[*region];
+            !region.unmeasured && region.known.is_some_and(Health::serves)
+        };
+        if Some(choice.ttl) > self.longest_ttl && choice.regions().iter().all(serves) {
+            self.longest_ttl = Some(choice.ttl);
+        }
     }
 
     /// Updates the note and the last resort for a new choice. Returns whether either has changed.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use pointsman_base::{IdSet, Index as _, Now, ServiceId};
-use pointsman_config::Config;
+use pointsman_config::{Config, SwitchedBy};
 use pointsman_health_tracker::HealthTracker;
 use pointsman_policy::{Audience, Choice, Membership, Progress};
 
@@ -128,12 +128,6 @@ impl Traffic {
                 now,
             });
 
-            for (region, membership) in state.roster.members() {
-                if membership.is_held() {
-                    self.held.insert(*region);
-                }
-            }
-
             if decision.must_store || progress == Progress::Stored {
                 moved.places.insert(id);
             }
@@ -141,7 +135,15 @@ impl Traffic {
             if state.update_note(service, &decision.choice, eligibility) {
                 moved.notes.insert(id);
             }
+            state.note_ttl(&decision.choice, eligibility);
             state.choice = Some(decision.choice);
+
+            // A service that workflows switch does not wait for a region to return.
+            for (region, membership) in state.roster.members() {
+                if membership.is_held() && service.switched_by == SwitchedBy::Health {
+                    self.held.insert(*region);
+                }
+            }
         }
 
         let is_new_layout = is_full_step || !dialled.is_empty() || !moved.places.is_empty();

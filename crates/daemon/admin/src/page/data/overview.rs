@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use pointsman_report::console::ConsoleState;
-use pointsman_report::problems::Condition;
+use pointsman_report::problems::{Condition, Problem, ProblemKind};
 use serde_json::{Value, json};
 
 use super::paging::Page;
@@ -37,10 +37,11 @@ fn select(snapshot: &ConsoleState, viewer: &Viewer) -> Value {
         .iter()
         .filter(|row| !row.state.is_over());
     let actionable = |problem| viewer.actionable(problem, &snapshot.offers);
-    let cause = snapshot
-        .items
-        .iter()
-        .find(|problem| !problem.affects_clients && !problem.blocks_recovery);
+    let is_cause = |problem: &&Problem| {
+        problem.kind == ProblemKind::Incident
+            || (!problem.affects_clients && !problem.blocks_recovery)
+    };
+    let cause = snapshot.items.iter().find(is_cause);
     json!({
         "conditions": conditions,
         "blind": snapshot.status.blind.is_some(),
@@ -49,6 +50,7 @@ fn select(snapshot: &ConsoleState, viewer: &Viewer) -> Value {
         "worst": cause.or(snapshot.items.first()),
         "waiting": Page::first(WAITING_ROWS, waiting).map(actionable),
         "problems": Page::first(ROWS, others).map(actionable),
+        "picture": snapshot.picture,
         "regions": Page::first(REGION_ROWS, &snapshot.regions),
         "services": Page::first(ROWS, &snapshot.services),
         "executions": Page::first(WAITING_ROWS, open),

@@ -38,7 +38,7 @@ pub(super) struct Actionable<'a> {
     #[serde(flatten)]
     problem: &'a Problem,
     offers: Vec<Allowed<'a>>,
-    /// The first of the equal problems that it stands for.
+    /// The first of the problems that it stands for.
     members: Page<Actionable<'a>>,
 }
 

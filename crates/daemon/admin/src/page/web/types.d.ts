@@ -51,7 +51,14 @@ type Subject =
   | { type: "daemon" }
   | { type: "site" | "region" | "service" | "cluster" | "workflow" | "execution" | "alias" | "zone"; name: string }
   | { type: "services"; name: { condition: Condition; region: string | null } };
+type Incident = {
+  impact: string;
+  causes: string[];
+  actions: string[];
+  choices: { what: string; risk?: string; command?: string }[];
+};
 type Problem = {
+  incident?: Incident;
   severity: Severity;
   about: Subject;
   summary: string;
@@ -139,7 +146,21 @@ type Pool = {
 };
 type PartDrain = { target: string; owner: string; reason: string; expires: string };
 
+type Server = {
+  region: string;
+  address: string;
+  state: string;
+  detail: string | null;
+  upstream: string | null;
+  lag_bytes: number | null;
+  lag_transactions: number | null;
+  lag_seconds: number | null;
+};
+type Database = { name: string; servers: Server[] };
+type RegionColumn = RegionRow & { percent: number; primaries: number };
+type Picture = { regions: RegionColumn[]; databases: Database[]; database_count: number; troubled_databases: number };
 type Overview = {
+  picture: Picture;
   conditions: Partial<Record<Condition, number>>;
   blind: boolean;
   serving: boolean;

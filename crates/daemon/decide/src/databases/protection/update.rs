@@ -15,6 +15,11 @@ impl Oversight {
             .collect()
     }
 
+    /// The protection of one database.
+    pub(crate) fn protection_of(&self, cluster: &str) -> ProtectionView {
+        self.protection.view(cluster)
+    }
+
     /// Marks a database whose writer has moved as unprotected. Operators wait for the protection
     /// before they move back, so a finding from before the move must not be shown.
     pub(crate) fn end_protection(&mut self, cluster: &str, now: Now) {

@@ -6,13 +6,14 @@ use pointsman_base::Now;
 
 use super::{CHECK_EVERY, STALLED_AFTER};
 use crate::incidents::{Condition, Finding, Incidents, Message, Opening, Reporter, Source};
-use crate::situation::Situation;
 use crate::triggers::{Triggers, Watch};
+use crate::view::IncidentChoice;
+use crate::workflows::planner::Planner;
 
 /// Reports the stalls for which this site has advice.
 pub(crate) struct StalledFailovers<'a> {
     pub triggers: &'a Triggers,
-    pub situation: Situation<'a>,
+    pub planner: Planner<'a>,
     pub now: Now,
 }
 
@@ -29,7 +30,7 @@ impl Reporter for StalledFailovers<'_> {
                 continue;
             };
 
-            let (workflow, region) = watch.names(self.situation.setup);
+            let (workflow, region) = watch.names(self.planner.situation.setup);
             let condition = Condition::Stall(workflow.to_owned(), region.to_owned());
             findings.push(Finding {
                 revision: advice.order.into(),
@@ -45,7 +46,7 @@ impl Reporter for StalledFailovers<'_> {
             return false;
         };
 
-        let setup = self.situation.setup;
+        let setup = self.planner.situation.setup;
         let may_be_stalled = |watch: &Watch| {
             let shows_within = watch.trigger(setup).hold + STALLED_AFTER + CHECK_EVERY;
             watch.outage.as_ref().is_some_and(|outage| {
@@ -59,19 +60,24 @@ impl Reporter for StalledFailovers<'_> {
 
     fn describe(&self, due: &[Finding<usize>]) -> Option<Opening> {
         let watch = &self.triggers.all()[due.first()?.detail];
-        let (workflow, region) = watch.names(self.situation.setup);
+        let (workflow, region) = watch.names(self.planner.situation.setup);
         let since = watch.stalled_since()?;
-        let stall = self
-            .triggers
-            .describe_stall(self.situation, watch, since, self.now);
+        let situation = self.planner.situation;
+        let stall = self.triggers.stall_view(situation, watch, since, self.now);
+
+        let site = &situation.setup.config.site.name;
+        let mut text = watch.describe_fault(self.planner);
+        text.actions.push(format!(
+            "{site} sees {region} lost, and {workflow} has not failed over: {}.",
+            stall.why
+        ));
+        text.choices
+            .push(IncidentChoice::with_command("To override:", stall.command));
 
         Some(Opening {
             incident: format!("{workflow}-stalled-{}", region.replace('-', "_")),
             since,
-            message: Message::new(
-                "stalled",
-                format!("Clients may be sent to a lost region: {stall}"),
-            ),
+            message: Message::new("stalled", text.to_string()),
         })
     }
 

@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pointsman_base::{Now, listed};
+use pointsman_routing::Setup;
 use pointsman_workflow::{Rehearsal, Rehearsals, Survival};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::incidents::{Condition, Finding, Incidents, Message, Opening, Reporter, Source};
+use crate::view::{IncidentChoice, IncidentText};
 
 /// Longer than a restart of a server, or a rejoin after a planned move.
 const WORSE_FOR: Duration = Duration::from_secs(180);
@@ -43,12 +45,29 @@ struct KnownRisk {
 
 /// Reports the workflows whose rehearsals end worse than usual.
 pub(crate) struct RehearsalAlarm<'a> {
+    pub setup: &'a Setup,
     pub results: &'a Rehearsals,
     pub unattended: &'a UnattendedWorkflows,
     pub now: Now,
 }
 
 impl<'a> RehearsalAlarm<'a> {
+    /// The subject of a sentence about the clients that these workflows move.
+    fn clients_of(&self, workflows: &[&str]) -> String {
+        let members = workflows.iter().filter_map(|it| self.setup.fleet.get(it));
+        let services = BTreeSet::from_iter(members.flat_map(|member| &member.services));
+        let names = services
+            .into_iter()
+            .map(|id| self.setup.config.services.name(*id));
+
+        let names = Vec::from_iter(names);
+        if names.is_empty() {
+            format!("The applications that {} protects", listed(workflows))
+        } else {
+            format!("Clients of {}", listed(&names))
+        }
+    }
+
     fn finding(
         &self,
         incidents: &Incidents,
@@ -117,17 +136,22 @@ impl<'a> Reporter for RehearsalAlarm<'a> {
 
     fn describe(&self, due: &[Finding<Self::Detail>]) -> Option<Opening> {
         let workflows: Vec<&str> = due.iter().map(|finding| finding.detail.0).collect();
-        let text = format!(
-            "Clients of {} are at risk in the next outage.{}\n\
-             For details: pointsman workflow ready",
-            listed(&workflows),
-            describe_results(due.iter().map(|finding| finding.detail))
-        );
+        let text = IncidentText {
+            causes: describe_results(due.iter().map(|finding| finding.detail)),
+            choices: vec![IncidentChoice::with_command(
+                "Remove that cause. To test again:",
+                "pointsman workflow ready",
+            )],
+            ..IncidentText::new(format!(
+                "{} are at risk in the next outage.",
+                self.clients_of(&workflows)
+            ))
+        };
 
         Some(Opening {
             incident: format!("unready-{}", self.now.wall.as_second()),
             since: self.now.wall,
-            message: Message::raised(text),
+            message: Message::raised(text.to_string()),
         })
     }
 
@@ -143,11 +167,13 @@ impl<'a> Reporter for RehearsalAlarm<'a> {
             let worst = Rehearsal::worst(self.results.get(workflow)?)?;
             Some((workflow, worst))
         });
-        Message::resolved(format!(
-            "The risk to the failover of {} has ended.{}",
-            listed(&workflows),
-            describe_results(current_results)
-        ))
+        let mut lines = describe_results(current_results);
+        let ended = format!(
+            "The risk to the failover of {} has ended.",
+            listed(&workflows)
+        );
+        lines.insert(0, ended);
+        Message::resolved(lines.join("\n"))
     }
 }
 
@@ -167,7 +193,7 @@ fn keeps_incident_open(rehearsal: &Rehearsal) -> bool {
 }
 
 /// One line for each of the first different results, with the workflows that have it.
-fn describe_results<'a>(results: impl Iterator<Item = (&'a str, &'a Rehearsal)>) -> String {
+fn describe_results<'a>(results: impl Iterator<Item = (&'a str, &'a Rehearsal)>) -> Vec<String> {
     let mut by_result: BTreeMap<&Rehearsal, Vec<&str>> = BTreeMap::new();
     for (workflow, rehearsal) in results {
         by_result.entry(rehearsal).or_default().push(workflow);
@@ -176,6 +202,6 @@ fn describe_results<'a>(results: impl Iterator<Item = (&'a str, &'a Rehearsal)>)
     by_result
         .iter()
         .take(REASONS_MAX)
-        .map(|(rehearsal, workflows)| format!("\n{}, {rehearsal}", listed(workflows)))
+        .map(|(rehearsal, workflows)| format!("{}, {rehearsal}", listed(workflows)))
         .collect()
 }

@@ -19,24 +19,45 @@ export const problemList = (problems, linked) =>
 export const problemPanel = (problems) => problems.length > 0 && panel("Problems", null, problemList(problems));
 
 /** @param {Problem} problem @param {boolean} isLinked @returns {Element} */
-function item({ severity, about, summary, asks, detail, commands, offers, needs_operator, members }, isLinked) {
+function item(problem, isLinked) {
+  const { severity, about, summary, asks, needs_operator, incident } = problem;
   const href = toSubject(about);
   const title = href && href !== location.hash.split("?")[0] ? html("a", { href }, prose(summary)) : prose(summary);
+  const classes = [incident && "incident", needs_operator && "waits", needs_operator && isLinked && "linked"];
   return html(
     "li",
-    { class: needs_operator && (isLinked ? "waits linked" : "waits"), "aria-current": isLinked && "true" },
+    { class: classes.filter(Boolean).join(" "), "aria-current": isLinked && "true" },
     badge({ tone: severity, caption: severity }),
     html("h3", {}, asks ? prose(asks) : title),
     asks && html("p", {}, title),
-    detail && html("p", {}, prose(detail)),
-    members.total > 0
-      ? html(
-          "details",
-          { class: "members" },
-          html("summary", {}, "Show each"),
-          problemList(members.rows),
-          more(members, toList("problems", { only: "single" })),
-        )
-      : actions(commands, offers),
+    incident ? incidentBody(problem, incident) : problemBody(problem),
   );
 }
+
+/** @param {Problem} problem */
+const problemBody = ({ detail, commands, offers, members }) => [
+  detail && html("p", {}, prose(detail)),
+  members.total > 0 ? memberList("Show each", members) : actions(commands, offers),
+];
+
+/** The same parts, in the same order, as a notification has. @param {Problem} problem @param {Incident} incident */
+function incidentBody({ detail, offers, members }, { choices }) {
+  const choice = (/** @type {Incident["choices"][0]} */ { what, risk, command }) =>
+    html("li", {}, prose(what), risk && [" ", html("b", {}, "Risk: "), prose(risk)], command && actions([command], []));
+  return [
+    detail && html("p", {}, prose(detail)),
+    choices.length > 0 && html("ul", { class: "options", "aria-label": "Your choices" }, choices.map(choice)),
+    actions([], offers),
+    memberList("Details", members),
+  ];
+}
+
+/** @param {string} label @param {Page<Problem>} members */
+const memberList = (label, members) =>
+  html(
+    "details",
+    { class: "members" },
+    html("summary", {}, label),
+    problemList(members.rows),
+    more(members, toList("problems", { only: "single" })),
+  );

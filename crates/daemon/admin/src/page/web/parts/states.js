@@ -59,6 +59,24 @@ export function ofProtection(isProtected) {
   return { tone: "warning", caption: isProtected === null ? "unknown" : "unprotected" };
 }
 
+/** @type {Record<string, State>} */
+const SERVER_STATES = {
+  writing: { tone: "good", caption: "primary" },
+  streaming: { tone: "good", caption: "standby" },
+  delayed: { tone: "warning", caption: "delayed standby" },
+  not_streaming: { tone: "warning", caption: "standby" },
+  follows_former_writer: { tone: "warning", caption: "follows the old primary" },
+  diverged: { tone: "warning", caption: "diverged standby" },
+  fenced: { tone: "warning", caption: "closed to applications" },
+  read_only: { tone: "critical", caption: "read-only primary" },
+  not_committing: { tone: "critical", caption: "cannot commit" },
+  down: { tone: "critical", caption: "down" },
+  silent: { tone: "critical", caption: "does not answer" },
+};
+
+/** @param {Server} server @returns {State} */
+export const ofServer = ({ state }) => SERVER_STATES[state] ?? { tone: "warning", caption: "unknown" };
+
 /** @param {Check} check @returns {State} */
 export function ofCheck({ verdict, unknown_for }) {
   if (verdict === "fail") return { tone: "critical", caption: "fails" };

@@ -15,6 +15,6 @@ export function timelineList(entries, now) {
       html("span", { class: `state ${severity ?? "good"}` }),
       html("div", {}, html("a", { href: toSubject(about) }, prose(summary)), detail && html("p", {}, prose(detail))),
     );
-  if (entries.length === 0) return empty("No flips, orders or executions.");
+  if (entries.length === 0) return empty("Nothing has happened yet.");
   return html("ol", { class: "timeline" }, entries.map(item));
 }

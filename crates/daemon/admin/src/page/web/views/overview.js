@@ -1,20 +1,21 @@
 // The first screen: are clients being served, what is wrong, and what waits for an operator?
 
-import { toItem, toList } from "../parts/address.js";
+import { toList } from "../parts/address.js";
 import { html } from "../parts/dom.js";
-import { bar, columns, empty, link, more, panel, quiet } from "../parts/layout.js";
+import { columns, more, panel } from "../parts/layout.js";
 import { mapPanel } from "../parts/map.js";
+import { picturePanel } from "../parts/picture.js";
 import { problemList } from "../parts/problems.js";
-import { ofExecution, ofRegion, state } from "../parts/states.js";
+import { state } from "../parts/states.js";
 import { serviceTable } from "../parts/tables.js";
-import { ago, count, number, prose } from "../parts/text.js";
+import { count, number, prose } from "../parts/text.js";
 import { timelineList } from "../parts/timeline.js";
 
 /** @typedef {State & {detail: Child, href: string}} Answer */
 
 /** @param {Overview} data @param {Context} context */
 export function overview(data, { head, now }) {
-  const { waiting, problems, regions, services, executions, timeline, sites } = data;
+  const { waiting, problems, regions, services, timeline } = data;
   const allWaiting = toList("problems", { only: "needs_operator" });
   const allProblems = problems.total > problems.rows.length && html("a", { href: toList("problems") }, "Show all");
   const urgent = [
@@ -23,18 +24,10 @@ export function overview(data, { head, now }) {
       panel(waiting.total > 0 ? "Other problems" : "Problems", allProblems, problemList(problems.rows)),
   ];
   const main = [
-    // The wrapper is always there, so that a new problem does not rebuild the panels below it.
-    html("div", { class: "urgent" }, urgent),
-    panel("Who is sent where", more(regions, toList("regions")), regionTiles(regions.rows, services.total)),
     services.total > 0 && panel("Services", more(services, toList("services")), serviceTable(services.rows, false)),
     mapPanel(regions.rows),
   ];
-  const side = [
-    executions.total > 0 &&
-      panel("Open executions", more(executions, toList("executions", { only: "open" })), open(executions.rows, now)),
-    sites.length > 0 && panel("Sites", null, siteList(sites)),
-    panel("Timeline", more(timeline, toList("timeline")), timelineList(timeline.rows, now)),
-  ];
+  const side = panel("Timeline", more(timeline, toList("timeline")), timelineList(timeline.rows, now));
   return [
     html("h1", { class: "unseen" }, "Overview"),
     html(
@@ -44,6 +37,8 @@ export function overview(data, { head, now }) {
       card("What is wrong?", wrong(data, head)),
       card("What needs an operator?", needed(data, allWaiting)),
     ),
+    // The picture comes first, so that no number of problems pushes it off the screen.
+    html("div", { class: "lead" }, picturePanel(data), html("div", { class: "urgent" }, urgent)),
     columns(main, side),
   ];
 }
@@ -99,58 +94,19 @@ function wrong({ worst, regions }, { critical, warnings }) {
   }
   const caption = [critical > 0 && `${number(critical)} critical`, warnings > 0 && count(warnings, "warning")];
   const tone = critical > 0 ? "critical" : "warning";
-  return { tone, caption: caption.filter(Boolean).join(", "), detail: prose(worst.summary), href };
+  return {
+    tone,
+    caption: caption.filter(Boolean).join(", "),
+    detail: prose(worst.incident?.causes[0] ?? worst.summary),
+    href,
+  };
 }
 
 /** @param {Overview} data @param {string} href @returns {Answer} */
 function needed({ waiting }, href) {
   const [first] = waiting.rows;
-  if (!first) return { tone: "good", caption: "Nothing", detail: "Pointsman waits for no command.", href };
+  if (!first) return { tone: "good", caption: "Nothing", detail: "No decision is waiting.", href };
   const tone = first.severity === "critical" ? "critical" : "warning";
-  return { tone, caption: count(waiting.total, "decision"), detail: prose(first.summary), href };
-}
-
-/** @param {RegionRow[]} regions @param {number} total the number of services */
-function regionTiles(regions, total) {
-  const most = Math.max(1, ...regions.map((region) => region.services));
-  const tile = (/** @type {RegionRow} */ region) => {
-    const shown = ofRegion(region);
-    const used = total > 0 && (region.services > 0 ? count(region.services, "service") : "no clients");
-    return html(
-      "a",
-      { class: `tile ${shown.tone}`, href: toItem("regions", region.name) },
-      html("b", {}, region.name),
-      html("span", {}, state(shown), quiet(used)),
-      bar(0, region.services / most, shown.tone),
-    );
-  };
-  return regions.length > 0 ? html("div", { class: "tiles" }, regions.map(tile)) : empty("No region is configured.");
-}
-
-/** @param {ExecutionRow[]} executions @param {number} now */
-function open(executions, now) {
-  const item = (/** @type {ExecutionRow} */ row) =>
-    html(
-      "li",
-      {},
-      link("executions", row.id),
-      state(ofExecution(row)),
-      html(
-        "p",
-        {},
-        `${row.from} → ${row.to} · ${row.stages_done} of ${count(row.stages, "stage")} · `,
-        ago(row.started, now),
-      ),
-    );
-  return html("ul", { class: "brief" }, executions.map(item));
-}
-
-/** @param {SiteRow[]} sites */
-function siteList(sites) {
-  const item = (/** @type {SiteRow} */ site) => {
-    const roles = [site.here && "this site", site.leads && "leader"].filter(Boolean).join(", ");
-    const name = html("span", {}, html("b", {}, site.name), " ", quiet(roles));
-    return html("li", {}, name, state({ tone: site.severity ?? "good", caption: site.state }));
-  };
-  return html("ul", { class: "brief" }, sites.map(item));
+  const detail = prose(first.incident?.actions.at(-1) ?? first.summary);
+  return { tone, caption: count(waiting.total, first.incident ? "incident" : "decision"), detail, href };
 }

@@ -21,7 +21,9 @@ function nextOutage({ lost, result, within_seconds, why, by_design, trusted }) {
     recovers: { tone: "good", caption: `recovers unattended within ${within_seconds} s` },
     asks: { tone: "notice", caption: "will ask" },
     unknown: { tone: "notice", caption: "unknown" },
-    fails: { tone: by_design ? "warning" : "critical", caption: "will not recover" },
+    fails: by_design
+      ? { tone: "warning", caption: "no automatic failover" }
+      : { tone: "critical", caption: "will not recover" },
   };
   const what = lost.writer_of ? `the writer of \`${lost.writer_of}\`` : lost.region;
   const notes = [why && `If ${what} is lost: ${why}`, trusted && `Taken on trust: ${trusted.join("; ")}`];
