@@ -221,7 +221,7 @@ pub enum Command {
         /// also matches by its DNS names. The summary of problems is always complete.
         #[arg(value_name = "NAME")]
         names: Vec<String>,
-        /// Lists only the entries that have a problem.
+        /// Lists only the entries that have a problem, and the details of each incident.
         #[arg(long)]
         problems: bool,
         /// Lists only the services, workflows and clusters of the included file with this name,

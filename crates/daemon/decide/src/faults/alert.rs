@@ -70,7 +70,8 @@ pub(super) fn choice(alert: &AlertView) -> IncidentChoice {
     choice.command.clone_from(&alert.command);
 
     if promotes {
-        choice.what = format!("{}.", choice.what.trim_end_matches(':'));
+        // The risk follows, so the advice cannot lead up to the command.
+        choice.what = choice.what.replace("To make ", "Make ").replace("writer:", "writer.");
         choice.risk = Some("Commits that have not been replicated are lost.".to_owned());
     }
     choice

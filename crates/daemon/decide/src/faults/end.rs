@@ -142,7 +142,14 @@ impl Planner<'_> {
     /// The command that runs the workflow again, if the daemon would accept it.
     fn repetition(self, view: &ExecutionView, now: Now) -> Option<IncidentChoice> {
         let setup = self.situation.setup;
-        let workflow = &setup.workflows[setup.fleet.position(&view.workflow)?];
+        let position = setup.fleet.position(&view.workflow)?;
+
+        // A rejoin ends no outage.
+        if !setup.config.workflows[position].returns.is_empty() {
+            return None;
+        }
+
+        let workflow = &setup.workflows[position];
         let source = setup.config.regions.id(&view.deactivate)?;
         let order = self.situation.order_to_run_out_of(workflow, source, now);
 
