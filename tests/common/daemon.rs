@@ -486,7 +486,7 @@ impl Daemon {
             &format!("the problem {kind} about {about:?}"),
             Duration::from_secs(10),
             || {
-                let problems = self.get("/v1/page/problems");
+                let problems = self.get("/v1/page/problems?only=single");
                 let mut rows = problems["view"]["rows"].as_array().unwrap().iter();
                 rows.any(|row| row["kind"] == kind && row["about"]["name"].as_str() == about)
             },

@@ -29,6 +29,8 @@ pub struct Setup<'a> {
     pub other_workflow: Option<(&'a str, &'a str, &'a str)>,
     /// Further top-level keys of the configuration, as for [`Deployment::configure`].
     pub more: &'a str,
+    /// Whether the daemon has an HTTP listener, for a browser.
+    pub has_http: bool,
     /// The daemon's binary; by default the one under test.
     pub program: Option<PathBuf>,
 }
@@ -176,7 +178,11 @@ impl Replicated {
 
     /// Each of `members` lists the servers of one region, separated by semicolons.
     pub fn with_members(product: &str, members: &[String], logins: &str, setup: Setup) -> Self {
-        let deployment = Deployment::new("failovers", &REGIONS[..members.len()]);
+        let mut deployment = Deployment::new("failovers", &REGIONS[..members.len()]);
+        if setup.has_http {
+            deployment = deployment.with_http();
+        }
+
         let across = REGIONS
             .iter()
             .zip(members)

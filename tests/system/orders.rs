@@ -264,8 +264,8 @@ fn a_failback_needs_approval() {
             .all(|it| names(&asked, it)),
         "{asked}"
     );
-    let (_, command) = asked.split_once("`pointsman ").unwrap();
-    let command = format!("{BINARY} {}", command.trim_end_matches('`'));
+    let (_, command) = asked.split_once("\npointsman workflow run ").unwrap();
+    let command = format!("{BINARY} workflow run {}", command.lines().next().unwrap());
     assert_eq!(
         site.daemon
             .metric("pointsman_trigger{workflow=\"failover\",state=\"blocked\"}"),

@@ -100,8 +100,9 @@ fn status_puts_problems_first_and_takes_a_filter() {
     );
     let begins_with_problem = |text: &str| {
         text.lines()
-            .nth(1)
-            .is_some_and(|line| names(line, "us") && names(line, "unreachable"))
+            .skip(1)
+            .find(|line| !line.is_empty())
+            .is_some_and(|line| line.starts_with("us is down"))
     };
     let output = daemon.cli(&["status"]);
     assert!(begins_with_problem(&output.out), "{output}");

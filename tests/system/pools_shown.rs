@@ -203,10 +203,17 @@ fn many_failed_pools_are_one_problem_and_a_short_table() {
     assert_has(
         &site.daemon.run(&["status"]).out,
         &[
+            "and 57 more services get no working region",
+            "in total: 1 critical, 0 warnings",
+            "and 10 more, 10 with a problem",
+        ],
+    );
+    assert_has(
+        &site.daemon.run(&["status", "--problems"]).out,
+        &[
             "60 pools in eu are below their minimum",
             "60 addresses in eu have failed",
             "60 services send clients to a pool in eu",
-            "and 10 more, 10 with a problem",
         ],
     );
 }

@@ -76,7 +76,10 @@ fn a_question_ends_with_its_outage_and_the_next_one_is_handled() {
 
     let status = site.daemon.cli(&["status"]);
     assert!(
-        status.out.contains(first) && status.out.contains(&asked.id.0),
+        status
+            .out
+            .contains("Clients of shop cannot write to `db` since ")
+            && status.out.contains(&asked.id.0),
         "{status}"
     );
     site.daemon.until_problem("decision", Some(&asked.id.0));

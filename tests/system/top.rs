@@ -180,7 +180,7 @@ fn absent() -> Daemon {
     daemon
 }
 
-const PROBLEMS: [&str; 4] = ["NEEDS YOU", "東京", "CRITICAL", "fra has been unreachable"];
+const PROBLEMS: [&str; 4] = ["NEEDS YOU", "東京", "1 critical", "fra is down since"];
 
 #[test]
 fn shows_an_incident_and_scrolls_filters_and_resizes() {
@@ -225,14 +225,10 @@ fn says_that_its_data_is_stale_while_the_daemon_hangs_or_is_gone() {
         "STALE since",
         "waiting for the daemon",
         "[Problems]",
-        "fra has been unreachable",
+        "fra is down since",
     ]);
     daemon.kill();
-    window.wait_for(&[
-        "STALE since",
-        "cannot be reached",
-        "fra has been unreachable",
-    ]);
+    window.wait_for(&["STALE since", "cannot be reached", "fra is down since"]);
     daemon.start();
     until("current data", PATIENCE, || {
         !window.wait_for(&["site fra1"]).contains("STALE")

@@ -66,7 +66,7 @@ fn hostile_text_in_every_field_stays_text() {
     report(&daemon, "eu-west", "fail", MARKUP);
     let id = daemon.executions()[0].id.to_string();
     browser.open(&daemon, "");
-    browser.wait_for(".problems", "eu-west has been unreachable");
+    browser.wait_for(".problems", "eu-west is down");
 
     let mut assert_harmless = |page: &str| {
         browser.open(&daemon, page);

@@ -24,8 +24,9 @@ fn a_service_on_a_dead_region_is_red_until_the_shown_command_moves_it() {
 
     report(&daemon, "eu-west", "fail", "status 500");
     browser.wait_for(".answer.critical", "No: 1 of 2 services affected");
-    let problem = "cart sends clients to the unhealthy region eu-west";
-    assert_eq!(browser.texts(".problems h3")[0], problem);
+    let problem = "Clients of cart are sent to eu-west, which is down";
+    let problems = browser.texts(".problems h3");
+    assert!(problems[0].starts_with(problem), "{problems:?}");
     assert_eq!(browser.texts("tr:has(.state.critical) .name"), ["cart"]);
     assert_eq!(browser.texts("tr:has(.state.good) .name"), ["www"]);
     browser.wait_for(".timeline", "eu-west became unreachable");
@@ -35,7 +36,9 @@ fn a_service_on_a_dead_region_is_red_until_the_shown_command_moves_it() {
         "the command line agrees: {output}"
     );
 
-    paste(&daemon, &browser.texts(".waits code")[0]);
+    let commands = browser.texts(".waits code");
+    assert_eq!(commands[0], "pointsman probe eu-west");
+    paste(&daemon, &commands[1]);
     browser.wait_for(".answer.good", "Yes, 2 of 2 services");
     browser.wait_for(".timeline", "cart was dialled away from eu-west");
 
@@ -83,7 +86,8 @@ fn a_question_is_shown_with_its_commands_and_ends_with_its_execution() {
         true
     );
     let id = daemon.executions()[0].id.to_string();
-    let commands = browser.texts(".actions code");
+    let mut commands = browser.texts(".actions code");
+    assert_eq!(commands.remove(0), "pointsman probe eu-west");
     assert_eq!(
         commands,
         daemon.executions()[0].decisions[0].commands,

@@ -118,14 +118,11 @@ async fn two_persons_take_a_stuck_failover_from_the_notification_to_its_end() {
         ["Decline…", "Cancel execution…"]
     );
     alice.shoot_all("incident-overview");
+    let status = site.daemon.cli(&["status"]);
+    let first_incident = status.out.split("\n\n").nth(1).unwrap();
     assert!(
-        site.daemon
-            .cli(&["status"])
-            .out
-            .lines()
-            .nth(1)
-            .unwrap()
-            .contains("workflow show")
+        first_incident.contains("Approved by alice") && first_incident.contains("workflow approve"),
+        "{status}"
     );
 
     let mut bob = phone(&site, "bob", &link);

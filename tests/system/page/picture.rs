@@ -13,6 +13,7 @@ fn it_follows_a_failover_of_a_database() {
     let [mut fra, ams] = postgres(&[]);
     let setup = Setup {
         triggers: &["fra"],
+        has_http: true,
         ..Setup::default()
     };
     let world = Replicated::postgres(&[&fra, &ams], setup);

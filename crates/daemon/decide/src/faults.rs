@@ -20,6 +20,7 @@ pub(crate) use self::end::is_unplanned_promotion;
 pub(crate) use self::names::first_lines;
 
 use pointsman_base::{Health, RegionId, ServiceId, Timestamp};
+use pointsman_config::Mode;
 use pointsman_region::Why;
 
 use self::database::{DatabaseFault, DatabaseFaultKind};
@@ -105,6 +106,21 @@ impl Fault<'_> {
         self.loss.as_ref().is_some_and(|loss| loss.is_local)
     }
 
+    /// Forgets a failure that only this site sees if a database in the region is really down, so
+    /// that the text is about the outage.
+    fn without_local_loss(mut self) -> Self {
+        let is_down = |fault: &DatabaseFault<'_>| {
+            fault.kind.affects_clients() && fault.kind != DatabaseFaultKind::HiddenPrimary
+        };
+        if self.is_local()
+            && self.loss_beyond_databases().is_some()
+            && self.databases.iter().any(is_down)
+        {
+            self.loss = None;
+        }
+        self
+    }
+
     /// The databases that have the most urgent kind of fault.
     fn worst_databases(&self) -> Vec<&DatabaseFault<'_>> {
         let worst = self.databases.iter().map(|fault| fault.kind).min();
@@ -151,15 +167,22 @@ impl Fault<'_> {
             };
         }
 
+        // A site that only observes does not know where the clients are.
+        let elsewhere = if situation.setup.config.mode == Mode::Observe {
+            ""
+        } else {
+            " Clients are served elsewhere."
+        };
+
         if kind.is_some() {
             database::impact(situation, &worst)
         } else if self.services.is_empty() {
             format!("{region} is down{began}.")
         } else if self.loss.is_some() {
-            format!("{region} is down{began}. Clients are served elsewhere.")
+            format!("{region} is down{began}.{elsewhere}")
         } else {
             let services = situation.some_services(&self.services);
-            format!("{region} cannot serve {services}{began}. Clients are served elsewhere.")
+            format!("{region} cannot serve {services}{began}.{elsewhere}")
         }
     }
 
@@ -242,5 +265,27 @@ pub(crate) fn repair_servers(regions: &str) -> IncidentChoice {
     IncidentChoice::with_command(
         format!("Repair the failing servers in {regions}. To list their checks:"),
         "pointsman status --problems",
+    )
+}
+
+/// Separates the command with which the description of a trigger may end, such as
+/// ``…; to move anyway: `pointsman workflow run …` ``, so that it gets a line of its own.
+pub(crate) fn split_off_command(description: &str) -> (&str, Option<IncidentChoice>) {
+    let parts = description.strip_suffix('`').and_then(|text| {
+        let (before, arguments) = text.split_once(": `pointsman workflow run ")?;
+        let (reason, purpose) = before.rsplit_once("; to ")?;
+        Some((reason, purpose, arguments))
+    });
+    let Some((reason, purpose, arguments)) = parts else {
+        return (description, None);
+    };
+
+    let command = format!("pointsman workflow run {arguments}");
+    (
+        reason,
+        Some(IncidentChoice::with_command(
+            format!("To {purpose}:"),
+            command,
+        )),
     )
 }

@@ -328,7 +328,9 @@ fn without_its_key_a_crash_loop_only_pages() {
     );
     it.crash(8);
     assert!(
-        it.commits_in(EU) && it.was_paged("keeps crashing. To make us-east the writer"),
+        it.commits_in(EU)
+            && it.was_paged("keeps crashing")
+            && it.was_paged("Make us-east the writer. Risk:"),
         "{:#?}",
         it.pages
     );

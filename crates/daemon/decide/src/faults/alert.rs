@@ -71,7 +71,10 @@ pub(super) fn choice(alert: &AlertView) -> IncidentChoice {
 
     if promotes {
         // The risk follows, so the advice cannot lead up to the command.
-        choice.what = choice.what.replace("To make ", "Make ").replace("writer:", "writer.");
+        choice.what = choice
+            .what
+            .replace("To make ", "Make ")
+            .replace("writer:", "writer.");
         choice.risk = Some("Commits that have not been replicated are lost.".to_owned());
     }
     choice

@@ -147,6 +147,17 @@ impl<'a> DatabaseFault<'a> {
             .host
     }
 
+    /// The hosts of all servers in the first one's state. Any of them may have been the primary.
+    fn hosts(&self) -> String {
+        let topology = self.database.topology();
+        let role = topology.role(self.servers[0]);
+        let alike = self.servers.iter().filter(|it| topology.role(**it) == role);
+
+        let nodes = &self.database.scope.op.nodes;
+        let hosts = BTreeSet::from_iter(alike.map(|it| &nodes[*it].target.address.host));
+        some_of(&Vec::from_iter(hosts), "host")
+    }
+
     /// One sentence about the first server and those that are in the same state.
     fn describe_servers(&self) -> String {
         let first = self.servers[0];
@@ -249,15 +260,39 @@ impl<'a> DatabaseFault<'a> {
     /// What an operator would do without Pointsman; `None` if nothing like that would help.
     pub fn remedy(&self) -> Option<IncidentChoice> {
         let mut remedy = IncidentChoice::new(self.describe_remedy()?);
-        if self.kind == DatabaseFaultKind::ServerDown
-            && self.is_unfenced(self.servers[0])
-            && !self.is_barred()
-        {
-            let risk = "It accepts writes until Pointsman reaches it, and those are lost. Keep \
-                        applications away from it until then.";
-            remedy.risk = Some(risk.to_owned());
-        }
+        remedy.risk = self.risk_of_remedy().map(str::to_owned);
         Some(remedy)
+    }
+
+    fn risk_of_remedy(&self) -> Option<&'static str> {
+        if self.kind == DatabaseFaultKind::OldPrimaryBack {
+            return Some("This destroys the commits that only it has. Save them first.");
+        }
+
+        let server = self.servers[0];
+        let may_start = matches!(
+            self.kind,
+            DatabaseFaultKind::ServerDown | DatabaseFaultKind::NoPrimary
+        ) && !self.is_barred();
+        if !may_start {
+            return None;
+        }
+
+        // Probes show no primary while a promotion runs, or if its outcome is unknown.
+        let holder = self.planner.situation.engine.holder(self.name());
+        let is_being_replaced = self.kind == DatabaseFaultKind::NoPrimary
+            && holder.is_some_and(|holder| holder.changes_roles);
+
+        if self.is_unfenced(server) {
+            Some(
+                "It accepts writes until Pointsman reaches it, and those are lost. Keep \
+                 applications away from it until then.",
+            )
+        } else if is_being_replaced {
+            Some("A standby may have been promoted already, and there would be two primaries.")
+        } else {
+            None
+        }
     }
 
     fn describe_remedy(&self) -> Option<String> {
@@ -289,9 +324,12 @@ impl<'a> DatabaseFault<'a> {
             )),
             _ if self.database.scope.op.is_managed() => Some(format!("Repair {host}.")),
             _ => match topology.role(server) {
-                NodeRole::Refuses => Some(format!("Start the database server on {host}.")),
+                NodeRole::Refuses => {
+                    Some(format!("Start the database server on {}.", self.hosts()))
+                }
                 NodeRole::Silent => Some(format!(
-                    "Repair {host} or its network, or restart the database server if it hangs."
+                    "Repair {} or its network, or restart the database server if it hangs.",
+                    self.hosts()
                 )),
                 NodeRole::Stuck | NodeRole::Writer => Some(format!(
                     "Repair what keeps {host} from committing, such as a full or hanging disk."

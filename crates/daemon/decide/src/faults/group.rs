@@ -44,7 +44,7 @@ impl<'a> Planner<'a> {
                 databases: databases.remove(&region).unwrap_or_default(),
                 services: services.remove(&region).unwrap_or_default(),
             };
-            faults.extend(fault.split());
+            faults.extend(fault.without_local_loss().split());
         }
         faults
     }
@@ -83,13 +83,14 @@ impl<'a> Planner<'a> {
     /// The trouble of a database, with the loss of the region in which it has that trouble.
     pub(super) fn fault_of_database(self, cluster: &str) -> Option<Fault<'a>> {
         let database = DatabaseFault::of(self, cluster)?;
-        Some(Fault {
+        let fault = Fault {
             situation: self.situation,
             region: database.region,
             loss: RegionLoss::of(self.situation, database.region),
             databases: vec![database],
             services: Vec::new(),
-        })
+        };
+        Some(fault.without_local_loss())
     }
 
     /// What makes the health of a region known again, if a database's probe is the reason.
@@ -143,7 +144,7 @@ impl<'a> Planner<'a> {
             databases,
             services: services.iter().copied().filter(fails).collect(),
         };
-        (!fault.is_empty()).then_some(fault)
+        (!fault.is_empty()).then(|| fault.without_local_loss())
     }
 }
 
@@ -161,9 +162,14 @@ impl Fault<'_> {
         }
 
         let mut faults = Vec::new();
-        for databases in by_kind.into_values() {
-            let users = BTreeSet::from_iter(databases.iter().flat_map(|it| &it.services));
-            let services = self.services.extract_if(.., |it| users.contains(it));
+        for (kind, databases) in by_kind {
+            // A stopped standby is not the reason why a service fails.
+            let mut users: BTreeSet<ServiceId> = BTreeSet::new();
+            if kind.affects_clients() {
+                users.extend(databases.iter().flat_map(|it| &it.services));
+            }
+
+            let services = self.services.extract_if(.., |it| users.contains(&*it));
             faults.push(Self {
                 situation: self.situation,
                 region: self.region,

@@ -11,7 +11,7 @@ use super::alert::{self, SYMPTOMS};
 use super::database::DatabaseFaultKind;
 use super::decision::NEEDS_DECISION;
 use super::names::{first_lines, since, some_of};
-use super::{Fault, RegionLoss};
+use super::{Fault, RegionLoss, split_off_command};
 use crate::view::{IncidentChoice, IncidentText, IncidentView, SiteView, Status};
 use crate::workflows::planner::Planner;
 
@@ -42,13 +42,19 @@ impl Planner<'_> {
         let consequences = Vec::from_iter(faults.extract_if(.., |it| is_consequence(it, self)));
         faults.sort_by_key(|fault| !fault.affects_clients());
 
-        let mut incidents = lister.of_alerts();
+        // The first incident about a database explains what else is wrong with it.
+        let alerts = lister.of_alerts().into_iter();
+        let (mut incidents, harmless): (Vec<_>, Vec<_>) = alerts.partition(|it| it.affects_clients);
         incidents.extend(faults.iter().map(|fault| lister.of_fault(fault)));
+        incidents.extend(harmless);
+
         for fault in &consequences {
             let cause = lister.incident_behind(fault.region, &mut incidents);
             match cause {
-                Some(incident) => absorb(incident, fault),
-                None => incidents.push(lister.of_fault(fault)),
+                Some(incident) if incident.affects_clients || !fault.affects_clients() => {
+                    absorb(incident, fault);
+                }
+                _ => incidents.push(lister.of_fault(fault)),
             }
         }
         lister.add_degraded_regions(&mut incidents);
@@ -89,7 +95,6 @@ fn is_consequence(fault: &Fault<'_>, planner: Planner<'_>) -> bool {
 
 fn absorb(incident: &mut IncidentView, fault: &Fault<'_>) {
     incident.regions.push(fault.region_name().to_owned());
-    incident.affects_clients |= fault.affects_clients();
 
     let known = BTreeSet::from_iter(incident.services.clone());
     let services = service_names(fault).into_iter();
@@ -139,9 +144,10 @@ impl Lister<'_> {
             ..IncidentView::default()
         };
 
+        let databases = BTreeSet::from_iter(fault.databases.iter().map(|it| it.name()));
         let alerts = self.status.database_alerts.iter();
         let alerts = alerts
-            .filter(|it| SYMPTOMS.contains(&it.kind) && incident.databases.contains(&it.cluster));
+            .filter(|it| SYMPTOMS.contains(&it.kind) && databases.contains(it.cluster.as_str()));
         let alerts = Vec::from_iter(alerts);
         incident.alerts = Vec::from_iter(BTreeSet::from_iter(alerts.iter().map(|it| it.kind)));
 
@@ -156,8 +162,8 @@ impl Lister<'_> {
         if waiting.is_empty() {
             let choices = alerts.into_iter().take(COMMANDS_MAX).map(alert::choice);
             add_new_choices(&mut incident.text, choices);
-            add_new_choices(&mut incident.text, self.ways_out(fault));
         }
+        add_new_choices(&mut incident.text, self.ways_out(fault, &waiting));
         self.add_decisions(&waiting, &mut incident);
         incident
     }
@@ -187,19 +193,22 @@ impl Lister<'_> {
     }
 
     /// Removes the waiting executions that respond to a fault. A planned move of something else
-    /// out of the same region is a matter of its own.
+    /// out of a region that works is a matter of its own.
     fn take_waiting(&mut self, fault: &Fault<'_>, incident: &IncidentView) -> Vec<ExecutionView> {
         let region = fault.region_name();
         let workflows = BTreeSet::from_iter(&incident.workflows);
+        let databases = BTreeSet::from_iter(&incident.databases);
         let responds = |view: &mut ExecutionView| {
             let moves_database = view.moves.iter().any(|movement| {
-                matches!(&movement.what, Moved::Database(name) if incident.databases.contains(name))
+                matches!(&movement.what, Moved::Database(name) if databases.contains(name))
             });
-            let is_triggered =
-                matches!(&view.cause, Cause::Flip { region: lost, .. } if lost == region);
             let is_own = workflows.contains(&view.workflow)
                 && (view.deactivate == region || view.moves.is_empty());
-            moves_database || is_own || (is_triggered && fault.loss.is_some())
+            let is_triggered =
+                matches!(&view.cause, Cause::Flip { region: lost, .. } if lost == region);
+            let leaves_lost_region =
+                fault.loss.is_some() && (is_triggered || view.deactivate == region);
+            moves_database || is_own || leaves_lost_region
         };
         self.waiting.extract_if(.., responds).collect()
     }
@@ -242,13 +251,23 @@ impl Lister<'_> {
             }
         }
 
-        for ((can_start, description), workflows) in triggers {
+        let has_more_triggers = triggers.len() > COMMANDS_MAX;
+        for ((can_start, description), workflows) in triggers.into_iter().take(COMMANDS_MAX) {
             let workflows = named_workflows(&workflows);
+            let (description, choice) = split_off_command(description);
+            add_new_choices(&mut incident.text, choice);
             actions.push(if can_start {
                 format!("{workflows}: {description}.")
             } else {
                 format!("{workflows} cannot start automatically: {description}.")
             });
+        }
+        if has_more_triggers {
+            let all = IncidentChoice::with_command(
+                "List the other workflows that have not started.",
+                "pointsman workflow list",
+            );
+            add_new_choices(&mut incident.text, [all]);
         }
         if !running.is_empty() && !is_rejoining {
             let running = some_of(&backticked(&running), "workflow");
@@ -278,15 +297,24 @@ impl Lister<'_> {
             .extend(situation.describe_answers(&moved));
     }
 
-    /// The commands for clients that nothing else moves out of a region.
-    fn ways_out(&self, fault: &Fault<'_>) -> Vec<IncidentChoice> {
+    /// The commands for clients that nothing moves out of a region, not even an approval of the
+    /// `waiting` executions.
+    fn ways_out(&self, fault: &Fault<'_>, waiting: &[ExecutionView]) -> Vec<IncidentChoice> {
         let region = fault.region_name();
         let config = &self.planner.situation.setup.config;
         let stuck = fault.stuck_services().into_iter();
-        let stuck = BTreeSet::from_iter(stuck.map(|id| &**config.services.name(id)));
+        let mut stuck = BTreeSet::from_iter(stuck.map(|id| &**config.services.name(id)));
+        for movement in waiting.iter().flat_map(|view| &view.moves) {
+            if let Moved::Service(name) = &movement.what {
+                stuck.remove(name.as_str());
+            }
+        }
+
+        let asking = BTreeSet::from_iter(waiting.iter().map(|view| &view.workflow));
+        let stalls = self.status.stalls.iter();
+        let stalls = stalls.filter(|it| it.region == region && !asking.contains(&it.workflow));
 
         let mut choices = Vec::new();
-        let stalls = self.status.stalls.iter().filter(|it| it.region == region);
         choices.extend(stalls.take(COMMANDS_MAX).map(|stall| {
             let what = format!(
                 "{} has not failed over: {}. To override:",
@@ -359,7 +387,10 @@ impl Lister<'_> {
         );
 
         let mut incidents = incidents.iter_mut();
-        incidents.find(|incident| names.iter().any(|name| incident.databases.contains(name)))
+        incidents.find(|incident| {
+            incident.explains_databases()
+                && names.iter().any(|name| incident.databases.contains(name))
+        })
     }
 
     /// Adds the regions that still serve, but are degraded or unknown because of an incident.

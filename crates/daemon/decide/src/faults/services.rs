@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use pointsman_base::{ClusterId, Health, RegionId, ServiceId, listed};
-use pointsman_config::CheckKind;
+use pointsman_config::{CheckKind, Mode};
 use pointsman_policy::EndpointReadiness;
 use pointsman_region::Why;
 
@@ -97,15 +97,20 @@ impl Situation<'_> {
             by_regions.entry(regions).or_default().push(service);
         }
 
+        let (gives, sends) = if self.setup.config.mode == Mode::Observe {
+            ("would give", "would send")
+        } else {
+            ("gives", "sends")
+        };
         let line = |(regions, services): (Vec<RegionId>, Vec<ServiceId>)| {
             let services = self.some_services(&services);
             if regions.is_empty() {
-                return format!("Pointsman gives the clients of {services} no address.");
+                return format!("Pointsman {gives} the clients of {services} no address.");
             }
 
             let names = &self.setup.config.regions;
             let regions = listed(&Vec::from_iter(regions.iter().map(|it| names.name(*it))));
-            format!("Pointsman sends the clients of {services} to {regions}.")
+            format!("Pointsman {sends} the clients of {services} to {regions}.")
         };
         first_lines(by_regions.into_iter().map(line).collect())
     }

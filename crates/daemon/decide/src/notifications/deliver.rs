@@ -259,7 +259,7 @@ impl Notices {
                         );
                     }
 
-                    if settled && is_unplanned_promotion(&view) && !self.has_sent_question(&view) {
+                    if settled && is_unplanned_promotion(&view) {
                         opened.insert(execution.clone(), failover_incident(situation, &view));
                     }
 
@@ -292,11 +292,14 @@ impl Notices {
             }
         }
 
-        for ((execution, about, _), pending) in &mut self.pending {
+        for ((execution, about, channel), pending) in &mut self.pending {
             pending.routine = routine.get(execution).cloned();
 
             // A retry must not open a second incident because the region has recovered meanwhile.
-            if about == OVER && pending.opens.is_none() {
+            if about == OVER
+                && pending.opens.is_none()
+                && !has_got_question(self.delivered.get(execution), channel)
+            {
                 pending.opens = opened.get(execution).cloned();
             }
         }
@@ -308,12 +311,6 @@ impl Notices {
     fn is_delivered(&self, setup: &Setup, execution: &str, subject: &str) -> bool {
         let accepted = self.delivered.get(execution).and_then(|it| it.get(subject));
         accepted.is_some_and(|channels| self.audience(setup, execution).is_subset(channels))
-    }
-
-    /// Whether a channel has accepted a question of an execution, so that somebody knows of it.
-    fn has_sent_question(&self, view: &ExecutionView) -> bool {
-        let mut sent = self.delivered.get(&view.id.0).into_iter().flatten();
-        sent.any(|(subject, channels)| subject.contains(QUESTION) && !channels.is_empty())
     }
 
     /// The messages to send now.
@@ -383,6 +380,12 @@ fn failover_incident(situation: Situation<'_>, view: &ExecutionView) -> String {
         }
         None => format!("{}/failover", view.id),
     }
+}
+
+/// Whether a channel has accepted a question of an execution, so that its readers know of it.
+fn has_got_question(sent: Option<&SentNotice>, channel: &str) -> bool {
+    let mut sent = sent.into_iter().flatten();
+    sent.any(|(subject, channels)| subject.contains(QUESTION) && channels.contains(channel))
 }
 
 /// The incident that a message opens at a pager, and those that it resolves. Each question and the

@@ -7,6 +7,7 @@ use pointsman_failover::TriggerState;
 
 use super::summary::TriggerSummary;
 use super::{NOTIFY_BLOCKED_AFTER, Triggers, Watch};
+use crate::faults::split_off_command;
 use crate::incidents::{Condition, Finding, Incidents, Message, Opening, Reporter, Source};
 use crate::workflows::planner::Planner;
 
@@ -68,9 +69,10 @@ impl Reporter for BlockedTriggers<'_> {
 
         let TriggerSummary { phase, description } = situation.describe_watch(watch, self.now.mono);
         let mut text = watch.describe_fault(self.planner);
-        text.actions.push(format!(
-            "{workflow} cannot start automatically: {description}"
-        ));
+        let (reason, choice) = split_off_command(&description);
+        text.actions
+            .push(format!("{workflow} cannot start automatically: {reason}"));
+        text.choices.extend(choice);
 
         let turn = watch.state.turn().unwrap_or_default();
         Some(Opening {

@@ -61,6 +61,16 @@ pub struct IncidentChoice {
     pub command: Option<String>,
 }
 
+impl IncidentView {
+    /// Whether it can be the reason why its databases are unhealthy or unprotected.
+    pub fn explains_databases(&self) -> bool {
+        !matches!(
+            self.alerts[..],
+            [AlertKind::IdleSlots | AlertKind::LoweredDurability]
+        )
+    }
+}
+
 impl IncidentText {
     pub(crate) fn new(impact: impl Into<String>) -> Self {
         Self {

@@ -66,7 +66,7 @@ impl Picture {
 
         let database_count = databases.len();
         let troubled_databases = databases.iter().filter(|it| is_troubled(it)).count();
-        databases.sort_by_key(|database| (has_primary(database), !is_troubled(database)));
+        databases.sort_by_key(|database| (has_one_primary(database), !is_troubled(database)));
         databases.truncate(DATABASES_MAX);
 
         Self {
@@ -78,15 +78,16 @@ impl Picture {
     }
 }
 
-fn has_primary(database: &DatabaseStatus) -> bool {
-    let mut servers = database.servers.iter();
-    servers.any(|server| server.state == ServerState::Writing)
+fn has_one_primary(database: &DatabaseStatus) -> bool {
+    let servers = database.servers.iter();
+    let primaries = servers.filter(|server| server.state == ServerState::Writing);
+    primaries.count() == 1
 }
 
 fn is_troubled(database: &DatabaseStatus) -> bool {
     let works =
         |it: &ServerStatus| matches!(it.state, ServerState::Writing | ServerState::Streaming);
-    !database.servers.iter().all(works)
+    !has_one_primary(database) || !database.servers.iter().all(works)
 }
 
 /// The percentage of the clients that each region gets. Every service counts the same, because the

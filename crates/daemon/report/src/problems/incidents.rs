@@ -1,22 +1,37 @@
 //! Groups the problems that one fault causes under its incident.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use pointsman_base::Health;
 use pointsman_decide::view::{IncidentView, Status};
 use pointsman_policy::Duty;
 
-use super::entry::Severity;
+use super::entry::{Entry as _, Severity};
 use super::problem::{Problem, ProblemKind as Kind, Subject};
 use super::routing::Routing;
 use super::service_rules;
 use super::summary::merged;
 
-/// An incident, prepared for many lookups.
+/// An incident, and the problems that it explains.
 struct Group<'a> {
     incident: &'a IncidentView,
-    services: BTreeSet<&'a str>,
-    workflows: BTreeSet<&'a str>,
+    /// Whether it can be the reason why its workflows are not ready.
+    hinders_workflows: bool,
     members: Vec<Problem>,
+}
+
+/// The positions of the incidents that name a thing. A lost region can have thousands of each.
+#[derive(Default)]
+struct Index<'a>(BTreeMap<(Thing, &'a str), Vec<usize>>);
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Thing {
+    Region,
+    Database,
+    Service,
+    Workflow,
+    Execution,
+    Site,
 }
 
 /// What `status`, `top`, `doctor` and the console list: one item for each incident, with the
@@ -24,22 +39,36 @@ struct Group<'a> {
 ///
 /// A daemon of an earlier release reports no incidents, so all its problems are listed.
 pub fn grouped(status: &Status, services: &[Routing], problems: Vec<Problem>) -> Vec<Problem> {
-    let mut groups = Vec::from_iter(status.incidents.iter().map(Group::new));
+    let index = Index::of(&status.incidents);
+    let protected = status.protection.iter();
+    let protected = protected.filter(|view| view.protected == Some(true));
+    let protected = BTreeSet::from_iter(protected.map(|view| view.cluster.as_str()));
 
-    // One problem lists all failing checks, so it is explained only if none of them is news.
-    let is_covered = |name: &str| groups.iter().any(|it| it.services.contains(name));
-    let uncovered = services.iter().filter(|service| !is_covered(&service.name));
-    let are_checks_explained = service_rules::checks(status, uncovered).is_none();
+    let incidents = status.incidents.iter();
+    let mut groups = Vec::from_iter(incidents.map(|it| Group::new(it, status, &protected)));
 
     let mut others = Vec::new();
     for problem in problems {
-        let explains = |group: &&mut Group<'_>| match problem.kind {
-            Kind::Checks => are_checks_explained && !group.services.is_empty(),
-            _ => group.explains(&problem, status),
+        let explains = |position: &usize| groups[*position].explains(&problem, status);
+        let positions = match problem.kind {
+            Kind::Services => {
+                let names = problem.services.iter().map(String::as_str);
+                index.explaining_services(names, explains)
+            }
+
+            // The same problem lists the checks of healthy regions, which no incident explains.
+            Kind::Checks if service_rules::checks(status, []).is_none() => {
+                let failing = services.iter().filter(|it| !it.failing_checks.is_empty());
+                index.explaining_services(failing.map(|it| it.name.as_str()), explains)
+            }
+            _ => BTreeSet::from_iter(index.about(&problem.about).find(explains)),
         };
-        match groups.iter_mut().find(explains) {
-            Some(group) => group.members.push(problem),
-            None => others.push(problem),
+
+        for position in &positions {
+            groups[*position].members.push(problem.clone());
+        }
+        if positions.is_empty() {
+            others.push(problem);
         }
     }
 
@@ -47,16 +76,83 @@ pub fn grouped(status: &Status, services: &[Routing], problems: Vec<Problem>) ->
     incidents.chain(merged(others)).collect()
 }
 
+impl<'a> Index<'a> {
+    fn of(incidents: &'a [IncidentView]) -> Self {
+        let mut index = Self::default();
+        for (position, incident) in incidents.iter().enumerate() {
+            for (thing, names) in [
+                (Thing::Region, &incident.regions),
+                (Thing::Database, &incident.databases),
+                (Thing::Service, &incident.services),
+                (Thing::Workflow, &incident.workflows),
+                (Thing::Execution, &incident.executions),
+                (Thing::Site, &incident.sites),
+            ] {
+                for name in names {
+                    index.0.entry((thing, name)).or_default().push(position);
+                }
+            }
+        }
+        index
+    }
+
+    fn naming(&self, thing: Thing, name: &str) -> Vec<usize> {
+        self.0.get(&(thing, name)).cloned().unwrap_or_default()
+    }
+
+    fn about(&self, subject: &Subject) -> impl Iterator<Item = usize> + use<> {
+        let positions = match subject {
+            Subject::Region(name) => self.naming(Thing::Region, name),
+            Subject::Cluster(name) => self.naming(Thing::Database, name),
+            Subject::Workflow(name) => self.naming(Thing::Workflow, name),
+            Subject::Execution(id) => self.naming(Thing::Execution, id),
+            Subject::Site(name) => self.naming(Thing::Site, name),
+            _ => Vec::new(),
+        };
+        positions.into_iter()
+    }
+
+    /// One problem can list services that fail for different reasons. It is part of each of their
+    /// incidents, but of none if some service has no incident.
+    fn explaining_services<'n>(
+        &self,
+        names: impl Iterator<Item = &'n str>,
+        explains: impl Fn(&usize) -> bool,
+    ) -> BTreeSet<usize> {
+        let mut positions = BTreeSet::new();
+        for name in names {
+            let mut own = self.naming(Thing::Service, name);
+            own.retain(&explains);
+            if own.is_empty() {
+                return BTreeSet::new();
+            }
+            positions.extend(own);
+        }
+        positions
+    }
+}
+
 impl<'a> Group<'a> {
-    fn new(incident: &'a IncidentView) -> Self {
+    fn new(incident: &'a IncidentView, status: &Status, protected: &BTreeSet<&str>) -> Self {
+        let regions = status.regions.iter();
+        let mut regions = regions.filter(|region| incident.regions.contains(&region.name));
+        let are_regions_up =
+            regions.all(|it| matches!(it.health, Health::Healthy | Health::Degraded));
+
+        let mut databases = incident.databases.iter();
+        let has_only_lost_spares = !incident.affects_clients
+            && !incident.databases.is_empty()
+            && databases.all(|name| protected.contains(name.as_str()))
+            && are_regions_up;
+
         Self {
             incident,
-            services: incident.services.iter().map(String::as_str).collect(),
-            workflows: incident.workflows.iter().map(String::as_str).collect(),
+            hinders_workflows: !has_only_lost_spares,
             members: Vec::new(),
         }
     }
 
+    /// Whether the incident explains a problem of something that it names.
     fn explains(&self, problem: &Problem, status: &Status) -> bool {
         let incident = self.incident;
 
@@ -66,36 +162,36 @@ impl<'a> Group<'a> {
         }
 
         match (problem.kind, &problem.about) {
-            (Kind::RegionHealth | Kind::Stall, Subject::Region(name)) => {
-                incident.regions.contains(name)
+            (Kind::RegionHealth | Kind::Stall, Subject::Region(_))
+            | (Kind::Services | Kind::Checks, _)
+            | (Kind::Trigger, Subject::Workflow(_))
+            | (Kind::Decision, Subject::Execution(_))
+            | (Kind::Site, Subject::Site(_)) => true,
+            (Kind::PoolMinimum, Subject::Region(_)) => self.explains_pools(),
+            (Kind::PoolAddresses, Subject::Region(name)) => {
+                // A pool that still has enough addresses is no reason for an incident.
+                let mut pools = status.pools.iter().filter(|pool| pool.region == *name);
+                self.explains_pools() && pools.all(|it| it.below_minimum || !it.has_problem())
             }
             (Kind::RegionDuty, Subject::Region(name)) => {
                 let mut regions = status.regions.iter();
-                incident.regions.contains(name)
-                    && !incident.databases.is_empty()
+                !incident.databases.is_empty()
                     && regions.any(|it| it.name == *name && it.duty == Duty::Quarantined)
             }
-            (Kind::Services, Subject::Service(name)) => self.services.contains(name.as_str()),
-            (Kind::Services, Subject::Services { region, .. }) => match region {
-                Some(region) => incident.regions.contains(region) && !self.services.is_empty(),
-                None => self.services.len() > 1,
-            },
-            (Kind::DatabaseAlert, Subject::Cluster(name)) => {
-                incident.databases.contains(name)
-                    && problem
-                        .alert
-                        .is_some_and(|it| incident.alerts.contains(&it))
+            (Kind::DatabaseAlert, Subject::Cluster(_)) => problem
+                .alert
+                .is_some_and(|it| incident.alerts.contains(&it)),
+            (Kind::Cluster | Kind::Unprotected, Subject::Cluster(_)) => {
+                incident.explains_databases()
             }
-            (Kind::Cluster | Kind::Unprotected, Subject::Cluster(name)) => {
-                incident.databases.contains(name)
-            }
-            (Kind::NotReady | Kind::Trigger, Subject::Workflow(name)) => {
-                self.workflows.contains(name.as_str())
-            }
-            (Kind::Decision, Subject::Execution(id)) => incident.executions.contains(id),
-            (Kind::Site, Subject::Site(name)) => incident.sites.contains(name),
+            (Kind::NotReady, Subject::Workflow(_)) => self.hinders_workflows,
             _ => false,
         }
+    }
+
+    /// An incident about a database says nothing of the servers in a pool.
+    fn explains_pools(&self) -> bool {
+        !self.incident.services.is_empty() && self.incident.databases.is_empty()
     }
 
     /// `None` if the fault is too young to have caused a problem.

@@ -50,6 +50,9 @@ pub struct Problem {
     /// The kind of a database's alert.
     #[serde(skip)]
     pub(super) alert: Option<AlertKind>,
+    /// The services that a problem about services concerns.
+    #[serde(skip)]
+    pub(super) services: Vec<String>,
     /// The problems that this one stands for: equal ones, or those that an incident explains.
     #[serde(skip)]
     pub members: Vec<Problem>,
@@ -224,6 +227,7 @@ impl Problem {
             plural: kind.plural().map(str::to_owned),
             incident: None,
             alert: None,
+            services: Vec::new(),
             members: Vec::new(),
         }
     }

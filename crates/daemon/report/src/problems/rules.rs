@@ -252,6 +252,16 @@ fn store(status: &Status) -> Vec<Problem> {
         );
     }
 
+    if let Some(since) = status.state_new_since {
+        let summary = format!(
+            "this site started without saved state {} ago",
+            ago(since, status.at)
+        );
+        found.push(problem(Notice, &summary).because(
+            "that is normal at its first start; otherwise earlier orders and executions are lost",
+        ));
+    }
+
     if let Some(why) = &status.disarmed {
         let disarmed = problem(Critical, "no database can fail over").because(why);
         found.push(disarmed.waiting_for([suggested(&OrderKind::Adopt, status.at)]));

@@ -129,7 +129,8 @@ fn group(condition: Condition, region: Option<&str>, names: &[&str]) -> Option<P
     };
 
     let severity = condition.severity()?;
-    let problem = Problem::new(ProblemKind::Services, severity, about, summary).because(detail);
+    let mut problem = Problem::new(ProblemKind::Services, severity, about, summary).because(detail);
+    problem.services = names.iter().map(|name| (*name).to_owned()).collect();
     Some(problem.affecting_clients(severity == Severity::Critical))
 }
 
