@@ -172,9 +172,10 @@ reload_guard:                   # stops harmful changes (docs/how-to/change-the-
   max_removed_percent: 30       # share of the names that a change may affect; default: 30; 0 to 100
   min_names: 10                 # fewer names, or fewer new warnings, are no hazard; default: 10
 
-zones:                          # zone files (RFC 1035) with the static records; default: none
+zones:                          # the zones, with their static records; default: none
   - name: gtm.example.com       # required; the apex
-    file: zones/gtm.example.com.zone         # required; at most 1 GiB, each line at most 1 MiB
+    file: zones/gtm.example.com.zone         # a zone file (RFC 1035); required without `name_servers`; at
+                                # most 1 GiB, each line at most 1 MiB
     views:                      # split horizon: network label from `geo.networks` → file; the first matching
                                 # view applies; default: none
       office: zones/gtm.example.com.office.zone  # only the record sets that differ, and no SOA record
@@ -206,13 +207,19 @@ zones:                          # zone files (RFC 1035) with the static records;
         ds_ttl: 1d              # TTL of that DS; default: 1d
         propagation: 1h         # until all of the parent's servers have a change; default: 1h
         every: 1h               # how often the parent is queried; default: 1h; 1s to 24h
+  - name: apps.example.org      # a zone that has only the names of services
+    name_servers:               # instead of `file`: the name of each server → its addresses, if that name is
+                                # inside the zone. The SOA record is generated, and names the first server
+      ns1.apps.example.org: [192.0.2.53, "2001:db8::53"]
+      ns.example.net: []
   - name: example.net           # a zone that secondary servers transfer
     file: zones/example.net.zone
     follow: true                # reload the zone automatically when its file or an included file changes;
                                 # default: false
     serial: increment           # keep: use the file's serial until the zone accepts a dynamic update
                                 # (default, and the only choice for a signed zone) · increment: add one for
-                                # each change · unixtime: the time of the change. Counting starts one above
+                                # each change (default for a transferred zone without a file) ·
+                                # unixtime: the time of the change. Counting starts one above
                                 # the file's serial, and a higher serial in the file takes precedence
     primary: fra1               # the site that counts the serial and serves transfers; required with several
                                 # sites, unless `serial` is keep or the sites share a store. In those cases
@@ -897,7 +904,12 @@ regions:
             cert: tls/probe.pem # client certificate, PEM; default: none; only together with `key`; not sent
                                 # to another host after a redirect
             key: tls/probe-key.pem # its key, PEM
-            expect:             # tests of the decoded body; default: none, and the body is not read
+            insecure_skip_verify: false      # true: accept any certificate, even an expired one; not with
+                                # `ca`; default: false
+            proxy_protocol: v2  # begin each connection with a PROXY header: v1 or v2; default: none
+            expect:             # tests of the answer; default: none, and the body is not read
+              header: "x-status: ready"      # a header's name, or "NAME: PART OF THE VALUE"; default: none
+              not_in_body: maintenance       # fails if the body has this; written like `body`; default: none
               body: {matches: '"status":"(green|yellow)"'}   # a substring, or {contains: TEXT};
                                 # {equals: TEXT}, ignoring surrounding white space; {matches: REGEX};
                                 # {hex: 00ff}; {base64: AP8=}
@@ -1070,6 +1082,7 @@ self_check:                     # default: regions are compared with each other 
 pools:
   downloads-eu:
     addresses: [192.0.2.71, 192.0.2.72, 192.0.2.73]   # required; 1 to 128, or a mapping to their weights
+    disabled: [192.0.2.73]      # those of `addresses` that count as drained; default: none
     check:                      # required; applied to each address. ${address} is the address, and ${host}
                                 # the first name of the first service that uses the pool
       http: {url: "https://${host}/healthz"}
@@ -1136,6 +1149,7 @@ services:
     names: [static.gtm.example.com]
     policy:
       all: [eu-west, us-east]   # all fit regions together; no weighted or sticky policy inside
+    disabled: [us-east]         # regions of the policy that count as drained for this service; default: none
     answers: {eu-west: {a: [192.0.2.40]}, us-east: {kubernetes: {service: static}}}
     all_down: servfail          # or nodata: no records
     serve_at_least: 50%         # while less of the regions' capacity is in service, regions that only reply

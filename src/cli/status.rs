@@ -27,7 +27,7 @@ pub(super) fn run(common: &Common, filter: &Filter) -> Done {
     let unfit: Vec<_> = status
         .regions
         .iter()
-        .filter(|region| !region.health.serves())
+        .filter(|region| !region.health.serves() && !region.is_unchecked())
         .collect();
     if unfit.is_empty() {
         Ok(())

@@ -44,8 +44,7 @@ fn describe(pool: &PoolView) -> String {
             .in_state(state)
             .map(|it| it.address.to_string())
             .collect();
-        let has_one_cause =
-            state != AddressState::Drained && pool.in_state(state).all(|it| it.why == first.why);
+        let has_one_cause = pool.in_state(state).all(|it| it.why == first.why);
         let why = if has_one_cause {
             format!(" ({})", first.why)
         } else {

@@ -24,10 +24,12 @@ expect: |
   2m5s       tell     on-call: Clients of shop cannot write to `shop-db` since 1970-01-01T00:02:00Z.
                       Cause: fra/reach/tcp: refused
                       The primary 192.0.2.1:5432 (fra) refuses connections.
-                      failover cannot start automatically: fra is unreachable and drained (drain by alice until 1970-01-01T02:01:00Z: scenario), with shop and the writer of shop-db still there; to move anyway: `pointsman workflow run failover --from fra --to ams --reason 'fra is unreachable'`
+                      failover cannot start automatically: fra is unreachable and drained (drain by alice until 1970-01-01T02:01:00Z: scenario), with shop and the writer of shop-db still there
                       Your choices:
                       - Repair fra. To repeat its checks:
                       pointsman probe fra
+                      - To move anyway:
+                      pointsman workflow run failover --from fra --to ams --reason 'fra is unreachable'
   2m20s      flip     ams healthy -> degraded (generation 1): ams/quorum/shop-db: 192.0.2.2:5432 is a standby and can be promoted; the writer 192.0.2.1:5432 refuses connections
   2m23s      stalled  test sees fra lost, and failover has not failed over: fra is unreachable and drained (drain by alice until 1970-01-01T02:01:00Z: scenario), with shop and the writer of shop-db still there; to move anyway: `pointsman workflow run failover --from fra --to ams --reason 'fra is unreachable'`. To override: pointsman workflow run failover --from fra --to ams --reason 'fra is lost'
   2m30s      tell     on-call: Clients of shop cannot write to `shop-db` since 1970-01-01T00:02:00Z.
@@ -36,7 +38,7 @@ expect: |
                       Your choices:
                       - Repair fra. To repeat its checks:
                       pointsman probe fra
-                      - To make ams the writer. Risk: Commits that have not been replicated are lost.
+                      - Make ams the writer. Risk: Commits that have not been replicated are lost.
                       pointsman workflow run failover --from fra --to ams --reason no_writer
                       Details: Applications cannot write to `shop-db`: fra refuses connections, ams is a standby.
   4m         world    fra/reach/tcp finds pass

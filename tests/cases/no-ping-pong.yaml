@@ -49,10 +49,12 @@ expect: |
   10m5s      tell     on-call: Clients of shop cannot write to `shop-db` since 1970-01-01T00:10:00Z.
                       Cause: ams/reach/tcp: refused
                       The primary 192.0.2.2:5432 (ams) refuses connections.
-                      failover cannot start automatically: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`
+                      failover cannot start automatically: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z
                       Your choices:
                       - Repair ams. To repeat its checks:
                       pointsman probe ams
+                      - To move anyway:
+                      pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'
   10m20s     flip     fra healthy -> degraded (generation 3): fra/quorum/shop-db: 192.0.2.1:5432 is a standby and can be promoted; the writer 192.0.2.2:5432 refuses connections
   10m23s     stalled  test sees ams lost, and failover has not failed over: ams is unreachable, and fra was left at 1970-01-01T00:01:16Z: the cooldown prevents an automatic move back until 1970-01-01T01:01:16Z; to move anyway: `pointsman workflow run failover --from ams --to fra --reason 'ams is unreachable'`. To override: pointsman workflow run failover --from ams --to fra --reason 'ams is lost'
   10m30s     tell     on-call: Clients of shop cannot write to `shop-db` since 1970-01-01T00:10:00Z.
@@ -61,7 +63,7 @@ expect: |
                       Your choices:
                       - Repair ams. To repeat its checks:
                       pointsman probe ams
-                      - To make fra the writer. Risk: Commits that have not been replicated are lost.
+                      - Make fra the writer. Risk: Commits that have not been replicated are lost.
                       pointsman workflow run failover --from ams --to fra --reason no_writer
                       Details: Applications cannot write to `shop-db`: fra is a standby, ams refuses connections.
   12m        world    the process is killed and started again

@@ -12,6 +12,6 @@ expect: |
   30s        tell     on-call: Clients of shop cannot write to `db` since 1970-01-01T00:00:12Z.
                       Cause: The primary 192.0.2.1:5432 (fra) is running, but closed to applications.
                       Your choices:
-                      - To make fra the writer. Risk: Commits that have not been replicated are lost.
+                      - Make fra the writer. Risk: Commits that have not been replicated are lost.
                       pointsman workflow run move --from ams --to fra --reason no_writer
                       Details: Applications cannot write to `db`: fra is fenced, ams (192.0.2.2:5432) is a standby, ams (192.0.2.3:5432) is a standby.

@@ -25,6 +25,6 @@ expect: |
   54s        tell     on-call: Clients of shop cannot write to `db` since 1970-01-01T00:00:36Z.
                       Cause: The primary 192.0.2.1:5432 (fra) is running, but closed to applications.
                       Your choices:
-                      - To make ams the writer. Risk: Commits that have not been replicated are lost.
+                      - Make ams the writer. Risk: Commits that have not been replicated are lost.
                       pointsman workflow run move --from fra --to ams --reason no_writer
                       Details: Applications cannot write to `db`: fra is fenced, ams (192.0.2.2:5432) is fenced, ams (192.0.2.3:5432) is a standby.

@@ -21,6 +21,20 @@ impl WebServer {
     /// Starts nginx. `listeners`: each port with the rest of its `listen` directive. `more`:
     /// directives for all ports. `/` has a length, and `/chunked` has none.
     pub fn start(host: &Host, listeners: &[(u16, &str)], more: &str) -> Self {
+        Self::start_with(host, listeners, "", more)
+    }
+
+    /// Starts an nginx whose `/limited` refuses requests beyond this rate with status 503.
+    pub fn with_rate_limit(host: &Host, port: u16, rate: &str) -> Self {
+        let zone = format!("limit_req_zone $binary_remote_addr zone=all:1m rate={rate};");
+
+        // `return` would answer before the limit applies.
+        let location = "location /limited { limit_req zone=all; empty_gif; }";
+        Self::start_with(host, &[(port, "")], &zone, location)
+    }
+
+    /// `global`: directives outside the server.
+    fn start_with(host: &Host, listeners: &[(u16, &str)], global: &str, more: &str) -> Self {
         let binary = find("nginx", "nginx", &["/usr/sbin"]);
         let scratch = Scratch::new("web");
         let listen = |(port, rest): &(u16, &str)| format!("listen {}:{port} {rest};", host.address);
@@ -34,6 +48,7 @@ impl WebServer {
                 log_format short '$server_port $http_user_agent'; access_log {at}/access.log short;
                 client_body_temp_path {at}/t1; proxy_temp_path {at}/t2; fastcgi_temp_path {at}/t3;
                 uwsgi_temp_path {at}/t4; scgi_temp_path {at}/t5;
+                {global}
                 server {{
                     {listen}
                     {more}

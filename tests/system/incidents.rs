@@ -227,3 +227,72 @@ fn both_moves_of_a_drill_have_one_verdict_and_one_timeline() {
         );
     }
 }
+
+#[test]
+fn a_broken_channel_does_not_make_a_restart_repeat_a_message_on_the_others() {
+    let mut site = Deployment::new("incidents", &["eu", "us"]).with_port("closed");
+    let channel = |port| format!("{{webhook: {{url: 'http://<{port}>/told', subscribe: health}}}}");
+    site.configure(&format!(
+        "channels: {{good: {}, dead: {}}}\n",
+        channel("us"),
+        channel("closed")
+    ));
+    site.start();
+    site.daemon.until_health("eu", "healthy");
+    let count = |site: &Deployment, text: &str| {
+        let messages = site.target("us").messages();
+        messages.iter().filter(|it| it.starts_with(text)).count()
+    };
+
+    site.fail("eu");
+    until("the message", 2 * PATIENCE, || {
+        count(&site, "eu is down") == 1
+    });
+    until("its delivery to be known", PATIENCE, || {
+        site.daemon.metric("pointsman_channel_up{channel=\"good\"}") == Some(1.0)
+    });
+    site.daemon.stop();
+    site.daemon.start();
+
+    until("two more attempts on the broken channel", PATIENCE, || {
+        site.daemon.events("notice.failed").len() >= 2
+    });
+    assert_eq!(count(&site, "eu is down"), 1);
+}
+
+#[test]
+fn status_dates_an_outage_from_the_loss_of_the_last_region_and_spares_a_drained_one() {
+    let mut site = Deployment::new("incidents", &["eu", "us"]);
+    site.configure("");
+    site.start();
+    site.daemon.until_health("us", "healthy");
+    site.daemon
+        .order(&["region", "drain", "eu", "--expires", "1h"]);
+    site.fail("eu");
+    let status = site.daemon.cli(&["status"]);
+    assert!(
+        status.out.contains("eu is down") && status.out.contains("0 critical"),
+        "{status}"
+    );
+
+    let began = |site: &Deployment, region: usize| {
+        site.daemon.status().regions[region]
+            .since
+            .unwrap()
+            .as_second()
+    };
+    until("the next second", PATIENCE, || {
+        site.daemon.status().at.as_second() > began(&site, 0)
+    });
+    site.fail("us");
+    let incidents = site.daemon.status().incidents;
+    let outages = Vec::from_iter(incidents.iter().filter(|it| it.affects_clients));
+    let since = pointsman_base::Timestamp::from_second(began(&site, 1)).unwrap();
+    assert!(!outages.is_empty(), "{incidents:#?}");
+    for outage in outages {
+        assert!(
+            outage.text.impact.contains(&since.to_string()),
+            "{incidents:#?}"
+        );
+    }
+}

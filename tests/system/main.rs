@@ -67,6 +67,7 @@ mod output;
 mod package;
 mod page;
 mod partial_failure;
+mod plain;
 mod planned_moves;
 mod pools;
 mod pools_shown;

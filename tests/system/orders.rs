@@ -264,8 +264,11 @@ fn a_failback_needs_approval() {
             .all(|it| names(&asked, it)),
         "{asked}"
     );
-    let (_, command) = asked.split_once("\npointsman workflow run ").unwrap();
-    let command = format!("{BINARY} workflow run {}", command.lines().next().unwrap());
+    let line = asked
+        .lines()
+        .find(|it| it.contains("workflow run"))
+        .unwrap();
+    let command = format!("{BINARY} {}", line.strip_prefix("pointsman ").unwrap());
     assert_eq!(
         site.daemon
             .metric("pointsman_trigger{workflow=\"failover\",state=\"blocked\"}"),

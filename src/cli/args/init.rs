@@ -46,8 +46,9 @@ pub struct InitArguments {
     /// The health check, which is sent to each region's address; by default `https://NAME/`.
     #[arg(long, value_name = "URL")]
     pub check: Option<HttpUrl>,
-    /// A site that serves DNS, its public IP address, and the region that it runs in, if any. Give
-    /// one or three, or two and `--witness`.
+    /// A site that serves DNS, its public IP address, and the region that it runs in, if any. A
+    /// website without `--etcd` can have any number. Otherwise give one or three, or two and
+    /// `--witness`.
     #[arg(long = "name-server", value_name = "SITE=IP[@REGION]")]
     pub name_servers: Vec<NameServer>,
     /// The resolver for the daemon and `doctor`; by default those of the system.

@@ -165,7 +165,7 @@ impl<R: BufRead, W: Write> Interview<R, W> {
 
     fn sites(&mut self) -> Done {
         if self.given.name_servers.is_empty() {
-            let question = "Sites that serve DNS: one (like lon1=203.0.113.53), or up to three \
+            let question = "Sites that serve DNS: one (like lon1=203.0.113.53), or several \
                             with their regions\n\
                             (like fra1=192.0.2.53@eu-west nyc1=198.51.100.53@us-east)";
             self.ask(question, |it, text| {
@@ -177,6 +177,10 @@ impl<R: BufRead, W: Write> Interview<R, W> {
                     _ => Ok(words),
                 }
             })?;
+        }
+
+        if !partial_answers(&self.given).needs_majority() {
+            return Ok(());
         }
 
         if self.given.name_servers.len() == 2 && self.given.witness.is_none() {
@@ -276,6 +280,11 @@ impl<R: BufRead, W: Write> Interview<R, W> {
 type Applied = Result<Vec<String>, String>;
 
 fn validate(given: &InitArguments) -> Result<(), String> {
+    let answers = partial_answers(given);
+    answers.validate().map_err(|conflict| conflict.to_string())
+}
+
+fn partial_answers(given: &InitArguments) -> PartialAnswers<'_> {
     let InitArguments {
         name,
         zone,
@@ -290,7 +299,8 @@ fn validate(given: &InitArguments) -> Result<(), String> {
     let name = name.as_ref();
     let zone = zone.as_ref();
     let witness = witness.as_ref();
-    let answers = PartialAnswers {
+    PartialAnswers {
+        is_website: given.template == Some(Template::Website),
         name,
         zone,
         regions,
@@ -299,8 +309,7 @@ fn validate(given: &InitArguments) -> Result<(), String> {
         etcd,
         servers,
         sentinels,
-    };
-    answers.validate().map_err(|conflict| conflict.to_string())
+    }
 }
 
 fn set<T: FromStr<Err: Display>>(field: &mut Option<T>, option: &str, text: &str) -> Applied {

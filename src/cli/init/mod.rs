@@ -182,6 +182,7 @@ fn answers(given: &InitArguments) -> Result<(Template, InitAnswers), Exit> {
             refused("--region: give two regions, and add more to the files afterwards")
         })?,
         check: given.check.clone(),
+        is_website: given.template == Some(Template::Website),
         name_servers: given.name_servers.clone(),
         witness: given.witness.clone(),
         etcd: Etcd {

@@ -76,11 +76,32 @@ fn of_status(
         };
         Problem {
             level,
-            text: found.to_string().replace('\n', " "),
+            text: in_one_line(&found),
             commands: found.commands,
         }
     });
     (found.collect(), tally)
+}
+
+/// The top of the screen shows only the beginning, so an incident's question precedes its cause.
+fn in_one_line(problem: &pointsman_report::problems::Problem) -> String {
+    let whole = problem.to_string();
+    let mut lines = Vec::from_iter(whole.lines());
+
+    let is_question = problem.incident.is_some() && problem.question.is_some();
+    if is_question && lines.len() > 2 {
+        lines[1..].rotate_right(1);
+    }
+
+    let sentences = lines.iter().map(|line| {
+        let end = if line.ends_with(['.', '?']) { "" } else { "." };
+        format!("{line}{end}")
+    });
+    if lines.len() == 1 {
+        whole.clone()
+    } else {
+        Vec::from_iter(sentences).join(" ")
+    }
 }
 
 /// What an execution that is not over means for clients.

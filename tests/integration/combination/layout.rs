@@ -227,6 +227,8 @@ pub struct Layout {
     pub sites: usize,
     /// A reload switches between these two versions.
     pub web: [Keys; 2],
+    /// The region that the second version disables for `web`.
+    pub disabled: Option<Region>,
     pub app: Option<Keys>,
     /// `web` has checks of its own.
     pub own_checks: bool,
@@ -261,7 +263,11 @@ impl Layout {
                 .iter()
                 .any(|it| keys.policy_text().contains(it))
         };
+
+        // A copy draws it, so that the seeds of earlier failures keep their other choices.
+        let disabled = regions.get(rng.clone().fork().usize(..3 * regions.len()));
         Self {
+            disabled: disabled.copied(),
             sites: [1, 1, 1, 2, 3][rng.usize(..5)],
             app: rng.bool().then_some(app),
             own_checks: rng.u8(..3) == 0,
@@ -280,6 +286,10 @@ impl Layout {
         let mut all = vec![
             Self {
                 sites: (self.sites - 1).max(1),
+                ..self.clone()
+            },
+            Self {
+                disabled: None,
                 ..self.clone()
             },
             Self {
@@ -322,6 +332,10 @@ impl Layout {
         }));
         all.retain(|layout| layout != self);
         all
+    }
+
+    pub fn disabled_in(&self, version: usize) -> Option<Region> {
+        if version == 1 { self.disabled } else { None }
     }
 
     pub fn has_pools(&self) -> bool {
@@ -373,6 +387,8 @@ impl Layout {
         } else {
             String::new()
         };
+        let disabled = Vec::from_iter(self.disabled_in(version));
+        let layers = format!("disabled: {disabled:?}, {layers}");
         format!(
             "pools: {{{pools}}}\nservices:\n  \
              web: {{names: [web.x.test], publish: both, answers: {{{answers}}}, {layers}{}}}\n  \

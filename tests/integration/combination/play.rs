@@ -377,10 +377,9 @@ impl<'a> Run<'a> {
 
     fn note_overrides(&mut self, region: Region) {
         let general = self.overrides.get(&region).copied();
-        let own = self
-            .drained_for_web
-            .contains(&region)
-            .then_some(OverrideKind::Drain);
+        let is_out = self.drained_for_web.contains(&region)
+            || self.layout.disabled_in(self.version) == Some(region);
+        let own = is_out.then_some(OverrideKind::Drain);
         for (_, service, history) in self.histories(region) {
             history.facts.order = if service == Service::Web {
                 own.or(general)
@@ -491,6 +490,15 @@ impl<'a> Run<'a> {
                 .for_each(|it| it.reloaded(oracle.keys.failback, self.sites.seconds()));
         }
 
+        if is_new && let Some(region) = self.layout.disabled {
+            self.note_overrides(region);
+            if self.layout.disabled_in(version).is_none() {
+                self.histories(region)
+                    .filter(|it| it.1 == Service::Web)
+                    .for_each(|it| it.2.released());
+            }
+        }
+
         self.check();
     }
 
@@ -545,6 +553,9 @@ impl<'a> Run<'a> {
                 .check_recording(&self.sites.all[0], it, &mut self.verdict);
         });
         self.reconnect();
+        if self.layout.disabled_in(self.version).is_some() {
+            self.reload(0);
+        }
         for &region in &self.layout.regions {
             self.apply(&Event::Load(region, Some(LOW_LOAD)));
             if self.drained_for_web.contains(&region) {
@@ -637,6 +648,7 @@ impl<'a> Run<'a> {
         self.sites.all[site].is_connected
             && self.overrides.is_empty()
             && self.drained_for_web.is_empty()
+            && self.layout.disabled_in(self.version).is_none()
             && self.oracles[&(site, Service::Web)]
                 .regions
                 .values()

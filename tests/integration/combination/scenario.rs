@@ -235,6 +235,7 @@ impl fmt::Display for Scenario {
         writeln!(f, "web: {}", web[0].text())?;
         if self.events.contains(&Event::Reload { version: 1 }) {
             writeln!(f, "web, version 1: {}", web[1].text())?;
+            writeln!(f, "disabled in version 1: {:?}", self.layout.disabled)?;
         }
 
         app.iter()

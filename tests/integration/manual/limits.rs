@@ -65,6 +65,11 @@ const CONFIGURATION: &[Limit] = &[
         "common/config/src/bind/geo.rs",
         "FILES_MAX",
     ),
+    (
+        "list of networks",
+        "daemon/sys/src/geo.rs",
+        "LIST_BYTES_MAX",
+    ),
     ("latency map", "daemon/sys/src/latency.rs", "SIZE_MAX"),
     (
         "spec of a `GlobalService`",

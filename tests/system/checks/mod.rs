@@ -1,6 +1,7 @@
 //! Checks against real servers, and against small hostile ones.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
+mod causes;
 mod clients;
 mod dns;
 mod grpc;
@@ -523,7 +524,7 @@ async fn bodies_are_requested_uncompressed() {
     let check = HttpCheck {
         expect: HttpExpect {
             body,
-            json: Vec::new(),
+            ..HttpExpect::default()
         },
         ..http(&server.url("/"))
     };

@@ -11,7 +11,7 @@ use crate::checks::{at, http, passes, run, unknown};
 use crate::common::openssl::{Made, make};
 use crate::common::{Program, Scratch, find, ports, until};
 
-fn serve(scratch: &Scratch, made: &Made, options: &[&str]) -> (u16, Program) {
+pub(super) fn serve(scratch: &Scratch, made: &Made, options: &[&str]) -> (u16, Program) {
     let openssl = find("openssl", "openssl", &[]);
     let port = ports::free();
     let mut command = Command::new(openssl);

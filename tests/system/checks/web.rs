@@ -34,7 +34,7 @@ fn expecting(check: HttpCheck, text: &str) -> HttpCheck {
     HttpCheck {
         expect: HttpExpect {
             body,
-            json: Vec::new(),
+            ..HttpExpect::default()
         },
         ..check
     }
@@ -47,8 +47,8 @@ fn json(check: HttpCheck, pointer: &str, wanted: serde_json::Value) -> HttpCheck
     };
     HttpCheck {
         expect: HttpExpect {
-            body: None,
             json: vec![test],
+            ..HttpExpect::default()
         },
         ..check
     }
@@ -193,7 +193,7 @@ async fn evaluates_the_response() {
         HttpCheck {
             expect: HttpExpect {
                 body,
-                json: Vec::new(),
+                ..HttpExpect::default()
             },
             ..check("/healthz")
         }
@@ -385,7 +385,7 @@ async fn credentials_are_not_sent_to_another_host() {
     let away = HttpCheck {
         expect: HttpExpect {
             body,
-            json: Vec::new(),
+            ..HttpExpect::default()
         },
         ..check("/stranger")
     };

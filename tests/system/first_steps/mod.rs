@@ -7,6 +7,7 @@ mod doctor;
 mod faults;
 mod files;
 mod journey;
+mod website;
 mod world;
 
 use std::path::Path;

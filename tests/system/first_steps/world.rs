@@ -128,7 +128,8 @@ impl World {
         last["command"].as_str().unwrap().to_owned()
     }
 
-    fn follow(&mut self, first: &str, step: &Value) {
+    /// Does what a step of `init` says.
+    pub fn follow(&mut self, first: &str, step: &Value) {
         let site = step["site"].as_str().unwrap_or(first);
         self.commands += 1;
         match (step["command"].as_str(), step["content"].as_str()) {

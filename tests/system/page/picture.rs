@@ -8,6 +8,9 @@ use crate::common::replicated::{Replicated, Setup, postgres};
 const IS_IN_VIEW: &str =
     "document.querySelector('.picture').getBoundingClientRect().bottom < innerHeight";
 
+/// The titles of the problems, except the notice of a first start.
+const NOT_NOTICES: &str = ".urgent .problems > li:not(:has(> .notice)) h3";
+
 #[test]
 fn it_follows_a_failover_of_a_database() {
     let [mut fra, ams] = postgres(&[]);
@@ -40,11 +43,7 @@ fn it_follows_a_failover_of_a_database() {
         browser.texts(".replication"),
         ["fra → ams: not replicating"]
     );
-    assert_eq!(
-        browser.texts(".urgent h3").len(),
-        1,
-        "one fault is one item"
-    );
+    assert_eq!(browser.texts(NOT_NOTICES).len(), 1, "one fault is one item");
     browser.shoot_all("picture-asking");
 
     // `status` and `doctor` begin the incident with the same line.
@@ -104,7 +103,7 @@ fn many_questions_are_one_incident_and_leave_it_on_the_screen() {
     report(&daemon, "eu-west", "fail", "status 500");
     browser.open(&daemon, "");
     browser.wait_for(".incident", "and 9 more workflows");
-    assert_eq!(browser.texts(".urgent h3").len(), 1);
+    assert_eq!(browser.texts(NOT_NOTICES).len(), 1);
     assert_eq!(
         browser.texts(".clients"),
         ["6 % of clients", "94 % of clients"]

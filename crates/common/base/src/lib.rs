@@ -17,6 +17,7 @@ mod names;
 mod place;
 mod prefix;
 mod redact;
+mod saved_text;
 mod secret;
 mod time;
 mod time_limit;
@@ -41,6 +42,7 @@ pub use prefix::{Prefix, PrefixError};
 pub use redact::{
     SECRET_STARTS, contains_secret, is_secret_key, masked, may_be_secret_key, written_secrets,
 };
+pub use saved_text::{plain_text, utf_16};
 pub use secret::{Secret, SecretRef};
 pub use time::{
     Expiry, Mono, Now, Timestamp, is_span_unit, parse_span, rounded_span, rounded_up_span,

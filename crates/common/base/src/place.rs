@@ -1,8 +1,11 @@
 //! Source files, and locations in them.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
+
+use crate::saved_text::decoded;
 
 /// A text and its name in messages; usually a file's content and its path.
 #[derive(Debug, PartialEq, Eq)]
@@ -26,14 +29,7 @@ impl SourceText {
 
     /// Keeps the content of a file in any encoding: master files are octets (RFC 1035 §5.1).
     pub fn from_octets(name: impl Into<String>, octets: Vec<u8>) -> Arc<Self> {
-        if let Some(text) = utf_16(&octets) {
-            return Self::new(name, text);
-        }
-        match String::from_utf8(octets) {
-            // Old Macs ended lines with CR alone, and some spreadsheets still export such files.
-            Ok(text) if text.contains('\r') && !text.contains('\n') => {
-                Self::new(name, text.replace('\r', "\n"))
-            }
+        match String::from_utf8(decoded(Cow::Owned(octets)).into_owned()) {
             Ok(text) => Self::new(name, text),
             Err(foreign) => {
                 let octets = foreign.into_bytes();
@@ -164,22 +160,6 @@ impl fmt::Debug for SourceSpan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
-}
-
-/// Decodes UTF-16 that begins with a byte order mark, as Windows programs save "Unicode"; `None`
-/// for other files.
-fn utf_16(octets: &[u8]) -> Option<String> {
-    let order: fn([u8; 2]) -> u16 = match octets {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return None,
-    };
-    let units = octets[2..]
-        .chunks(2)
-        .map(|pair| order([pair[0], pair.get(1).copied().unwrap_or_default()]));
-    char::decode_utf16(units)
-        .collect::<Result<String, _>>()
-        .ok()
 }
 
 #[cfg(test)]

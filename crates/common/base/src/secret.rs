@@ -18,6 +18,15 @@ impl Secret {
     pub fn reveal(&self) -> &str {
         &self.0
     }
+
+    /// The value for a place that cannot hold a line break, such as a header: without the blank
+    /// lines that an editor may have added. Elsewhere they may be part of a password that works.
+    pub fn reveal_line(&self) -> &str {
+        match self.0.split_once(['\r', '\n']) {
+            Some((line, rest)) if rest.trim().is_empty() && !line.is_empty() => line,
+            _ => &self.0,
+        }
+    }
 }
 
 impl fmt::Debug for Secret {

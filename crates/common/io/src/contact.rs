@@ -100,6 +100,8 @@ pub struct Contact {
     pub phases: Phases,
     /// TLS failed because a certificate is expired or not yet valid by this machine's clock.
     pub depends_on_date: bool,
+    /// The server has ended the TLS handshake with the alert `handshake_failure`.
+    pub(crate) was_handshake_refused: bool,
     /// The application itself has sent a complete reply, and the result is based on it.
     pub replied: bool,
     /// The address that accepted the last connection.
@@ -137,6 +139,7 @@ impl Contact {
             connect_deadline: deadline,
             phases: Phases::default(),
             depends_on_date: false,
+            was_handshake_refused: false,
             replied: false,
             peer: None,
             identity_expired: None,
@@ -403,6 +406,8 @@ impl Contact {
         let stream = stream.map_err(|error| match causes::find::<rustls::Error>(&error) {
             Some(tls) => {
                 self.depends_on_date = failure::is_date_error(tls);
+                self.was_handshake_refused = *tls
+                    == rustls::Error::AlertReceived(rustls::AlertDescription::HandshakeFailure);
                 failure::of_tls(tls, peer)
             }
             None => failure::of_talk(&error, format!("{peer} (TLS)"), false),

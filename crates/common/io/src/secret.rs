@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use pointsman_base::{Secret, SecretRef};
+use pointsman_base::{Secret, SecretRef, utf_16};
 
 use super::{Deadline, Failure};
 
@@ -85,25 +85,22 @@ fn read_file(path: &Path) -> Result<String, String> {
     }
 
     let file = File::open(path).map_err(|why| why.to_string())?;
-    let mut text = String::new();
-    match file.take(SECRET_BYTES_MAX + 1).read_to_string(&mut text) {
-        Err(why) if why.kind() == std::io::ErrorKind::InvalidData => {
-            Err("it is not UTF-8".to_owned())
-        }
-        Err(why) => Err(why.to_string()),
-        Ok(read) if read as u64 > SECRET_BYTES_MAX => {
-            Err(format!("it is larger than {SECRET_BYTES_MAX} bytes"))
-        }
-        Ok(_) => {
-            if text.ends_with('\n') {
-                text.pop();
-                if text.ends_with('\r') {
-                    text.pop();
-                }
-            }
-            Ok(text)
+    let mut octets = Vec::new();
+    let read = file.take(SECRET_BYTES_MAX + 1).read_to_end(&mut octets);
+    if read.map_err(|why| why.to_string())? as u64 > SECRET_BYTES_MAX {
+        return Err(format!("it is larger than {SECRET_BYTES_MAX} bytes"));
+    }
+
+    // A password in UTF-8 keeps its exact bytes, so `plain_text` does not apply.
+    let text = utf_16(&octets).or_else(|| String::from_utf8(octets).ok());
+    let mut text = text.ok_or("it is not UTF-8")?;
+    if text.ends_with('\n') {
+        text.pop();
+        if text.ends_with('\r') {
+            text.pop();
         }
     }
+    Ok(text)
 }
 
 #[cfg(test)]

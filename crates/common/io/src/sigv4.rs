@@ -66,7 +66,7 @@ impl Signer<'_> {
 
     /// The signing key for one day.
     fn key(&self, day: &str) -> Vec<u8> {
-        let first = format!("AWS4{}", self.secret.reveal());
+        let first = format!("AWS4{}", self.secret.reveal_line());
         [day, self.region, self.service, "aws4_request"]
             .iter()
             .fold(first.into_bytes(), |key, text| mac(&key, text.as_bytes()))

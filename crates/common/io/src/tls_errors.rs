@@ -14,8 +14,8 @@ pub(super) fn describe(error: &TlsError) -> String {
     match error {
         TlsError::InvalidCertificate(why) => of_certificate(why),
         TlsError::AlertReceived(rustls::AlertDescription::HandshakeFailure) => {
-            "it aborts the handshake: it supports no modern cipher, or requires a client \
-             certificate (`cert` and `key`)"
+            "it aborts the handshake: it requires a client certificate (`cert` and `key`), or has \
+             only unsupported ciphers or keys (P-521, Ed448)"
                 .to_owned()
         }
         TlsError::AlertReceived(rustls::AlertDescription::UnrecognisedName) => {
@@ -107,8 +107,12 @@ fn of_certificate(why: &CertificateError) -> String {
              that line"
                 .to_owned()
         }
-        Why::UnsupportedSignatureAlgorithmContext { .. }
-        | Why::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+        Why::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "its CA has signed it with an unsupported key or hash (P-521 or SHA-1, for example): \
+             have it signed with RSA, P-256 or P-384, and SHA-256"
+                .to_owned()
+        }
+        Why::UnsupportedSignatureAlgorithmContext { .. } => {
             "its signature algorithm is not supported (SHA-1, for example): reissue it with \
              SHA-256"
                 .to_owned()

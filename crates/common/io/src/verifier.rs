@@ -26,8 +26,8 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, Sign
 use webpki::RawPublicKeyEntity;
 use x509_parser::prelude::{GeneralName, X509Certificate, X509Version};
 
-use crate::name_constraints;
 use crate::name_constraints::parse;
+use crate::{name_constraints, tls_causes};
 
 /// How strictly a server's certificate is verified.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default, Debug)]
@@ -160,8 +160,13 @@ impl ServerCertVerifier for Verifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        // The handshake's signature could not be verified, and that error would blame the CA.
+        tls_causes::check_key(leaf)?;
+
         if self.verification != Verification::Nothing {
-            let issuer = self.verify_issuer(leaf, intermediates, now)?;
+            let issuer = self
+                .verify_issuer(leaf, intermediates, now)
+                .map_err(|error| tls_causes::explain_issuer(error, leaf, intermediates))?;
             let unchecked = match self.verification {
                 Verification::Name => {
                     let has_fallen_back =

@@ -172,7 +172,7 @@ pub(super) async fn authorize(
             "the daemon cannot read the token to compare with; its log says why",
         )
     })?;
-    if is_same(shown.as_bytes(), kept.reveal().as_bytes()) {
+    if is_same(shown.as_bytes(), kept.reveal_line().as_bytes()) {
         Ok(())
     } else {
         denied(wrong)

@@ -59,8 +59,7 @@ impl FollowedZone {
 
 /// The file of a zone, and the files of its views.
 fn configured_files(zone: &ZoneFile) -> Vec<PathBuf> {
-    let views = zone.views.iter().map(|view| &view.file);
-    std::iter::once(&zone.file).chain(views).cloned().collect()
+    zone.files().cloned().collect()
 }
 
 fn zones_to_follow(config: &Config) -> impl Iterator<Item = &ZoneFile> {

@@ -161,7 +161,11 @@ impl Fault<'_> {
         if !stuck.is_empty() {
             let services = situation.some_services(&stuck);
             return if stuck.iter().all(|it| situation.fit_regions(*it) == 0) {
-                format!("Clients of {services} get no working region{began}.")
+                let began = stuck.iter().filter_map(|it| situation.down_since(*it));
+                format!(
+                    "Clients of {services} get no working region{}.",
+                    since(began.min())
+                )
             } else {
                 format!("Clients of {services} are sent to {region}, which is down{began}.")
             };
@@ -192,11 +196,8 @@ impl Fault<'_> {
             return loss.since;
         }
 
-        let places = &self.situation.health_tracker.places;
-        let own_checks = self.services.iter().filter_map(|service| {
-            let known = places.get(&(*service, self.region))?.known()?;
-            known.health.is_bad().then_some(known.since)
-        });
+        let services = self.services.iter();
+        let own_checks = services.filter_map(|it| self.situation.fails_since(*it, self.region));
         own_checks.min()
     }
 

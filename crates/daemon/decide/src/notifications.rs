@@ -252,6 +252,27 @@ impl Notices {
         );
     }
 
+    /// Stores a message again for the channels that still lack it. While one channel is broken,
+    /// every restart would otherwise repeat the message on the others.
+    fn store_for(&self, storage: &mut Storage, key: &(String, String), channels: BTreeSet<String>) {
+        let (incident, state) = key;
+        let (message, settled) = self.messages[key].clone();
+        let announcement = Announcement {
+            state: state.clone(),
+            message,
+            settled,
+            channels: Some(channels),
+            lasts: self.lasting.contains(incident),
+        };
+
+        if self.announced.contains(incident) {
+            storage.remember(format!("{ANNOUNCED}{incident}"), Some(&announcement));
+        }
+        if self.announced_by_site.contains(incident) {
+            storage.put_local(format!("{ANNOUNCED_BY_SITE}{incident}"), &announcement);
+        }
+    }
+
     /// Removes the message about an incident, because every channel has it or a newer one follows.
     fn forget_message(&mut self, storage: &mut Storage, incident: &str) {
         if !self.is_message(incident) {

@@ -73,7 +73,8 @@ pub(crate) fn parts(config: &Config, traffic: &Traffic, id: ServiceId) -> Vec<Pa
     let service = &config.services[id];
     let parts = service.regions.iter().filter_map(|region| {
         let pool = service.pools.get(region);
-        let drained = traffic.service_drain(config, id, *region).is_some();
+        let drained = traffic.service_drain(config, id, *region).is_some()
+            || config.disabled.contains(&(id, *region));
         (drained || pool.is_some()).then(|| PartView {
             region: config.regions.name(*region).to_string(),
             pool: pool.map(|pool| config.pools.name(pool.id).to_string()),
@@ -186,7 +187,7 @@ impl<'a> Builder<'a> {
 
     fn state(&self, pool: &Pool, member: &PoolMember) -> AddressState {
         let health = &self.daemon.health_tracker().pools[pool.id];
-        if self.drains.contains_key(&member.address) {
+        if member.is_disabled || self.drains.contains_key(&member.address) {
             AddressState::Drained
         } else if health.failed.contains(&member.address) {
             AddressState::Failed
@@ -218,11 +219,15 @@ impl<'a> Builder<'a> {
             check.reason().to_owned()
         };
 
-        match self.drains.get(&member.address) {
+        let order = self.drains.get(&member.address).map(ToString::to_string);
+        let disabled = member
+            .is_disabled
+            .then(|| "`disabled` in the configuration".to_owned());
+        match disabled.or(order) {
             Some(order) if health.failed.contains(&member.address) => {
                 format!("{order}; its check fails: {found}")
             }
-            Some(order) => order.to_string(),
+            Some(order) => order,
             None => found,
         }
     }

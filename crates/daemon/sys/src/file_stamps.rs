@@ -29,11 +29,7 @@ pub fn stamps(files: &[PathBuf]) -> Vec<Option<FileStamp>> {
 /// The file of a zone, the files of its views, and all files that they include. Errors in the files
 /// are ignored, and paths that a zone file may not include are left out.
 pub fn files_of(zone: &ZoneFile) -> Vec<PathBuf> {
-    let views = zone.views.iter().map(|view| &view.file);
-    std::iter::once(&zone.file)
-        .chain(views)
-        .flat_map(|file| with_included(file))
-        .collect()
+    zone.files().flat_map(|file| with_included(file)).collect()
 }
 
 /// A master file, and those that it includes.

@@ -12,8 +12,10 @@ use super::file_stamps::stamp;
 use super::files::Files;
 use super::latency;
 
-/// Largest file that is read: the database format counts in 32 bits.
-const SIZE_MAX: u64 = 1 << 31;
+/// Largest database that is read: its format counts in 32 bits.
+const DATABASE_BYTES_MAX: u64 = 1 << 31;
+/// Largest list of networks that is read: about eight million lines.
+const LIST_BYTES_MAX: u64 = 256 << 20;
 
 /// State of each file now, in the configured order; `None` for a missing file.
 pub fn geo_stamps(geo: &Geo) -> Vec<Option<FileStamp>> {
@@ -43,7 +45,9 @@ pub(super) fn read_world(
             read_mmdb(&file.path.display().to_string(), &bytes)
                 .map_err(|why| diagnostic(file, &why.to_string()))
         };
-        match bytes(file).and_then(|(bytes, stamp)| Ok(read(bytes)?.stamped(stamp))) {
+        match bytes(file, DATABASE_BYTES_MAX)
+            .and_then(|(bytes, stamp)| Ok(read(bytes)?.stamped(stamp)))
+        {
             Ok(layer) => layers.push(layer),
             Err(more) => diagnostics.extend(more),
         }
@@ -90,7 +94,7 @@ fn list(file: &GeoFile, files: &Files<'_>) -> Result<(GeoLayer, Diagnostics), Di
     let mut stamp = FileStamp::default();
     let source = files.text(&file.path, || {
         let octets;
-        (octets, stamp) = bytes(file)?;
+        (octets, stamp) = bytes(file, LIST_BYTES_MAX)?;
         // Comments may be in any encoding; everything else is ASCII.
         Ok::<_, Diagnostics>(SourceText::from_octets(
             file.path.display().to_string(),
@@ -102,7 +106,7 @@ fn list(file: &GeoFile, files: &Files<'_>) -> Result<(GeoLayer, Diagnostics), Di
 }
 
 /// The content of a file. Fails if the file changed while it was read.
-fn bytes(file: &GeoFile) -> Result<(Vec<u8>, FileStamp), Diagnostics> {
+fn bytes(file: &GeoFile, bytes_max: u64) -> Result<(Vec<u8>, FileStamp), Diagnostics> {
     let unreadable = |why: io::Error| {
         let mut diagnostics = Diagnostics::default();
         diagnostics
@@ -115,11 +119,16 @@ fn bytes(file: &GeoFile) -> Result<(Vec<u8>, FileStamp), Diagnostics> {
     };
 
     let before = stamp(&file.path).map_err(unreadable)?;
-    if before.size > SIZE_MAX {
+    if before.size > bytes_max {
         return Err(diagnostic(
             file,
-            &format!("{} bytes are more than {SIZE_MAX}", before.size),
+            &format!("{} bytes are more than {bytes_max}", before.size),
         ));
+    }
+
+    // Reading a pipe or a device might never end.
+    if !file.path.is_file() {
+        return Err(diagnostic(file, "it is not a regular file"));
     }
 
     let bytes = std::fs::read(&file.path).map_err(unreadable)?;

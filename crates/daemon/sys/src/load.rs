@@ -222,7 +222,7 @@ pub(super) fn load_with(
         };
         match copy {
             Some(zone) => Ok((zone, Diagnostics::default())),
-            None => guard.admit_zone(&config, file, read_zone(file)?),
+            None => guard.admit_zone(&config, file, read_zone(&config, file, older)?),
         }
     };
 

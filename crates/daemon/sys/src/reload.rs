@@ -105,7 +105,7 @@ fn reload_zone(
         return Ok((Arc::new(setup.clone()), Diagnostics::default()));
     };
 
-    let (zone, mut diagnostics) = read_zone(file)
+    let (zone, mut diagnostics) = read_zone(config, file, guard.older())
         .and_then(|read| guard.admit_zone(config, file, read))
         .map_err(Diagnostics::sorted)?;
     let mut zones = vec![zone];

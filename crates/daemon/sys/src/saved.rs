@@ -193,7 +193,7 @@ impl Saved {
     /// `None` if the copy does not have this zone.
     pub(super) fn zone(&self, file: &ZoneFile) -> Option<Zone> {
         let SavedZone { text, views } = self.zones.get(&file.name.to_string())?;
-        let name = format!("the saved copy of {}", file.file.display());
+        let name = format!("the saved copy of {}", file.describe_source());
         parse_kept(&file.name, &file.views, |view| {
             Some(SourceText::new(
                 &name,

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use pointsman_base::{Diagnostics, SourceText};
-use pointsman_config::{self as config, Config, SerialPolicy};
+use pointsman_config::{self as config, Config, SerialPolicy, ZoneSource};
 use pointsman_wire::{Name, RecordType};
 use pointsman_zone::{self as zone, Zone, ZoneView};
 
@@ -13,6 +13,9 @@ use super::read::{named, regular};
 use super::signing::check_signing;
 use crate::dangling_names::check_targets;
 use crate::delegations::check_cuts;
+use crate::empty_answers::check_negative_ttls;
+use crate::generated_zone::generated_zone;
+use crate::previous_zone::Older;
 
 /// Checks well-formed zone files against the configuration. The names of services are checked when
 /// the image is built.
@@ -21,12 +24,20 @@ pub(super) fn check_zones(zones: &[Zone], config: &Config, diagnostics: &mut Dia
     check_cuts(zones, config, diagnostics);
     check_targets(zones, config, diagnostics);
     check_aliases(zones, config, diagnostics);
+    check_negative_ttls(zones, config, diagnostics);
 }
 
-/// Reads the file of a zone that the configuration names, and those of its views.
-pub(super) fn read_zone(zone: &config::ZoneFile) -> Result<(Zone, Diagnostics), Diagnostics> {
-    let source = named(&zone.file, &zone.place)?;
-    let (mut read, mut warnings) = parse_zone(&source, &zone.file, &zone.name)?;
+/// Reads the records of a zone that the configuration names, and those of its views. `older` has
+/// the version that was served last.
+pub(super) fn read_zone(
+    config: &Config,
+    zone: &config::ZoneFile,
+    older: Older<'_>,
+) -> Result<(Zone, Diagnostics), Diagnostics> {
+    let (mut read, mut warnings) = match &zone.source {
+        ZoneSource::File(path) => parse_zone(&named(path, &zone.place)?, path, &zone.name)?,
+        ZoneSource::NameServers(servers) => generated_zone(config, zone, servers, older)?,
+    };
 
     // The digest (RFC 8976) no longer matches once the serial is changed, and a secondary that
     // verifies it would refuse the zone.

@@ -234,9 +234,15 @@ impl<'i> Reader<'i> {
             return Err(format!("\"{}\" is quoted, but a name must not be", word.shown()).into());
         }
 
+        // GoDaddy exports `_sip._tls.@` for `_sip._tls`.
+        let text = match word.text.strip_suffix(b".@") {
+            Some(relative) if !relative.is_empty() && !relative.ends_with(b"\\") => relative,
+            _ => word.text,
+        };
+
         let names = &mut self.builder.names;
         let start = names.len();
-        if let Err(why) = append_name(word.text, &scope.origin, names) {
+        if let Err(why) = append_name(text, &scope.origin, names) {
             names.truncate(start);
             return Err(bad_name(word, why));
         }

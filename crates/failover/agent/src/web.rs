@@ -15,6 +15,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use pointsman_base::Secret;
 use pointsman_base::masked;
 use pointsman_io::web::{Answer, NoAnswer, Request, place, send};
 use pointsman_io::{Clock, Deadline, Failure, Net, read_secret};
@@ -68,8 +69,9 @@ pub(super) async fn headers(
         };
         let name = HeaderName::try_from(name.as_str()).map_err(|_| unfit("this name"))?;
         let secret = matches!(value, Text::Secret(_));
-        let text = text(value, deadline).await?;
-        let mut value = HeaderValue::from_str(&text).map_err(|_| unfit("its value"))?;
+        let text = Secret::new(text(value, deadline).await?);
+        let mut value =
+            HeaderValue::from_str(text.reveal_line()).map_err(|_| unfit("its value"))?;
         value.set_sensitive(secret);
         headers.append(name, value);
     }

@@ -75,6 +75,8 @@ pub struct Window {
     is_initialized: bool,
     /// The number of results in a row that contradict [`Self::last_conclusion`].
     contradictions: u32,
+    /// The newest failure of a failed check has ended a streak of passes.
+    has_relapsed: bool,
     /// The number of Unknown results in a row. Once it has reached `fall`, a pass or a failure
     /// resets it only if that result decides the verdict.
     unknown_streak: u32,
@@ -99,6 +101,7 @@ impl Window {
             presumed: None,
             is_initialized: false,
             contradictions: 0,
+            has_relapsed: false,
             unknown_streak: 0,
             unknown_since: None,
             newest: String::new(),
@@ -156,6 +159,8 @@ impl Window {
             }
         }
 
+        self.has_relapsed =
+            result == Conclusion::Fail && self.has_failed() && self.contradictions > 0;
         self.concluded = Some(result);
         self.contradictions = 0;
         self.unknown_streak = 0;
@@ -232,6 +237,9 @@ impl Window {
     pub fn retry_gap(&self) -> Option<Duration> {
         let gap = match self.last_conclusion()? {
             Conclusion::Pass => self.falling_gap,
+            // A rate limit passes the regular probe and refuses the early one after it, so early
+            // probes would keep the check from ever reaching `rise`.
+            Conclusion::Fail if self.has_relapsed => return None,
             Conclusion::Fail => self.rising_gap,
         };
 
@@ -406,7 +414,12 @@ mod tests {
         };
 
         // Whatever the results are, the window soon returns to the regular interval.
-        assert_eq!(early_probes(&schedule, "ppfpffppfppp"), "..f.f.rr.rr.");
+        assert_eq!(early_probes(&schedule, "ppfpffppffppp"), "..f.f.rr..rr.");
+        assert_eq!(
+            early_probes(&schedule, "fpfpppff"),
+            ".r....f.",
+            "after a failed early probe, the regular ones decide"
+        );
         assert_eq!(early_probes(&schedule, "pupuuup"), ".f.f...");
         assert_eq!(
             early_probes(&schedule, "uuu"),

@@ -14,6 +14,7 @@ use hyper::header::{
     HeaderValue as Value, LOCATION,
 };
 use hyper::{Method, StatusCode};
+use pointsman_base::plain_text;
 use pointsman_check::Finding;
 use pointsman_config::{HeaderValue, HttpCheck, HttpMethod, StatusRange, shown};
 use pointsman_io::http::{Answer, Exchange, Request, authority, whole_exchange};
@@ -274,6 +275,13 @@ async fn ask(
         } else {
             None
         },
+        // A redirect from http to https on the same host still leads to the checked server.
+        skips_verification: check.skips_verification && hop.url.host() == check.url.host(),
+        proxy_protocol: if same_origin {
+            check.proxy_protocol
+        } else {
+            None
+        },
         body_bytes_max: if check.reads_body() {
             check.body_bytes_max
         } else {
@@ -320,7 +328,7 @@ async fn headers(
             HeaderValue::Secret(_) if !same_origin => continue,
             HeaderValue::Secret(place) => {
                 let secret = read_secret(place, contact.deadline()).await?;
-                let mut value = Value::from_str(secret.reveal())
+                let mut value = Value::from_str(secret.reveal_line())
                     .map_err(|_| unfit(&format!("the secret in {place}")))?;
                 value.set_sensitive(true);
                 value
@@ -343,23 +351,26 @@ fn is_among(ranges: &[StatusRange], status: StatusCode) -> bool {
         .any(|range| (range.first..=range.last).contains(&status.as_u16()))
 }
 
+/// Whether an answer has a header whose value contains `part`, which is in lower case.
+fn has_header(answer: &Answer, name: &str, part: &str) -> bool {
+    let mut values = answer.headers.get_all(name).iter();
+    values.any(|value| {
+        String::from_utf8_lossy(value.as_bytes())
+            .to_ascii_lowercase()
+            .contains(part)
+    })
+}
+
 /// Whether the application has answered, and not a proxy in its place.
 fn is_from_application(check: &HttpCheck, answer: &Answer) -> bool {
-    let has_header = |name: &str, part: &str| {
-        let mut values = answer.headers.get_all(name).iter();
-        values.any(|value| {
-            String::from_utf8_lossy(value.as_bytes())
-                .to_ascii_lowercase()
-                .contains(part)
-        })
-    };
-
     let Some(marks) = &check.application else {
         return match answer.status {
             StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => false,
             // Health endpoints use this status too, but rarely with an HTML page as HAProxy and
             // nginx do.
-            StatusCode::SERVICE_UNAVAILABLE => !has_header(CONTENT_TYPE.as_str(), "text/html"),
+            StatusCode::SERVICE_UNAVAILABLE => {
+                !has_header(answer, CONTENT_TYPE.as_str(), "text/html")
+            }
             _ => true,
         };
     };
@@ -368,7 +379,7 @@ fn is_from_application(check: &HttpCheck, answer: &Answer) -> bool {
         && marks
             .header
             .as_ref()
-            .is_none_or(|(name, part)| has_header(name, part))
+            .is_none_or(|(name, part)| has_header(answer, name, part))
         && marks
             .body
             .as_ref()
@@ -424,13 +435,25 @@ fn judge(check: &HttpCheck, answer: &Answer, contact: &Contact) -> Finding {
     }
 }
 
-/// Checks the body; returns what is wrong with it if it is not as expected.
+/// Checks the headers and the body; returns what is wrong if they are not as expected.
 fn content(check: &HttpCheck, answer: &Answer) -> Result<(), String> {
     let expect = &check.expect;
 
+    if let Some((name, part)) = &expect.header
+        && !has_header(answer, name, part)
+    {
+        return Err(match answer.headers.get(name) {
+            Some(value) => format!(
+                "its header `{name}` is `{}`, without `{part}`",
+                shown(value.as_bytes())
+            ),
+            None => format!("it has no header `{name}`"),
+        });
+    }
+
     // We never ask for a compressed body. Unpacking one would let the target choose how much memory
     // we use.
-    if expect.is_some()
+    if expect.tests_body()
         && let Some(encoding) = answer
             .headers
             .get(CONTENT_ENCODING)
@@ -461,6 +484,12 @@ fn content(check: &HttpCheck, answer: &Answer) -> Result<(), String> {
         ));
     }
 
+    if let Some(test) = &expect.not_in_body
+        && test.holds(&answer.body)
+    {
+        return Err(format!("its body has {}", test.shown()));
+    }
+
     if expect.json.is_empty() {
         return Ok(());
     }
@@ -472,7 +501,7 @@ fn content(check: &HttpCheck, answer: &Answer) -> Result<(), String> {
         ));
     }
 
-    let document = serde_json::from_slice(&answer.body)
+    let document = serde_json::from_slice(&plain_text(&answer.body))
         .map_err(|why| format!("its body is not JSON ({why}): `{}`", shown(&answer.body)))?;
     expect
         .json

@@ -7,7 +7,8 @@ use pointsman_check::Finding;
 use pointsman_config::{HostPort, TlsCheck, TlsVersion};
 use pointsman_io::failure;
 use pointsman_io::{
-    Clock, Close, Contact, Failure, Late, Net, Phases, TrustFiles, not_after, show,
+    Clock, Close, Contact, Failure, Late, Net, Phases, TrustFiles, explain_tls_failure, not_after,
+    show,
 };
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, ProtocolVersion};
@@ -34,9 +35,16 @@ async fn judge(net: &Net, check: &TlsCheck, contact: &mut Contact) -> Result<Fin
     let stream = contact
         .connect(net, &check.address, Close::Abruptly)
         .await?;
-    let mut stream = contact
+    let secured = contact
         .secure(&trust, name.clone(), &check.address, stream)
-        .await?;
+        .await;
+    let mut stream = match secured {
+        Ok(stream) => stream,
+        Err(failure) => {
+            let name = &check.server_name;
+            return Err(explain_tls_failure(contact, net, &check.address, name, failure).await);
+        }
+    };
     if check.identity.is_some() {
         await_certificate_refusal(&mut stream, &check.address, contact).await?;
     }

@@ -54,7 +54,7 @@ pub fn irreversible(old: &Setup, new: &Setup, changed_zones: &[String]) -> Vec<S
         // A followed file stays as it is. Any other zone returns to its saved version, whatever was
         // served since.
         let returns = match (zone.follow, after.follow) {
-            (true, true) => zone.file != after.file,
+            (true, true) => zone.source != after.source,
             (false, true) => true,
             (_, false) => changed_zones.contains(&zone.name.to_string()),
         };

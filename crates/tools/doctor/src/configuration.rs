@@ -39,7 +39,7 @@ pub fn unapplied(on_disk: &Setup, served: &Setup, status: &Status) -> Vec<Diagno
         (new != old).then(|| {
             format!(
                 "{} has serial {new}, but the daemon serves {old}",
-                zone.file.display()
+                zone.describe_source()
             )
         })
     });

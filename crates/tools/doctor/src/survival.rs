@@ -185,7 +185,9 @@ fn of_region(
         if let Some(service) = config
             .services
             .id(name)
-            .filter(|id| !rehearsed.contains(id))
+            .filter(|it| !rehearsed.contains(it))
+            // A service that fails already, in other regions, is no consequence of this loss.
+            .filter(|it| config.services[*it].regions.contains(&id))
         {
             stranded
                 .entry(cause(setup, service, id))

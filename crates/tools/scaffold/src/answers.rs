@@ -11,6 +11,8 @@ use crate::values::{
 /// The answers that all kinds of application need.
 #[derive(Debug)]
 pub struct InitAnswers {
+    /// The answers follow health, so the sites need not agree.
+    pub is_website: bool,
     /// The name that clients use.
     pub name: Domain,
     /// `None`: it follows from `name`.
@@ -75,8 +77,8 @@ pub enum AnswerConflict {
     #[error("{0}: there is no region {1}; use a name from --region")]
     UnknownRegion(&'static str, Label),
     #[error(
-        "--name-server: give one or three, or two and --witness. A failover needs a majority of \
-         the sites, so two sites alone cannot lose one"
+        "--name-server: give one or three, or two and --witness. Sites that share etcd need a \
+         majority, so two sites alone cannot lose one. A website needs no --etcd"
     )]
     SiteCount,
     #[error(
@@ -133,6 +135,7 @@ impl Names {
 #[derive(Debug)]
 #[allow(missing_docs, reason = "the fields are those of `InitAnswers`")]
 pub struct PartialAnswers<'a> {
+    pub is_website: bool,
     pub name: Option<&'a Domain>,
     pub zone: Option<&'a Domain>,
     pub regions: &'a [RegionAnswer],
@@ -166,7 +169,8 @@ impl InitAnswers {
         let zone = zone.as_ref();
         let witness = witness.as_ref();
         let etcd = &etcd.endpoints;
-        PartialAnswers {
+        let answers = PartialAnswers {
+            is_website: self.is_website,
             name,
             zone,
             regions,
@@ -175,12 +179,14 @@ impl InitAnswers {
             etcd,
             servers,
             sentinels,
-        }
-        .validate()?;
-        if name_servers.is_empty() || self.sites().count() == 2 {
+        };
+        answers.validate()?;
+
+        let needs_majority = answers.needs_majority();
+        if name_servers.is_empty() || (needs_majority && self.sites().count() == 2) {
             return Err(AnswerConflict::SiteCount);
         }
-        if self.has_several_sites() && etcd.is_empty() {
+        if needs_majority && self.has_several_sites() && etcd.is_empty() {
             return Err(AnswerConflict::EtcdMissing);
         }
 
@@ -222,6 +228,11 @@ impl InitAnswers {
     pub(crate) fn has_several_sites(&self) -> bool {
         self.sites().count() > 1
     }
+
+    /// Whether there are several sites that each decide alone.
+    pub(crate) fn has_separate_sites(&self) -> bool {
+        self.has_several_sites() && self.etcd.endpoints.is_empty()
+    }
 }
 
 impl PartialAnswers<'_> {
@@ -251,6 +262,11 @@ impl PartialAnswers<'_> {
         Ok(())
     }
 
+    /// Whether the sites are to share a store, and decide together.
+    pub fn needs_majority(&self) -> bool {
+        !self.is_website || !self.etcd.is_empty() || self.witness.is_some()
+    }
+
     fn validate_names(&self) -> Result<(), AnswerConflict> {
         let Some(name) = self.name else { return Ok(()) };
         let Names { zone, service } = Names::new(name, self.zone)?;
@@ -274,11 +290,12 @@ impl PartialAnswers<'_> {
     }
 
     fn validate_sites(&self) -> Result<(), AnswerConflict> {
-        let sites = match (self.name_servers.len(), self.witness) {
+        // The most sites that may be lost with one region.
+        let spare = match (self.name_servers.len(), self.witness) {
             (0, _) => return Ok(()),
-
-            (1, None) => 1,
-            (2, _) | (3, None) => 3,
+            (count, _) if !self.needs_majority() => count - 1,
+            (1, None) => 0,
+            (2, _) | (3, None) => 1,
             _ => return Err(AnswerConflict::SiteCount),
         };
 
@@ -297,7 +314,7 @@ impl PartialAnswers<'_> {
         let located = self.name_servers.iter().filter_map(|it| it.region.as_ref());
         for region in located.clone() {
             self.known("--name-server", region)?;
-            if 2 * located.clone().filter(|it| *it == region).count() > sites {
+            if located.clone().filter(|it| *it == region).count() > spare {
                 return Err(AnswerConflict::MajorityIn(region.clone()));
             }
         }

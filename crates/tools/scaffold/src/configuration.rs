@@ -77,10 +77,12 @@ fn sites(plan: &Blueprint) -> String {
         return format!("site: {{name: {}}}\n", scalar(&only.site)) + &store(&plan.answers.etcd);
     }
 
-    let mut out =
-        "# All sites use this file. A site has no vote on the loss of the region that it runs in.\n\
-         sites:\n"
-            .to_owned();
+    let rule = if plan.answers.has_separate_sites() {
+        "Each decides alone, and an order applies only to the site that gets it."
+    } else {
+        "A site has no vote on the loss of the region that it runs in."
+    };
+    let mut out = format!("# All sites use this file. {rule}\nsites:\n");
     for server in &plan.answers.name_servers {
         let region = server
             .region

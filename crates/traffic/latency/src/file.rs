@@ -13,7 +13,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use pointsman_base::{Timestamp, legible, shortened};
+use pointsman_base::{Timestamp, legible, plain_text, shortened};
 
 use super::group::ClientGroup;
 use super::map::{Draft, Map, Time};
@@ -60,6 +60,7 @@ impl Map {
     /// # Errors
     /// The first error. No part of an invalid file is used.
     pub fn parse(octets: &[u8]) -> Result<Self, MapError> {
+        let octets = plain_text(octets);
         let rest = octets
             .strip_prefix(HEADER.as_bytes())
             .ok_or(MapError::NotAMap)?;
@@ -69,7 +70,7 @@ impl Map {
                 .count();
             MapError::Line(line, "the line is not UTF-8".to_owned())
         })?;
-        let mut lines = text.trim_end().lines();
+        let mut lines = text.trim_end().lines().map(str::trim_end);
         let version = lines.next().ok_or(MapError::Truncated)?.trim();
         if version != VERSION {
             return Err(MapError::Version(quoted(version)));
@@ -177,5 +178,23 @@ impl fmt::Display for Map {
         }
 
         writeln!(f, "end {}", self.entries().len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_map_is_read_as_editors_save_it() {
+        let text = "pointsman-latency-map 1\nbuilt 2026-03-01T04:00:00Z\n\
+                    network 192.0.2.0/24 30 eu-west=21 us-east=98\nend 1\n";
+        for saved in [
+            text.replace('\n', " \t\n"),
+            text.replace('\n', "\r"),
+            format!("\u{feff}{}\r\n", text.replace('\n', "\r\n")),
+        ] {
+            assert_eq!(Map::parse(saved.as_bytes()).unwrap().to_string(), text);
+        }
     }
 }

@@ -186,8 +186,9 @@ pub struct PoolVerdict {
 }
 
 impl PoolVerdict {
-    /// Judges each address family on its own.
+    /// Judges each address family on its own. A disabled address counts as drained.
     pub fn of(pool: &Pool, health: &PoolHealth, is_drained: impl Fn(&IpAddr) -> bool) -> Self {
+        let is_drained = |address: &IpAddr| is_drained(address) || pool.has_disabled(*address);
         let fault = if health.failed.is_empty() {
             Fault::Other
         } else {
@@ -208,7 +209,7 @@ impl PoolVerdict {
 
         let mut is_surely_short = false;
         for (position, members) in families.enumerate() {
-            let family = Family::new(pool, health, members, &is_drained);
+            let family = Family::new(pool, health, members, is_drained);
             let is_short = !family.is_enough(family.healthy);
             let working = family.working();
             let spread = if is_short {

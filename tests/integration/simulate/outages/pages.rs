@@ -60,7 +60,9 @@ impl Reader {
         let obligations = daemon.situation().obligations(now);
         let found = problems(&status, &services, &self.it.executions(), &obligations);
 
-        let items = grouped(&status, &services, found);
+        // The notice of a first start is no consequence of the fault.
+        let mut items = grouped(&status, &services, found);
+        items.retain(|item| item.severity != pointsman_report::problems::Severity::Notice);
         let shown = Vec::from_iter(items.iter().map(ToString::to_string));
         assert_eq!(shown.len(), 1, "{shown:#?}");
         let incident = items[0].incident.as_ref().unwrap().brief().to_string();

@@ -37,8 +37,10 @@ mod services;
 mod sites;
 mod steering;
 mod systems;
+mod unmeasured_regions;
 mod values;
 mod workflows;
+mod zone_sources;
 mod zones;
 
 pub use agents::parse_bus;
@@ -57,7 +59,7 @@ pub(crate) use sites::{OF_THE_SITE, SAME_AT_ALL_SITES};
 pub use values::{InvalidValue, parse_host_port, parse_status, parse_url};
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -204,6 +206,12 @@ struct Binder<'a> {
     secrets: RefCell<Vec<SecretRef>>,
     /// Zones that allow transfers but do not set `dynamic_names`.
     zones_without_dynamic_names: Vec<Name>,
+    /// Regions that have neither checks nor pools.
+    unchecked_regions: Vec<(RegionId, SourceSpan)>,
+    /// The host names to which the checks of regions connect.
+    checked_hosts: Vec<(Name, SourceSpan)>,
+    /// See [`Config::disabled`].
+    disabled: BTreeSet<(ServiceId, RegionId)>,
     /// Kubernetes objects whose addresses services return.
     exposed: BTreeMap<Name, Exposed>,
 }
@@ -252,6 +260,9 @@ impl<'a> Binder<'a> {
             site: String::new(),
             digest: 0,
             service_digests: HashMap::new(),
+            unchecked_regions: Vec::new(),
+            checked_hosts: Vec::new(),
+            disabled: BTreeSet::new(),
             included: Included::default(),
             directory: environment.directory.clone(),
             clusters: Named::default(),
@@ -324,6 +335,8 @@ impl<'a> Binder<'a> {
         self.declare_pools(file.pools);
         self.services(file.services, &zones);
         self.warn_of_unused_pools();
+        self.warn_of_unchecked_regions();
+        self.warn_of_steered_targets();
         if let Some(listen) = &file.listen {
             self.warn_of_unused_serving(listen, sites.len());
         }
@@ -388,6 +401,7 @@ impl<'a> Binder<'a> {
             reload_guard,
             services: std::mem::take(&mut self.services),
             pools: std::mem::take(&mut self.pools),
+            disabled: std::mem::take(&mut self.disabled),
             global_services,
             workflows,
             scopes: Default::default(),
@@ -552,16 +566,7 @@ impl<'a> Binder<'a> {
                     .values()
                     .any(|layer| !layer.votes.is_empty())
             {
-                self.diagnostics
-                    .warn(
-                        &name.place,
-                        format!(
-                            "region `{}` has no checks that determine its health: its health stays \
-                             unknown",
-                            name.value
-                        ),
-                    )
-                    .help("give it at least `layers: {reach: [{tcp: {address: …}}]}`");
+                self.unchecked_regions.push((id, name.place.clone()));
             }
 
             self.regions[id].load = region.load.and_then(|load| self.load(id, load));

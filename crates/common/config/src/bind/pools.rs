@@ -134,6 +134,8 @@ impl Binder<'_> {
             DEFAULT_ANSWER_MAX
         };
         let answer_at_most = self.within(&spec.answer_at_most, 1..=Pool::MEMBERS_MAX, default);
+        let disabled = self.disabled_addresses(name, &spec.disabled, &weights);
+
         let mut members = Vec::new();
         for (address, weight) in weights {
             // Each address would repeat the findings of the first one.
@@ -158,6 +160,7 @@ impl Binder<'_> {
             members.push(PoolMember {
                 address,
                 weight,
+                is_disabled: disabled.contains(&address),
                 check,
             });
         }
@@ -175,6 +178,29 @@ impl Binder<'_> {
                 }),
             )
             .ok()
+    }
+
+    fn disabled_addresses(
+        &mut self,
+        pool: &str,
+        texts: &[Placed<String>],
+        weights: &BTreeMap<IpAddr, u32>,
+    ) -> Vec<IpAddr> {
+        let mut addresses = Vec::new();
+        for text in texts {
+            match text.parse() {
+                Ok(address) if weights.contains_key(&address) => addresses.push(address),
+                _ => {
+                    self.diagnostics
+                        .error(
+                            &text.place,
+                            format!("`{}` is not an address of the pool `{pool}`", text.value),
+                        )
+                        .help("a disabled address stays under `addresses` too");
+                }
+            }
+        }
+        addresses
     }
 
     fn pool_weights(&mut self, node: &Node) -> Option<BTreeMap<IpAddr, u32>> {
@@ -211,7 +237,7 @@ impl Binder<'_> {
                 ),
                 Ok(_) if !(1..=WEIGHT_MAX).contains(&weight) => (
                     format!("the weight of {text} is not between 1 and {WEIGHT_MAX}"),
-                    "to take an address out of service, remove or drain it",
+                    "to take an address out of service, list it under `disabled`, or drain it",
                 ),
                 Ok(address) if weights.insert(address, weight).is_some() => {
                     (format!("{text} is listed twice"), "remove one of the two")
@@ -272,7 +298,7 @@ impl Binder<'_> {
             region: Some(region),
             layer: Layer::Service,
         };
-        let (mut check, part) = self.check(scope, &node)?;
+        let (mut check, part) = self.check_template(scope, &node)?;
         if part.weight.is_some() || part.monitoring_only {
             self.diagnostics
                 .error(

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use pointsman_base::{RegionId, listed, show_span, stable_hash};
+use pointsman_base::{RegionId, ServiceId, listed, show_span, stable_hash};
 use pointsman_wire::RecordType;
 
 use super::Binder;
@@ -25,7 +25,7 @@ pub(super) const DEFAULT_FAILBACK_AFTER: Duration = Duration::from_secs(60);
 impl Binder<'_> {
     pub(super) fn services(&mut self, services: Entries<spec::Service>, zones: &[ZoneFile]) {
         let mut taken = HashMap::new();
-        for (name, service) in services.0 {
+        for (name, mut service) in services.0 {
             self.validate_name(&name, "a service");
             for owner in &service.names {
                 let zone = zones
@@ -97,11 +97,38 @@ impl Binder<'_> {
             // If a site overrides an included service, the name is in the included file and the
             // keys are not.
             let place = service.answers.place.clone();
-            if let Some(bound) =
+            let disabled = std::mem::take(&mut service.disabled);
+            let Some(bound) =
                 self.in_file_of(&place, |binder| binder.one_service(&name, service, zones))
-                && self.services.push(&name, bound).is_err()
-            {
-                self.diagnostics.error(&name.place, "too many services");
+            else {
+                continue;
+            };
+
+            match self.services.push(&name, bound) {
+                Ok(id) => self.disable_regions(id, &disabled),
+                Err(_) => {
+                    self.diagnostics.error(&name.place, "too many services");
+                }
+            }
+        }
+    }
+
+    fn disable_regions(&mut self, service: ServiceId, names: &[Placed<String>]) {
+        for name in names {
+            let regions = &self.services[service].regions;
+            match self.regions.id(name).filter(|id| regions.contains(id)) {
+                Some(region) => {
+                    self.disabled.insert((service, region));
+                }
+                None => {
+                    let known = Vec::from_iter(regions.iter().map(|id| self.regions.name(*id)));
+                    self.diagnostics
+                        .error(
+                            &name.place,
+                            format!("region `{}` is not in the policy", name.value),
+                        )
+                        .help(format!("the policy has {}", listed(&known)));
+                }
             }
         }
     }

@@ -92,7 +92,8 @@ impl Binder<'_> {
                 continue;
             }
 
-            let file = self.path(&zone.file.value);
+            let (source, place) = self.zone_source(&zone);
+            let serial = self.serial_policy(&zone);
             let views = self.views(std::mem::take(&mut zone.views), &zone.transfer);
             let dnssec = zone
                 .dnssec
@@ -104,11 +105,11 @@ impl Binder<'_> {
                 .iter()
                 .filter_map(|rule| self.update_rule(rule, keys))
                 .collect();
-            let primary = self.primary(&zone, sites, store);
+            let primary = self.primary(&zone, &serial, sites, store);
             let dynamic_names = zone.transfer.dynamic_names.as_ref();
             if let Some(dynamic) =
                 dynamic_names.filter(|dynamic| dynamic.value == DynamicNames::CurrentAnswer)
-                && zone.serial.value == SerialPolicy::Keep
+                && serial.value == SerialPolicy::Keep
             {
                 // A signed zone has to keep the serial in its file, so the usual advice does not
                 // help there.
@@ -127,10 +128,10 @@ impl Binder<'_> {
                     .help(hint);
             }
 
-            if dnssec.is_some() && zone.serial.value != SerialPolicy::Keep {
+            if dnssec.is_some() && serial.value != SerialPolicy::Keep {
                 self.diagnostics
                     .error(
-                        &zone.serial.place,
+                        &serial.place,
                         "a signed zone must use the serial in its file, because the SOA signature \
                          covers the serial",
                     )
@@ -200,15 +201,15 @@ impl Binder<'_> {
 
             bound.push(ZoneFile {
                 name: zone.name.value,
-                file,
+                source,
                 views,
                 follow: zone.follow,
                 dnssec,
-                serial: zone.serial.value,
+                serial: serial.value,
                 primary,
                 transfer: Arc::new(transfer),
                 updates,
-                place: zone.file.place,
+                place,
             });
         }
 
@@ -244,7 +245,13 @@ impl Binder<'_> {
 
     /// Reads the site that maintains a zone's serial. With several sites and no shared store one
     /// must be named, because two counters would diverge.
-    fn primary(&mut self, zone: &spec::Zone, sites: &[String], store: &Store) -> Option<String> {
+    fn primary(
+        &mut self,
+        zone: &spec::Zone,
+        serial: &Placed<SerialPolicy>,
+        sites: &[String],
+        store: &Store,
+    ) -> Option<String> {
         let updates = !zone.updates.allow.is_empty();
         let Some(primary) = &zone.primary else {
             if updates && sites.len() > 1 && store.etcd.is_none() {
@@ -258,13 +265,11 @@ impl Binder<'_> {
                          …}}`",
                         sites[0]
                     ));
-            } else if zone.serial.value != SerialPolicy::Keep
-                && sites.len() > 1
-                && store.etcd.is_none()
+            } else if serial.value != SerialPolicy::Keep && sites.len() > 1 && store.etcd.is_none()
             {
                 self.diagnostics
                     .error(
-                        &zone.serial.place,
+                        &serial.place,
                         "with several sites one of them has to keep the serial",
                     )
                     .help(format!(
@@ -283,7 +288,7 @@ impl Binder<'_> {
                     format!("there is no site `{}`", primary.value),
                 )
                 .help(format!("`sites` lists {}", sites.join(", ")));
-        } else if zone.serial.value == SerialPolicy::Keep && !updates {
+        } else if serial.value == SerialPolicy::Keep && !updates {
             self.diagnostics
                 .warn(
                     &primary.place,

@@ -1,6 +1,7 @@
 //! Checks: what is probed, and when.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -336,7 +337,7 @@ impl TlsVersion {
 }
 
 /// Sends an HTTP request and judges the answer.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq)]
 pub struct HttpCheck {
     /// What to request: an `http` or `https` URL.
     pub url: Url,
@@ -356,7 +357,11 @@ pub struct HttpCheck {
     pub ca: Option<PathBuf>,
     /// Our own certificate and its key, as PEM files, for a server that wants one.
     pub identity: Option<(PathBuf, PathBuf)>,
-    /// What the answer's body must be like. If nothing is expected, the body is not read.
+    /// Any certificate of the server is accepted.
+    pub skips_verification: bool,
+    /// The PROXY header that begins each connection.
+    pub proxy_protocol: Option<ProxyVersion>,
+    /// What the answer must be like. The body is read only if it is tested.
     pub expect: HttpExpect,
     /// How to tell the application's answers from those of a proxy in front of it.
     pub application: Option<Box<HttpApplication>>,
@@ -385,6 +390,8 @@ impl HttpCheck {
             connect: None,
             ca: None,
             identity: None,
+            skips_verification: false,
+            proxy_protocol: None,
             expect: HttpExpect::default(),
             application: None,
             body_bytes_max: Self::BODY_BYTES,
@@ -394,12 +401,69 @@ impl HttpCheck {
 
     /// Whether any test needs the body of the answer.
     pub fn reads_body(&self) -> bool {
-        self.expect.is_some()
+        self.expect.tests_body()
             || self
                 .application
                 .as_ref()
                 .is_some_and(|it| it.body.is_some())
     }
+}
+
+/// Sites of different releases recognize a check by a hash of this text, so keys that were added
+/// later appear only if they are used.
+impl fmt::Debug for HttpCheck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            url,
+            version,
+            method,
+            body,
+            status,
+            headers,
+            connect,
+            ca,
+            identity,
+            skips_verification,
+            proxy_protocol,
+            expect,
+            application,
+            body_bytes_max,
+            redirects,
+        } = self;
+
+        let mut fields = f.debug_struct("HttpCheck");
+        fields
+            .field("url", url)
+            .field("version", version)
+            .field("method", method)
+            .field("body", body)
+            .field("status", status)
+            .field("headers", headers)
+            .field("connect", connect)
+            .field("ca", ca)
+            .field("identity", identity)
+            .field("expect", expect)
+            .field("application", application)
+            .field("body_bytes_max", body_bytes_max)
+            .field("redirects", redirects);
+        if *skips_verification {
+            fields.field("skips_verification", skips_verification);
+        }
+        if let Some(version) = proxy_protocol {
+            fields.field("proxy_protocol", version);
+        }
+        fields.finish()
+    }
+}
+
+/// A version of HAProxy's PROXY protocol.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ProxyVersion {
+    /// A line of text.
+    V1,
+    /// A binary header.
+    V2,
 }
 
 /// The marks of an answer that comes from the application. It must have all of them.
@@ -413,19 +477,45 @@ pub struct HttpApplication {
     pub body: Option<Match>,
 }
 
-/// What the body of an answer must be like.
-#[derive(Clone, PartialEq, Debug, Default)]
+/// What an answer must be like.
+#[derive(Clone, PartialEq, Default)]
 pub struct HttpExpect {
     /// A test of the whole body.
     pub body: Option<Match>,
+    /// A test of the whole body that must not hold.
+    pub not_in_body: Option<Match>,
+    /// A header, as in [`HttpApplication::header`].
+    pub header: Option<(String, String)>,
     /// Tests of single values in the body, which must be JSON.
     pub json: Vec<JsonTest>,
 }
 
 impl HttpExpect {
-    /// Whether anything is expected.
-    pub fn is_some(&self) -> bool {
-        self.body.is_some() || !self.json.is_empty()
+    /// Whether anything is expected of the body.
+    pub fn tests_body(&self) -> bool {
+        self.body.is_some() || self.not_in_body.is_some() || !self.json.is_empty()
+    }
+}
+
+/// As for [`HttpCheck`], later keys appear only if they are used.
+impl fmt::Debug for HttpExpect {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            body,
+            not_in_body,
+            header,
+            json,
+        } = self;
+
+        let mut fields = f.debug_struct("HttpExpect");
+        fields.field("body", body).field("json", json);
+        if let Some(test) = not_in_body {
+            fields.field("not_in_body", test);
+        }
+        if let Some(header) = header {
+            fields.field("header", header);
+        }
+        fields.finish()
     }
 }
 
@@ -660,4 +750,27 @@ pub enum NoData {
     Pass,
     /// The check fails.
     Fail,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_http_check_without_newer_keys_has_the_text_that_other_sites_hash() {
+        let check = HttpCheck::get(Url::parse("http://a.example/").unwrap());
+        let released = format!(
+            "HttpCheck {{ url: {:?}, version: Auto, method: Get, body: [], status: {:?}, headers: \
+             {{}}, connect: None, ca: None, identity: None, expect: HttpExpect {{ body: None, \
+             json: [] }}, application: None, body_bytes_max: 65536, redirects: 0 }}",
+            check.url, check.status
+        );
+        assert_eq!(format!("{check:?}"), released);
+
+        let insecure = HttpCheck {
+            skips_verification: true,
+            ..check
+        };
+        assert_ne!(format!("{insecure:?}"), released);
+    }
 }

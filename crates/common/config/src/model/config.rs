@@ -76,6 +76,8 @@ pub struct Config {
     pub services: Named<ServiceId, Service>,
     /// The pools that services use.
     pub pools: Named<pointsman_base::PoolId, std::sync::Arc<super::Pool>>,
+    /// The regions that the configuration drains, each for one service.
+    pub disabled: BTreeSet<(ServiceId, RegionId)>,
     /// Which services may be declared in Kubernetes; `None`: no cluster is watched.
     pub global_services: Option<GlobalServices>,
     /// Workflow files and their triggers.

@@ -29,6 +29,13 @@ impl Pool {
             .binary_search_by_key(&address, |member| member.address)
             .is_ok()
     }
+
+    /// Whether an address is a member that the configuration drains.
+    pub fn has_disabled(&self, address: IpAddr) -> bool {
+        self.members
+            .binary_search_by_key(&address, |member| member.address)
+            .is_ok_and(|position| self.members[position].is_disabled)
+    }
 }
 
 /// One address of a pool.
@@ -38,6 +45,8 @@ pub struct PoolMember {
     pub address: IpAddr,
     /// How often it is answered, relative to the others; at least 1.
     pub weight: u32,
+    /// The configuration drains it from this pool.
+    pub is_disabled: bool,
     /// The pool's check, applied to this address.
     pub check: CheckId,
 }

@@ -14,8 +14,8 @@ use pointsman_wire::{Name, RecordType};
 pub struct ZoneFile {
     /// The zone's apex.
     pub name: Name,
-    /// Its master file.
-    pub file: PathBuf,
+    /// Where its static records come from.
+    pub source: ZoneSource,
     /// Records that replace the common ones for clients in some networks. The first matching view
     /// applies.
     pub views: Vec<ViewFile>,
@@ -34,6 +34,49 @@ pub struct ZoneFile {
     pub dnssec: Option<Dnssec>,
     /// Where the configuration names it.
     pub place: SourceSpan,
+}
+
+impl ZoneFile {
+    /// Its master file; `None` if the configuration declares it by its name servers.
+    pub fn file(&self) -> Option<&PathBuf> {
+        match &self.source {
+            ZoneSource::File(path) => Some(path),
+            ZoneSource::NameServers(_) => None,
+        }
+    }
+
+    /// Its master file, and those of its views.
+    pub fn files(&self) -> impl Iterator<Item = &PathBuf> {
+        let views = self.views.iter().map(|view| &view.file);
+        self.file().into_iter().chain(views)
+    }
+
+    /// What messages call the source of its records.
+    pub fn describe_source(&self) -> String {
+        match self.file() {
+            Some(path) => path.display().to_string(),
+            None => format!("`name_servers` of {}", self.name),
+        }
+    }
+}
+
+/// Where the static records of a zone come from.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ZoneSource {
+    /// A master file.
+    File(PathBuf),
+    /// The zone has only a generated SOA record, and the records of these servers. There is at
+    /// least one.
+    NameServers(Vec<ZoneServer>),
+}
+
+/// A name server of a zone without a file.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ZoneServer {
+    /// The target of its NS record.
+    pub name: Name,
+    /// Empty if its name is outside the zone.
+    pub addresses: Vec<std::net::IpAddr>,
 }
 
 /// Which changes are hazards, and whether they are refused.

@@ -149,6 +149,9 @@ fn forms(owner: &str, key: &str) -> Option<Shape> {
         ("Pool", "addresses") => {
             Shape::Either(vec![Shape::OneOrMore(Box::new(Shape::Text)), weights()])
         }
+        ("Zone", "name_servers") => {
+            Shape::Optional(Box::new(Shape::OneOrMore(Box::new(Shape::Text))))
+        }
         ("Pool", "at_least") => quotable(
             "integer",
             r"^\d+((\.\d+)?\s*%)?$",
@@ -165,9 +168,9 @@ fn forms(owner: &str, key: &str) -> Option<Shape> {
         ("TcpCheck", "send") => {
             Shape::Either(vec![Shape::any_scalar(), shape_of::<spec::Octets>(forms)])
         }
-        ("TcpCheck", "expect") | ("HttpExpect" | "HttpApplication", "body") => {
-            Shape::Named("match")
-        }
+        ("TcpCheck", "expect")
+        | ("HttpExpect", "body" | "not_in_body")
+        | ("HttpApplication", "body") => Shape::Named("match"),
         ("HttpExpect", "json") => Shape::Optional(Box::new(Shape::Named("match"))),
         ("TlsCheck", "min_version") => Shape::Scalar(json!({"enum": [1.2, 1.3, "1.2", "1.3"]})),
         ("HttpCheck", "version") => Shape::Scalar(json!({"enum": ["auto", 1.1, 2, "1.1", "2"]})),

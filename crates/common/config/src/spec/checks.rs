@@ -96,6 +96,8 @@ pub struct HttpCheck {
     pub ca: Option<PathBuf>,
     pub cert: Option<Placed<PathBuf>>,
     pub key: Option<Placed<PathBuf>>,
+    pub insecure_skip_verify: Option<Placed<bool>>,
+    pub proxy_protocol: Option<crate::model::ProxyVersion>,
     #[serde(default)]
     pub expect: HttpExpect,
     pub application: Option<Placed<HttpApplication>>,
@@ -107,6 +109,8 @@ pub struct HttpCheck {
 #[serde(deny_unknown_fields, default)]
 pub struct HttpExpect {
     pub body: Option<Node>,
+    pub not_in_body: Option<Node>,
+    pub header: Option<Placed<String>>,
     pub json: Entries<Node>,
 }
 

@@ -8,6 +8,8 @@ use serde::Deserialize;
 #[serde(deny_unknown_fields)]
 pub struct Pool {
     pub addresses: Node,
+    #[serde(default)]
+    pub disabled: Vec<Placed<String>>,
     pub check: Node,
     pub at_least: Option<Node>,
     pub answer_at_most: Option<Placed<usize>>,

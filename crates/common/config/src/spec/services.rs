@@ -19,6 +19,8 @@ pub struct Service {
     pub switched_by: SwitchedBy,
     pub answers: Placed<Entries<Records>>,
     #[serde(default)]
+    pub disabled: Vec<Placed<String>>,
+    #[serde(default)]
     pub layers: Entries<Layers>,
     pub ecs: Option<bool>,
     pub ttl: Option<Placed<Ttl>>,

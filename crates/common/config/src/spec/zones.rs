@@ -11,18 +11,19 @@ use super::Span;
 use super::values::not_empty;
 use crate::model::{DynamicNames, SerialPolicy, TsigAlgorithm};
 use crate::read::{Entries, Placed};
+use crate::yaml::Node;
 
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct Zone {
     pub name: Placed<Name>,
-    pub file: Placed<PathBuf>,
+    pub file: Option<Placed<PathBuf>>,
+    pub name_servers: Option<Placed<Entries<Node>>>,
     #[serde(default)]
     pub views: Entries<Placed<PathBuf>>,
     #[serde(default)]
     pub follow: bool,
-    #[serde(default)]
-    pub serial: Placed<SerialPolicy>,
+    pub serial: Option<Placed<SerialPolicy>>,
     pub primary: Option<Placed<String>>,
     #[serde(default)]
     pub transfer: Transfer,

@@ -3,6 +3,7 @@
 
 mod head;
 mod idle;
+mod proxy_header;
 pub(crate) mod types;
 
 pub(crate) use types::ENCODING;
@@ -28,7 +29,7 @@ use self::types::{CLOSE_REASON_WAIT, HEADER_BYTES_MAX, host, persistence, target
 use super::held::{Offer, Parting};
 use super::{Contact, Failure, Late, Meter, Metered, Net, causes};
 pub use crate::authority::authority;
-use crate::failure;
+use crate::{Verification, explain_tls_failure, failure};
 
 /// Bytes of a body that a peer may send over HTTP/2 before they are read.
 const WINDOW_BYTES: u32 = 64 * 1024 - 1;
@@ -63,7 +64,11 @@ pub async fn whole_exchange(
     let authority = authority(request.url).ok_or_else(|| unusable(&request))?;
     let to = request.connect.unwrap_or(&authority);
     let offer = net.offer();
-    let stream = contact.connect(net, to, request.close).await?;
+    let mut stream = contact.connect(net, to, request.close).await?;
+    if let Some(version) = request.proxy_protocol {
+        proxy_header::send(contact, &mut stream, to, version).await?;
+    }
+
     if request.url.scheme() != "https" {
         return match request.version {
             HttpVersion::V2 => Box::pin(over_h2(contact, stream, to, &request, offer)).await,
@@ -75,6 +80,10 @@ pub async fn whole_exchange(
 
     let trust = match &request.own_trust {
         Some(trust) => Arc::clone(trust),
+        None if request.skips_verification => {
+            net.trust_as(request.trust, Verification::Nothing, contact.deadline())
+                .await?
+        }
         None => net.trust(request.trust, contact.deadline()).await?,
     };
     let name = ServerName::try_from(authority.host.clone()).map_err(|_| unusable(&request))?;
@@ -86,7 +95,14 @@ pub async fn whole_exchange(
 
     // Boxed, like the futures below, so that thousands of checks over plain TCP do not reserve
     // memory for TLS.
-    let stream = Box::pin(contact.secure_for(&trust, name, to, stream, offered)).await?;
+    let stream = match Box::pin(contact.secure_for(&trust, name, to, stream, offered)).await {
+        Ok(stream) => stream,
+        Err(failure) if request.proxy_protocol.is_some() => return Err(failure),
+        Err(failure) => {
+            let explained = explain_tls_failure(contact, net, to, &authority.host, failure);
+            return Err(Box::pin(explained).await);
+        }
+    };
     let agreed = stream.get_ref().1.alpn_protocol() == Some(H2);
     match request.version {
         HttpVersion::V2 if !agreed => Err(Failure::malformed(format!(

@@ -7,7 +7,7 @@ use std::time::Duration;
 use hyper::body::Bytes;
 use hyper::header::HeaderMap;
 use hyper::{Method, StatusCode, Version};
-use pointsman_config::{HostPort, HttpVersion};
+use pointsman_config::{HostPort, HttpVersion, ProxyVersion};
 use reqwest::Url;
 
 use crate::{Close, Failure, Trust, TrustFiles};
@@ -46,6 +46,10 @@ pub struct Request<'a> {
     pub trust: &'a TrustFiles,
     /// A TLS configuration to use in place of those files.
     pub own_trust: Option<Arc<Trust>>,
+    /// Accepts any certificate, unless `own_trust` is set.
+    pub skips_verification: bool,
+    /// The PROXY header to send first.
+    pub proxy_protocol: Option<ProxyVersion>,
     /// Bytes of the answer's body to read. Any further ones are left unread.
     pub body_bytes_max: usize,
     /// Receives the body of a successful answer as it arrives, without a limit. `body_bytes_max`
@@ -67,6 +71,8 @@ impl<'a> Request<'a> {
             connect: None,
             trust,
             own_trust: None,
+            skips_verification: false,
+            proxy_protocol: None,
             body_bytes_max: 0,
             sink: None,
             close: Close::Abruptly,

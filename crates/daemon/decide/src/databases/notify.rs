@@ -17,10 +17,12 @@ pub(crate) struct DatabaseAlerts<'a> {
     pub assessed: &'a [String],
     /// Whether an execution has sent a question to the channels.
     pub has_asked: &'a dyn Fn(&ExecutionId) -> bool,
-    /// Since when an alert has lasted, and the message about it.
-    pub explain: &'a dyn Fn(&str, AlertKind) -> Option<(Timestamp, String)>,
+    pub explain: &'a ExplainAlert<'a>,
     pub now: Now,
 }
+
+/// Since when an alert of a database has lasted, and the message about it.
+type ExplainAlert<'a> = dyn Fn(&str, AlertKind) -> Option<(Timestamp, String)> + 'a;
 
 impl DatabaseAlerts<'_> {
     /// The question of an open execution has already said that nobody can write.

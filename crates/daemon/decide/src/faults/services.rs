@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use pointsman_base::{ClusterId, Health, RegionId, ServiceId, listed};
+use pointsman_base::{ClusterId, Health, RegionId, ServiceId, Timestamp, listed};
 use pointsman_config::{CheckKind, Mode};
 use pointsman_policy::EndpointReadiness;
 use pointsman_region::Why;
 
+use super::RegionLoss;
 use super::names::{first_lines, some_of};
 use crate::situation::Situation;
 
@@ -45,6 +46,29 @@ impl Situation<'_> {
 
     pub(crate) fn is_region_lost(&self, region: RegionId) -> bool {
         self.agreement().health(region).is_bad()
+    }
+
+    /// When a region began to fail as a whole.
+    pub(crate) fn lost_since(self, region: RegionId) -> Option<Timestamp> {
+        RegionLoss::of(self, region)?.since
+    }
+
+    /// When a region, or a service's own checks there, began to fail.
+    pub(super) fn fails_since(self, service: ServiceId, region: RegionId) -> Option<Timestamp> {
+        let place = self.health_tracker.places.get(&(service, region));
+        let own = place
+            .and_then(|it| it.known())
+            .filter(|it| it.health.is_bad());
+        let times = [self.lost_since(region), own.map(|known| known.since)];
+        times.into_iter().flatten().min()
+    }
+
+    /// When the last region of a service began to fail.
+    pub(super) fn down_since(self, service: ServiceId) -> Option<Timestamp> {
+        let regions = self.setup.config.services[service].regions.iter();
+        regions
+            .filter_map(|region| self.fails_since(service, *region))
+            .max()
     }
 
     /// The regions that some client of a service gets.

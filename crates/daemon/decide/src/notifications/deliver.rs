@@ -159,11 +159,11 @@ impl Notices {
             .insert(channel.clone());
         let key = format!("{KEY}{execution}");
         if self.messages.contains_key(&message) {
-            if notified
-                .get(about)
-                .is_some_and(|notified| channels.is_subset(notified))
-            {
+            let remaining = &channels - &notified[about];
+            if remaining.is_empty() {
                 self.forget_message(storage, execution);
+            } else {
+                self.store_for(storage, &message, remaining);
             }
             return;
         }

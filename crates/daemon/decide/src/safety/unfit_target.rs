@@ -69,7 +69,10 @@ impl Situation<'_> {
 
         // A promotion can repair a region's health, but it does not end an operator's drain or
         // hold.
-        let details = if (eligibility.drained || eligibility.held)
+        let disabled = &self.setup.config.disabled;
+        let details = if service.is_some_and(|service| disabled.contains(&(service, region))) {
+            "the service has it under `disabled` in the configuration".to_owned()
+        } else if (eligibility.drained || eligibility.held)
             && let Some(order) = self.traffic.override_of(region)
         {
             order.to_string()

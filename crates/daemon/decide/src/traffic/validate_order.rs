@@ -56,7 +56,8 @@ impl Situation<'_> {
             OrderKind::ReleasePart { target } => {
                 if !self.traffic.drains().contains_key(target) {
                     return Err(Refused::conflict(format!(
-                        "nothing to release: {target} is not drained"
+                        "nothing to release: {target} is not drained by an order (`disabled` ends \
+                         only by a reload)"
                     )));
                 }
 

@@ -58,6 +58,13 @@ pub struct RegionView {
     pub checks: Vec<CheckView>,
 }
 
+impl RegionView {
+    /// Whether its health is unknown because it has no checks, as a maintenance page has none.
+    pub fn is_unchecked(&self) -> bool {
+        self.health == Health::Unknown && self.checks.is_empty()
+    }
+}
+
 /// The state of one check.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct CheckView {

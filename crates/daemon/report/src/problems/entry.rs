@@ -55,7 +55,12 @@ pub(crate) fn check_severity(verdict: Verdict, is_unmeasurable: bool) -> Option<
 
 impl Entry for RegionView {
     fn severity(&self) -> Option<Severity> {
-        health_severity(self.health).or((self.duty != Duty::Active).then_some(Severity::Warning))
+        let of_duty = (self.duty != Duty::Active).then_some(Severity::Warning);
+        if self.is_unchecked() {
+            of_duty
+        } else {
+            health_severity(self.health).or(of_duty)
+        }
     }
 }
 

@@ -17,6 +17,8 @@ struct Group<'a> {
     incident: &'a IncidentView,
     /// Whether it can be the reason why its workflows are not ready.
     hinders_workflows: bool,
+    /// All of its regions are drained, so their servers may have been stopped on purpose.
+    is_maintenance: bool,
     members: Vec<Problem>,
 }
 
@@ -135,9 +137,12 @@ impl<'a> Index<'a> {
 impl<'a> Group<'a> {
     fn new(incident: &'a IncidentView, status: &Status, protected: &BTreeSet<&str>) -> Self {
         let regions = status.regions.iter();
-        let mut regions = regions.filter(|region| incident.regions.contains(&region.name));
-        let are_regions_up =
-            regions.all(|it| matches!(it.health, Health::Healthy | Health::Degraded));
+        let regions = Vec::from_iter(regions.filter(|it| incident.regions.contains(&it.name)));
+        let are_regions_up = regions
+            .iter()
+            .all(|it| matches!(it.health, Health::Healthy | Health::Degraded));
+        let is_maintenance =
+            !regions.is_empty() && regions.iter().all(|it| it.duty == Duty::Drained);
 
         let mut databases = incident.databases.iter();
         let has_only_lost_spares = !incident.affects_clients
@@ -148,6 +153,7 @@ impl<'a> Group<'a> {
         Self {
             incident,
             hinders_workflows: !has_only_lost_spares,
+            is_maintenance,
             members: Vec::new(),
         }
     }
@@ -197,13 +203,18 @@ impl<'a> Group<'a> {
     /// `None` if the fault is too young to have caused a problem.
     fn into_problem(self) -> Option<Problem> {
         let Self {
-            incident, members, ..
+            incident,
+            members,
+            is_maintenance,
+            ..
         } = self;
         let text = &incident.text;
 
         let mut severity = members.iter().map(|member| member.severity).min()?;
         if incident.affects_clients {
             severity = Severity::Critical;
+        } else if is_maintenance && members.iter().all(|member| !member.needs_operator) {
+            severity = severity.max(Severity::Warning);
         }
 
         let decisions = members.iter().filter(|it| it.kind == Kind::Decision);

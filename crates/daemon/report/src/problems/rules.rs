@@ -101,6 +101,10 @@ fn ago(then: Timestamp, now: Timestamp) -> String {
 
 fn health(region: &RegionView, now: Timestamp) -> Option<Problem> {
     let name = &region.name;
+    if region.is_unchecked() {
+        return None;
+    }
+
     let severity = health_severity(region.health)?;
     let summary = match (region.health, region.since) {
         // While the health is unknown, `since` belongs to the last known health.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use pointsman_base::{Health, Index as _, Prefix, RegionId, ServiceId};
 use pointsman_config::{Service, SwitchedBy};
 use pointsman_decide::Daemon;
-use pointsman_policy::{Audience, Choice, DrainTarget, Eligibility, Offer, Rule};
+use pointsman_policy::{Audience, Choice, Eligibility, Offer, Rule};
 use pointsman_wire::RecordType;
 use serde::Serialize;
 
@@ -256,20 +256,13 @@ fn eligibility(daemon: &Daemon, service: ServiceId, region: RegionId) -> Option<
                 && daemon.health_tracker().pools[pool.id]
                     .failed
                     .iter()
-                    .all(|it| is_drained(daemon, *it))
+                    .all(|it| traffic.is_address_drained(pool, *it))
         });
     if is_by_drains {
         traffic.eligibility_of(region)
     } else {
         traffic.eligibility_for(service, region)
     }
-}
-
-fn is_drained(daemon: &Daemon, address: IpAddr) -> bool {
-    daemon
-        .traffic()
-        .drains()
-        .contains_key(&DrainTarget::of_address(address))
 }
 
 fn percent(share: f64) -> u32 {
@@ -319,7 +312,7 @@ fn addresses(
         has_failed: daemon.health_tracker().pools[pool.id]
             .failed
             .contains(&member.address)
-            && !is_drained(daemon, member.address),
+            && !daemon.traffic().is_address_drained(pool, member.address),
     });
     each.collect()
 }

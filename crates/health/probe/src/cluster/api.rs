@@ -171,17 +171,17 @@ pub(crate) async fn credential_header(
     let (name, text, place) = match credential {
         Credential::Bearer(place) => (
             AUTHORIZATION,
-            format!("Bearer {}", read(place).await?.reveal()),
+            format!("Bearer {}", read(place).await?.reveal_line()),
             place,
         ),
         Credential::ApiKey(place) => (
             AUTHORIZATION,
-            format!("ApiKey {}", read(place).await?.reveal()),
+            format!("ApiKey {}", read(place).await?.reveal_line()),
             place,
         ),
         Credential::Header(name, place) => {
             let name = HeaderName::from_static(name);
-            (name, read(place).await?.reveal().to_owned(), place)
+            (name, read(place).await?.reveal_line().to_owned(), place)
         }
         Credential::Basic { user, password } => {
             (AUTHORIZATION, basic(user, &read(password).await?), password)

@@ -1,5 +1,6 @@
 //! The rules of the reload guard. [`hazards`] judges every change of the files, however it arrives.
 
+mod disabled;
 mod geo;
 mod names;
 mod protection;

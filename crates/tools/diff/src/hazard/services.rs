@@ -9,7 +9,7 @@ use pointsman_decide::{Setup, TrafficConditions};
 use pointsman_wire::Name;
 
 use super::names::{Effects, Group, still_answers, types_in, types_of};
-use super::{ChangeHazard, ConfigChange, HazardKind};
+use super::{ChangeHazard, ConfigChange, HazardKind, disabled};
 use crate::routing::{Dials, Situation};
 
 /// Who provides a service.
@@ -71,6 +71,7 @@ pub(super) fn hazards(
     found.retain(|hazard| seen.insert(hazard.hash.clone()));
     found.extend(all.lost_wildcard(&group("")));
     found.extend(stranded(old, new, conditions));
+    found.extend(disabled::hazard(&old.config, &new.config, conditions));
     found
 }
 

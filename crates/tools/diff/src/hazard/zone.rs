@@ -102,7 +102,7 @@ pub(super) fn hazards(change: ZoneChange<'_>, limits: ReloadGuard) -> Vec<Change
         new,
         ..
     } = change;
-    let cause = file.file.display().to_string();
+    let cause = file.describe_source();
     let group = Group {
         cause: &cause,
         whose: "the zone's",

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
 
-use pointsman_base::{ClusterId, RegionId, show_span};
+use pointsman_base::{ClusterId, RegionId, ServiceId, show_span};
 use pointsman_config::Pool;
 use pointsman_config::{
     AllDown, Api, ApiCredential, ApiRole, Check, CheckKind, Cluster, Config, DnsCheck, Failback,
@@ -136,7 +136,7 @@ impl<'a> Inventory<'a> {
             .services
             .iter()
             .filter(|(id, _)| !setup.has_service_like(*id, other));
-        changed.for_each(|(id, service)| all.service(config.services.name(id), service));
+        changed.for_each(|(id, service)| all.service(id, service));
         config
             .checks
             .iter()
@@ -169,6 +169,8 @@ impl<'a> Inventory<'a> {
             site_regions,
             // Each site compares its own mode.
             observers: _,
+            // Each service shows its own.
+            disabled: _,
             evidence,
             listen,
             tls,
@@ -444,7 +446,7 @@ impl<'a> Inventory<'a> {
         // The records and the clients of views are compared elsewhere.
         let ZoneFile {
             name,
-            file: _,
+            source: _,
             views: _,
             follow,
             serial,
@@ -556,7 +558,8 @@ impl<'a> Inventory<'a> {
         self.add(Section::Cluster, name, fields);
     }
 
-    fn service(&mut self, name: &str, service: &Service) {
+    fn service(&mut self, id: ServiceId, service: &Service) {
+        let name = self.config.services.name(id);
         let Service {
             policy,
             regions,
@@ -590,11 +593,19 @@ impl<'a> Inventory<'a> {
             place: _,
         } = service;
         let votes = layers.values().flat_map(|layers| self.votes(layers));
+        let disabled = regions
+            .iter()
+            .filter(|it| self.config.disabled.contains(&(id, **it)));
+        let disabled = Vec::from_iter(disabled.map(|region| self.name(*region)));
         let mut fields = vec![
             Field {
                 shown: Shown::Policy,
                 ..shown("policy", self.policy(policy))
             },
+            optional(
+                "disabled",
+                (!disabled.is_empty()).then(|| disabled.join(", ")),
+            ),
             shown("ecs", ecs),
             shown("publish", format!("{publish:?}").to_lowercase()),
             shown(
@@ -657,7 +668,13 @@ impl<'a> Inventory<'a> {
             answer_at_most,
         }: &Pool,
     ) {
+        let disabled = members.iter().filter(|member| member.is_disabled);
+        let disabled = Vec::from_iter(disabled.map(|member| member.address.to_string()));
         let mut fields = vec![
+            optional(
+                "disabled",
+                (!disabled.is_empty()).then(|| disabled.join(", ")),
+            ),
             shown("region", self.name(*region)),
             shown("at_least", at_least),
             shown("answer_at_most", answer_at_most),

@@ -80,6 +80,9 @@ impl Blueprint {
             );
         } else {
             steps.extend((!self.answers.etcd.endpoints.is_empty()).then(|| self.prepare_sites()));
+            if self.answers.has_separate_sites() {
+                steps.push(UserStep::manual("Copy this directory to the other sites."));
+            }
             steps.extend(self.answers.sites().map(|site| self.start(site, files)));
         }
 
@@ -110,8 +113,35 @@ impl Blueprint {
 
         steps.push(self.order("check the installation.", "doctor"));
         steps.extend(self.point_name_to_service());
-        steps.extend(self.first_test());
+        if self.answers.has_separate_sites() {
+            steps.push(self.drain_at_all_sites());
+        } else {
+            steps.extend(self.first_test());
+        }
         steps
+    }
+
+    fn drain_at_all_sites(&self) -> UserStep {
+        let [from, to] = self.answers.regions.each_ref().map(|it| &it.name);
+        let hosts = Vec::from_iter(self.answers.site_hosts()).join(" ");
+        let program = self.program();
+        let place = if self.runner == DaemonRunner::Shell {
+            " (adjust the path after -c)"
+        } else {
+            ""
+        };
+
+        UserStep::run(
+            format!(
+                "Without etcd, an order applies only to the site that gets it. To send all clients \
+                 to {to} for five minutes, drain {from} at every site{place}."
+            ),
+            format!(
+                "for host in {hosts}; do\n  \
+                 ssh root@$host \"{program} region drain {from} --expires 5m --reason 'first \
+                 test'\"\ndone"
+            ),
+        )
     }
 
     fn program(&self) -> String {

@@ -49,6 +49,28 @@ impl Traffic {
         }
     }
 
+    /// The places that `old` has kept clients out of by `disabled`, and `new` may not, with their
+    /// IDs in `new`. They return like regions whose drain has ended.
+    pub(super) fn enabled_places(&self, old: &Config, new: &Config) -> Vec<(ServiceId, RegionId)> {
+        let mut places = Vec::from_iter(old.disabled.iter().copied());
+        for (id, service) in old.services.iter() {
+            for (region, pool) in &service.pools {
+                let verdict = self.pool(pool.id);
+                if verdict.is_some_and(PoolVerdict::is_short_only_by_drains)
+                    && pool.members.iter().any(|member| member.is_disabled)
+                {
+                    places.push((id, *region));
+                }
+            }
+        }
+
+        let renumbered = places.into_iter().filter_map(|(service, region)| {
+            let service = new.services.id(old.services.name(service))?;
+            Some((service, new.regions.id(old.regions.name(region))?))
+        });
+        Vec::from_iter(renumbered.filter(|place| !new.disabled.contains(place)))
+    }
+
     /// The drains that have expired, with their reasons. `now` returns the time by the clock of the
     /// site that set a drain.
     pub fn expired_drains(
@@ -164,7 +186,12 @@ impl Traffic {
             .iter()
             .map(|member| member.address)
             .filter(|other| *other != address && other.is_ipv4() == address.is_ipv4())
-            .all(|other| self.drains.contains_key(&DrainTarget::of_address(other)))
+            .all(|other| self.is_address_drained(pool, other))
+    }
+
+    /// Whether an order or the configuration takes an address out of a pool.
+    pub fn is_address_drained(&self, pool: &Pool, address: IpAddr) -> bool {
+        pool.has_disabled(address) || self.drains.contains_key(&DrainTarget::of_address(address))
     }
 
     /// The drain that keeps one service off a region. Such drains do not apply to a service that a

@@ -71,6 +71,9 @@ impl Traffic {
     ) {
         let service = &config.services[id];
 
+        if config.disabled.contains(&(id, region)) {
+            text.push_str("; for this service: `disabled` in the configuration");
+        }
         if let Some(order) = self.service_drain(config, id, region) {
             text.push_str(&format!("; for this service: {order}"));
         }

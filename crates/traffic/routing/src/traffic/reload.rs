@@ -23,7 +23,11 @@ impl Traffic {
         let keeps_choice = |before: &Service, after: &Service| {
             after.is_unchanged_from(before) && !after.policy.asks_where()
         };
-        let services = self.take_services(old, new, memory, keeps_choice);
+        let enabled = self.enabled_places(old, new);
+        let mut services = self.take_services(old, new, memory, keeps_choice);
+        for (service, region) in enabled {
+            services[service].roster.release(|other| other == region);
+        }
 
         let mut overrides = BTreeMap::new();
         for id in new.regions.ids() {

@@ -30,7 +30,7 @@ impl Verdicts {
             .map(|(id, pool)| PoolVerdict::of(pool, health(id), is_drained))
             .collect();
 
-        let mut drained = BTreeSet::new();
+        let mut drained = config.disabled.clone();
         for (service, region) in drains.filter_map(DrainTarget::place) {
             if let Some(service) = config.services.id(service)
                 && let Some(region) = config.regions.id(region)

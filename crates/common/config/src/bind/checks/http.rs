@@ -36,20 +36,8 @@ impl Binder<'_> {
         let version = http
             .version
             .map_or(HttpVersion::default(), |node| self.http_version(&node));
-        let expect = HttpExpect {
-            body: http
-                .expect
-                .body
-                .as_ref()
-                .and_then(|node| self.matching(node)),
-            json: http
-                .expect
-                .json
-                .iter()
-                .filter_map(|(pointer, node)| self.json_test(pointer, node))
-                .collect(),
-        };
-        if http.method == HttpMethod::Head && (expect.is_some() || http.body.is_some()) {
+        let expect = self.http_expect(&http.expect);
+        if http.method == HttpMethod::Head && (expect.tests_body() || http.body.is_some()) {
             self.diagnostics
                 .error(
                     place,
@@ -64,6 +52,16 @@ impl Binder<'_> {
         let connect = http.connect.as_ref().and_then(|text| self.host_port(text));
         let url = self.url(&http.url);
         let identity = self.client_certificate_for(url.as_ref(), http.cert, http.key);
+
+        let insecure = http.insecure_skip_verify.filter(|it| it.value);
+        if let Some(insecure) = &insecure
+            && http.ca.is_some()
+        {
+            self.diagnostics
+                .error(&insecure.place, "`ca` has no effect without verification")
+                .help("remove `insecure_skip_verify` to verify with that CA, or remove `ca`");
+        }
+
         Some(HttpCheck {
             url: url?,
             version,
@@ -77,6 +75,8 @@ impl Binder<'_> {
             connect,
             ca: http.ca.map(|path| self.path(&path)),
             identity,
+            skips_verification: insecure.is_some(),
+            proxy_protocol: http.proxy_protocol,
             expect,
             application,
             body_bytes_max: self.within(
@@ -86,6 +86,31 @@ impl Binder<'_> {
             ),
             redirects: self.within(&http.redirects, 0..=REDIRECTS_MAX, 0),
         })
+    }
+
+    fn http_expect(&mut self, spec: &spec::HttpExpect) -> HttpExpect {
+        let not_in_body = spec.not_in_body.as_ref().and_then(|node| {
+            let test = self.matching(node)?;
+            if test.holds(b"") && test.holds(b"any text") {
+                self.diagnostics
+                    .error(
+                        &node.place,
+                        "every body contains this, so no answer would pass",
+                    )
+                    .help("write the text of the error page");
+            }
+            Some(test)
+        });
+
+        let json = spec.json.iter();
+        HttpExpect {
+            body: spec.body.as_ref().and_then(|node| self.matching(node)),
+            not_in_body,
+            header: spec.header.as_ref().map(|header| self.header_mark(header)),
+            json: json
+                .filter_map(|(pointer, node)| self.json_test(pointer, node))
+                .collect(),
+        }
     }
 
     fn application(

@@ -57,6 +57,17 @@ impl Binder<'_> {
         scope: CheckScope<'_>,
         item: &Node,
     ) -> Option<(Check, Part)> {
+        let (check, part) = self.check_template(scope, item)?;
+        self.record_checked_host(&check, &item.place);
+        Some((check, part))
+    }
+
+    /// Reads a check whose target the caller may still replace.
+    pub(in crate::bind) fn check_template(
+        &mut self,
+        scope: CheckScope<'_>,
+        item: &Node,
+    ) -> Option<(Check, Part)> {
         let CheckScope { region, layer, .. } = scope;
         if let Value::Text(name) = &item.value {
             let name = Placed {

@@ -191,7 +191,7 @@ impl TrialState {
 /// The zone files and geo databases that are loaded whenever they change.
 fn followed_files(setup: &Setup) -> Vec<String> {
     let zones = setup.config.zones.iter().filter(|zone| zone.follow);
-    let zone_files = zones.map(|zone| &zone.file);
+    let zone_files = zones.filter_map(|zone| zone.file());
     let geo_files = setup.config.geo.files().map(|file| &file.path);
     zone_files
         .chain(geo_files)

@@ -83,9 +83,11 @@ impl<'a> Outages<'a> {
         let region = self.region_name(id);
         let services: Vec<ServiceId> = losses.iter().map(|loss| loss.service).collect();
 
+        // The region may have failed long ago, while it was drained.
+        let since = self.situation.lost_since(id);
         let impact = format!(
             "{region} is down since {}. {}",
-            moment(self.now.wall - NOTIFY_AFTER),
+            moment(since.unwrap_or(self.now.wall - NOTIFY_AFTER)),
             self.describe_impact(losses),
         );
         Some(IncidentText {

@@ -100,12 +100,12 @@ async fn call(
         ("x-amz-date", &*date),
     ];
     if let Some(token) = &token {
-        headers.push(("x-amz-security-token", token.reveal()));
+        headers.push(("x-amz-security-token", token.reveal_line()));
     }
 
     headers.push(("x-amz-target", &*target));
     let signer = Signer {
-        key_id: key_id.reveal(),
+        key_id: key_id.reveal_line(),
         secret: &secret,
         region,
         service: "dynamodb",

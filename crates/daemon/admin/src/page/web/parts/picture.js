@@ -18,7 +18,7 @@ export function picturePanel({ picture, regions, services, executions, sites }) 
   const names = picture.regions.map((region) => region.name);
   const hasColumns = names.length <= COLUMNS_MAX;
   const tiles = picture.regions.map((region) => tile(region, services.total, picture.database_count));
-  const moves = executions.rows.slice(0, MOVES_MAX).map(move);
+  const moves = executions.total <= MOVES_MAX && executions.rows.map(move);
 
   const content = [
     siteRow(sites),
