@@ -105,7 +105,7 @@ TRAFFIC = [
     Rule("crates/traffic/geo/*", "fuzz geo policy"),
     Rule("crates/traffic/kube-services/*", "declared global_services redeclare"),
     Rule("crates/traffic/latency/*", "latency"),
-    Rule("crates/traffic/policy/*", "cases combination policy pools steering"),
+    Rule("crates/traffic/policy/*", "cases combination plain policy pools steering"),
     Rule("crates/traffic/routing/*", "cases combination orders policy"),
 ]
 

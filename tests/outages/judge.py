@@ -28,7 +28,8 @@ ELECTION_TIME = 60
 # A page may describe what was true this long ago.
 PAGE_DELAY = 20
 CLAIM_OF_OUTAGE = re.compile(
-    rf"(Applications|Clients)( of \S+)? cannot write to|Nobody can write|Region {WRITER.place.value} cannot serve clients"
+    r"(Applications|Clients)( of \S+)? cannot write to|Nobody can write"
+    rf"|Region {WRITER.place.value} cannot serve clients"
 )
 # How a question must begin if the writer may be working.
 WARNING = re.compile(r"asking: (The old writer is alive|Clients may be unaffected)")

@@ -105,7 +105,11 @@ class JudgeTest(unittest.TestCase):
 
     def test_a_page_must_begin_with_a_short_impact_in_plain_words(self) -> None:
         self.expect(moved(Page(120, "Clients fail.\nDetails: obligation 7 is open")), Outcome.MOVE)
-        for text in ["Clients fail" + " badly" * 29, "Clients fail.\nObserve obligation 7.", f"Promote?\n{ADVICE.text}"]:
+        for text in [
+            "Clients fail" + " badly" * 29,
+            "Clients fail.\nObserve obligation 7.",
+            f"Promote?\n{ADVICE.text}",
+        ]:
             self.expect(moved(Page(120, text)), Outcome.MOVE, Flag.UNCLEAR_PAGE)
 
     def test_one_fault_must_be_one_incident(self) -> None:
