@@ -574,6 +574,14 @@ groups:
           summary: "The API certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "Renew it. If the files are already new, the log event `certificate.refused` gives the reason."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanapicertificateexpires"
+      - alert: PointsmanHostCertificateExpires
+        expr: min by (holder) (pointsman_certificate_expiry_timestamp_seconds) - time() < 60 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of the {{ $labels.holder }} expires within 60 days"
+          description: "Run `pointsman bundle --renew`, and install the bundles. If the certificate is your own, replace it."
+          runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanhostcertificateexpires"
       - alert: PointsmanCredentialExpires
         expr: min by (credential) (pointsman_api_credential_expiry_timestamp_seconds) - time() < 14 * 86400
         for: 1h

@@ -1,8 +1,9 @@
 //! The user that a service runs as.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::io;
-use std::os::unix::fs::fchown;
+use std::os::unix::fs::{MetadataExt as _, fchown};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,7 +12,7 @@ use rustix::process::{Gid, Uid, geteuid};
 use rustix::thread::{set_thread_gid, set_thread_groups, set_thread_uid};
 
 /// The user of the shipped systemd unit.
-const SERVICE_USER: &str = "pointsman";
+pub(super) const SERVICE_USER: &str = "pointsman";
 
 pub(super) struct Account {
     uid: u32,
@@ -29,6 +30,18 @@ impl Account {
             uid: uid.parse().ok()?,
             gid: gid.parse().ok()?,
             process: None,
+        })
+    }
+
+    /// The user with this name, or with this number if /etc/passwd has no name for it.
+    pub(super) fn find(name: &str) -> Option<Self> {
+        Self::named(name).or_else(|| {
+            let uid = name.parse().ok()?;
+            Some(Self {
+                uid,
+                gid: uid,
+                process: None,
+            })
         })
     }
 
@@ -69,12 +82,30 @@ impl Account {
         })
     }
 
+    /// The owner of a file.
+    pub(super) fn of_file(path: &Path) -> io::Result<Self> {
+        let about = path.metadata()?;
+        Ok(Self {
+            uid: about.uid(),
+            gid: about.gid(),
+            process: None,
+        })
+    }
+
+    pub(super) fn uid(&self) -> u32 {
+        self.uid
+    }
+
+    pub(super) fn gid(&self) -> u32 {
+        self.gid
+    }
+
     /// Becomes the owner of a file.
     pub(super) fn take(&self, file: &fs::File) -> io::Result<()> {
         fchown(file, Some(self.uid), Some(self.gid))
     }
 
-    pub(super) fn command(&self, program: &str) -> Command {
+    pub(super) fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(program);
         command.uid(self.uid).gid(self.gid);
         command

@@ -5,6 +5,7 @@ mod agent;
 mod api;
 mod args;
 mod backup;
+mod bundle;
 mod change;
 mod channel;
 mod check;
@@ -23,6 +24,7 @@ mod geo;
 mod guard;
 mod history;
 mod init;
+mod install;
 mod keys;
 mod latency;
 mod manual;
@@ -79,7 +81,19 @@ pub fn run() -> ExitCode {
     let done = match command {
         Command::Init(arguments) => init::run(&common, *arguments),
         Command::Doctor(arguments) => doctor::run(&common, &arguments),
-        Command::Serve { log, accept } => serve::run(&common, log, &accept),
+        Command::Bundle(arguments) => bundle::run(&common, &arguments),
+        Command::Install(arguments) => install::run(&common, &arguments),
+        Command::Uninstall(consent) => install::uninstall(&common, consent),
+        Command::Serve {
+            log,
+            accept,
+            observe,
+        } => {
+            if observe {
+                sys::only_observe();
+            }
+            serve::run(&common, log, &accept)
+        }
         Command::Check(arguments) => check::run(&common, &arguments),
         Command::Convert(command) => convert::run(&common, &command),
         Command::Query(query) => query::run(&common, &query),

@@ -35,6 +35,8 @@ fn activity(command: &Command) -> Option<&'static str> {
         Command::Serve { .. }
         | Command::Top
         | Command::Init(_)
+        | Command::Install(_)
+        | Command::Uninstall(_)
         | Command::Demo { .. }
         | Command::Guard(_)
         | Command::Agent(_) => return None,

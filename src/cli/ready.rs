@@ -47,6 +47,10 @@ pub(super) fn run(common: &Common, workflow: Option<&str>) -> Done {
         print_json(&ready);
     } else if ready.is_empty() && status.workflows.is_empty() {
         print("there are no workflows\n");
+    } else if ready.is_empty() && status.sites.iter().any(|it| it.here && it.is_witness) {
+        return Err(Exit::No(
+            "a witness runs no workflow: run this command at another site".to_owned(),
+        ));
     } else if ready.is_empty() {
         return Err(Exit::No(
             "no readiness test has finished yet: try again in a moment".to_owned(),

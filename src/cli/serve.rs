@@ -268,6 +268,7 @@ async fn serve(
 
     // Before the ports open, so that `/readyz` is right from the start.
     listeners.report(&handle).await;
+    handle.keep_running("expiries", control::watch_expiries);
     handle.keep_running("listeners", move |handle| listeners.clone().watch(handle));
     admin::serve_control(
         &control_socket,

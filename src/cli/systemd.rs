@@ -1,8 +1,9 @@
 //! Runs `systemctl`, and writes units.
 
+use std::ffi::OsStr;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use pointsman_agent::ServerProcess;
@@ -13,6 +14,8 @@ use super::args::{CONFIG, Common};
 use super::client;
 
 pub(super) const DIRECTORY: &str = "/etc/systemd/system";
+/// The configuration with which the package starts the daemon. It checks and serves nothing.
+pub(super) const PACKAGED: &str = include_str!("../../debian/pointsman.yaml");
 
 /// Returns what the command has printed.
 pub(super) fn systemctl(arguments: &[&str]) -> Result<String, String> {
@@ -96,6 +99,27 @@ pub(super) fn ensure_no_second_site(common: &Common, config: &Config) -> Result<
                 .to_owned(),
         ),
     }
+}
+
+/// The path of the running program, for units.
+pub(super) fn own_program() -> Result<PathBuf, String> {
+    std::env::current_exe().map_err(|why| format!("cannot find this program: {why}"))
+}
+
+/// Refuses the name of a unit that could not be written into a shell's command line.
+pub(super) fn ensure_plain_unit(unit: &str) -> Result<(), String> {
+    if unit.chars().all(|c| is_plain(c) || "@:".contains(c)) {
+        Ok(())
+    } else {
+        Err(format!(
+            "the name {unit} has special characters: rename the unit"
+        ))
+    }
+}
+
+/// A string in YAML and JavaScript.
+pub(super) fn literal(text: impl AsRef<OsStr>) -> String {
+    serde_json::Value::from(text.as_ref().to_string_lossy()).to_string()
 }
 
 /// Whether a character means nothing to systemd or the shell.

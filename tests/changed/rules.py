@@ -148,6 +148,7 @@ DAEMON = [
 ]
 
 TOOLS = [
+    Rule("crates/tools/bundle/*", "first_steps", covered_by="make outages"),
     Rule("crates/tools/convert/*", "convert"),
     Rule("crates/tools/demo/*", "demo"),
     Rule("crates/tools/diff/*", "diff hazards reload_guard review"),
@@ -162,7 +163,8 @@ COMMAND_LINE = [
     Rule("src/cli/backup.rs src/cli/site.rs src/cli/store.rs", "sites"),
     Rule("src/cli/change.rs src/cli/check*.rs src/cli/diff.rs", "changes manual review"),
     Rule("src/cli/convert.rs", "convert"),
-    Rule("src/cli/doctor/* src/cli/init/*", "first_steps"),
+    Rule("src/cli/bundle/* src/cli/doctor/* src/cli/init/*", "first_steps"),
+    Rule("src/cli/install/*", "first_steps", covered_by="make outages"),
     Rule("src/cli/evacuation/*", "teams"),
     Rule("src/cli/explain*.rs src/cli/history.rs", "history"),
     Rule("src/cli/geo.rs src/cli/latency.rs", "geo latency"),

@@ -213,6 +213,6 @@ def both_web_servers_failing(lab: Lab) -> Iterator[None]:
 
 @contextmanager
 def etcd_frozen(lab: Lab) -> Iterator[None]:
-    in_parallel(lambda site: site.signal_unit("etcd", signal.SIGSTOP), lab.sites)
+    in_parallel(lambda site: site.signal_unit("etcd pointsman-etcd", signal.SIGSTOP), lab.sites)
     yield
-    in_parallel(lambda site: site.signal_unit("etcd", signal.SIGCONT), lab.sites)
+    in_parallel(lambda site: site.signal_unit("etcd pointsman-etcd", signal.SIGCONT), lab.sites)

@@ -1,21 +1,18 @@
 """Maintenance and faults of the writer's guard."""
 
-import base64
 import itertools
-import json
 import logging
 import random
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, nullcontext
-from http.client import HTTPConnection
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
 import manual
-import network
 from commands import expect, until
 from faults import Fault, writer_cut_off
 from history import Event
+from infrastructure import etcdctl
 from installation import UNITS, guard_options, install_guard
 from lab import Lab
 from layouts import WRITER
@@ -37,10 +34,8 @@ PHASES = {
 
 def keys_in_etcd(lab: Lab) -> set[str]:
     """The kinds of keys about the writer's guard, such as `guard` and `lease`."""
-    site, prefix = lab.sites[0].node, f"guards/db/{WRITER.place.value}/"
-    with network.inside(site), closing(HTTPConnection(site.address, 2379, timeout=10)) as http:
-        http.request("POST", "/v3/kv/range", json.dumps({"key": "AA==", "range_end": "AA==", "keys_only": True}))
-        keys = [base64.b64decode(pair["key"]).decode() for pair in json.load(http.getresponse())["kvs"]]
+    prefix = f"/pointsman/guards/db/{WRITER.place.value}/"
+    keys = etcdctl(lab.sites[0], f"get --prefix --keys-only {prefix}").split()
     return {key.partition(prefix)[2].partition("/")[0] for key in keys if prefix in key}
 
 

@@ -12,6 +12,7 @@ from pager import PAGER_PORT
 
 PARENT_ZONE = "/etc/nsd/example.com.zone"
 HOST_TTL = 30
+ETCDCTL_VARIABLES = "/etc/pointsman/etcd/etcdctl.env"
 
 
 def start_dns(lab: Lab) -> None:
@@ -69,10 +70,25 @@ def start_etcd(lab: Lab, settings: str) -> None:
     in_parallel(start_member, lab.sites)
 
 
+def start_single_etcd(site: Host) -> str:
+    """An etcd that exists before Pointsman is installed. Returns its URL."""
+    url = etcd_url(site)
+    site.write("/etc/default/etcd", f"ETCD_LISTEN_CLIENT_URLS={url}\nETCD_ADVERTISE_CLIENT_URLS={url}\n")
+    site.shell("systemctl enable --now etcd")
+    return url
+
+
+def etcdctl(site: Host, arguments: str) -> str:
+    """Asks the member of a site, whether `install` runs it or not."""
+    if site.path(ETCDCTL_VARIABLES).exists():
+        return site.shell(f"env $(cat {ETCDCTL_VARIABLES}) etcdctl {arguments}")
+    return site.shell(f"etcdctl --endpoints={etcd_url(site)} {arguments}")
+
+
 def move_etcd_leader(lab: Lab, site: Host) -> None:
-    endpoints = ",".join(map(etcd_url, lab.sites))
-    identity = site.shell(f"etcdctl --endpoints={etcd_url(site)} endpoint status").split(", ")[1]
-    site.shell(f"etcdctl --endpoints={endpoints} move-leader {identity}")
+    statuses = {it: etcdctl(it, "endpoint status").split(", ") for it in lab.sites}
+    leader = next(it for it, (_, _, _, _, leads, *_) in statuses.items() if leads == "true")
+    etcdctl(leader, f"move-leader {statuses[site][1]}")
 
 
 def start_prometheus(lab: Lab) -> None:

@@ -1,7 +1,8 @@
-"""Sets Pointsman up with `init` and its printed steps only."""
+"""Sets Pointsman up with `init`, its bundles and its printed steps only."""
 
 import json
 import logging
+import random
 import shutil
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
@@ -12,17 +13,21 @@ import manual
 from application import WEB_PORT
 from commands import StepError, until
 from hosts import Host
-from infrastructure import etcd_url
 from lab import HTTP_PORT, Lab
-from layouts import DATABASES, OFFICE, RESOLVER, SERVICE_NAME, WEB_SERVERS
+from layouts import DATABASES, MONITOR, OFFICE, RESOLVER, SERVICE_NAME, WEB_SERVERS
 from pager import PAGER_PORT
 from protocols import PASSWORD
 
 DIRECTORY = "/etc/pointsman"
 CONFIGURATION = f"{DIRECTORY}/pointsman.yaml"
 UNITS = "/etc/systemd/system"
+# The operator's directory, on the monitoring host.
+WORKSPACE = "/home/operator/pointsman"
 # No trial lasts until then.
 FAILBACK_TIME = f"{datetime.now(UTC) + timedelta(hours=12):%H:%M}"
+
+# Edits the files in a directory of a host, before they reach the other hosts.
+Adaptation = Callable[[Host, str], None]
 
 
 class PrintedStep(TypedDict):
@@ -34,22 +39,48 @@ class PrintedStep(TypedDict):
     settings: str | None
 
 
-def install(lab: Lab, adapt: Callable[[Host], None] | None = None) -> None:
-    """`adapt` edits the files at the first site, before they are copied."""
-    steps = run_init(lab)
+class Report(TypedDict):
+    """The JSON output of `install`."""
+
+    changes: list[str]
+    waiting: list[str]
+    missing: list[str]
+    notes: list[str]
+
+
+def install(lab: Lab, order: random.Random, adapt: Adaptation | None = None) -> None:
+    """docs/start/production.md. `order` decides in which order the hosts are installed."""
+    workstation = lab.hosts[MONITOR]
+    options = init_options(lab)
+    # `install` runs etcd only for several sites.
+    if len(lab.sites) == 1 and lab.guards:
+        options.append(f"--etcd {infrastructure.start_single_etcd(lab.sites[0])}")
+    workstation.write(f"{WORKSPACE}/admin.password", PASSWORD)
+    workstation.shell(f"chown -R nobody {WORKSPACE}")
+    steps = parse_steps(as_operator(lab, f"pointsman init database -o json {' '.join(options)}"))
+
     if adapt:
-        adapt(lab.sites[0])
+        adapt(workstation, WORKSPACE)
+    if not lab.guards and "guards: true" in workstation.read(f"{WORKSPACE}/hosts.yaml"):
+        edit(lab, "hosts.yaml", {"guards: true": "guards: false"})
+    if adapt or not lab.guards:
+        as_operator(lab, "pointsman bundle")
+
+    installations = [step["command"] or "" for step in steps if step["host"]]
+    for command in order.sample(installations, len(installations)):
+        lab.system.follow_notes(over_ssh(lab, command)["notes"])
+    until_complete(lab)
     for step in steps:
-        follow(lab, step)
+        if not step["host"]:
+            follow(lab, step)
     infrastructure.start_prometheus(lab)
 
 
-def run_init(lab: Lab) -> list[PrintedStep]:
-    """docs/start/production.md"""
+def init_options(lab: Lab) -> list[str]:
     system = lab.system
     options = [
-        f"--to {DIRECTORY} --name {SERVICE_NAME} --resolver {RESOLVER.address}",
-        f"--check http://shop.example.com:{WEB_PORT}/healthz --password-file /root/admin.password",
+        f"--name {SERVICE_NAME} --resolver {RESOLVER.address}",
+        f"--check http://shop.example.com:{WEB_PORT}/healthz --password-file admin.password",
         f"--channel http://{OFFICE.address}:{PAGER_PORT}/ --http 0.0.0.0:{HTTP_PORT} --failback {FAILBACK_TIME}",
         *(f"--region {node.place.value}={node.address}" for node in WEB_SERVERS),
         *(f"--database {it.place.value}={system.host_name(it)}:{system.session.port}" for it in system.servers),
@@ -59,17 +90,59 @@ def run_init(lab: Lab) -> list[PrintedStep]:
         region = f"@{node.place.value}" if node.place in DATABASES else ""
         option = "--witness" if node == lab.layout.witness else "--name-server"
         options.append(f"{option} {node.name}={node.address}{region}")
-    if len(lab.sites) > 1 or lab.guards or lab.daemon_unit == "patroni":
-        options.append(f"--etcd {','.join(map(etcd_url, lab.sites))}")
-    lab.sites[0].write("/root/admin.password", PASSWORD)
-    output = lab.sites[0].shell(f"umask 027; pointsman init database -o json {' '.join(options)}")
+    return options
+
+
+def parse_steps(output: str) -> list[PrintedStep]:
     steps: list[PrintedStep] = json.loads(output)["steps"]
     return steps
 
 
+def as_operator(lab: Lab, command: str) -> str:
+    """Runs a command without root, in the operator's directory."""
+    return lab.hosts[MONITOR].shell(f"cd {WORKSPACE}; umask 027; runuser -u nobody -- {command}")
+
+
+def edit(lab: Lab, name: str, changes: dict[str, str]) -> None:
+    """Edits a file in the operator's directory."""
+    workstation, path = lab.hosts[MONITOR], f"{WORKSPACE}/{name}"
+    workstation.write(path, manual.edited(workstation.read(path), changes))
+
+
+def host_at(lab: Lab, address: str) -> Host:
+    return next(host for node, host in lab.hosts.items() if address in (node.address, node.domain_name))
+
+
+def with_bundle(lab: Lab, host: Host, bundle: str, command: str, check: bool = True) -> str:
+    """Runs a command as root, with a bundle of the operator's directory as its standard input."""
+    shutil.copy(lab.hosts[MONITOR].path(f"{WORKSPACE}/{bundle}"), host.path("/root/bundle"))
+    return host.shell(f"umask 077; {command} < /root/bundle", check=check)
+
+
+def over_ssh(lab: Lab, printed: str, options: str = "") -> Report:
+    """Runs a printed command of the form `ssh HOST sudo COMMAND < BUNDLE`."""
+    logging.info("%s", printed)
+    ssh, address, sudo, *command, redirection, bundle = printed.split()
+    if (ssh, sudo, redirection) != ("ssh", "sudo", "<"):
+        raise StepError(f"cannot follow the printed command: {printed}")
+    output = with_bundle(lab, host_at(lab, address), bundle, f"{' '.join(command)} -o json {options}")
+    report: Report = json.loads(output)
+    return report
+
+
+def until_complete(lab: Lab) -> None:
+    """Waits until no host has a step left that has waited for another host."""
+
+    def is_complete(host: Host) -> bool:
+        return not host.path(f"{UNITS}/multi-user.target.wants/pointsman-install.service").is_symlink()
+
+    until("the hosts to complete their installation", lambda: all(map(is_complete, lab.hosts.values())), seconds=180)
+
+
 def follow(lab: Lab, step: PrintedStep) -> None:
+    """A step that follows the installation of the hosts."""
     site = next((site for site in lab.sites if site.node.name == step["site"]), lab.sites[0])
-    command = step["command"] or ""
+    command = (step["command"] or "").removeprefix("sudo ")
     if "first test" in command:
         # The first test is an event of the history, so that some installations have never failed over.
         lab.first_test.append(command)
@@ -79,28 +152,16 @@ def follow(lab: Lab, step: PrintedStep) -> None:
         lab.until_calm()
         # The readiness test is slow at this distance, so only the scenario `no-fault` waits for it.
         until("`doctor` to find no error", lambda: site.shell(f"{command} --skip workflows"), seconds=45, interval=3)
-    elif step["host"]:
-        host = next(lab.hosts[it] for it in lab.system.servers if lab.system.host_name(it) == step["host"])
-        if "copy this directory" in step["text"]:
-            copy_files(site, host)
-        if lab.guards or not command.startswith("pointsman guard"):
-            host.shell(f"cd {DIRECTORY}\n{command}")
     elif command:
-        site.shell(f"cd {DIRECTORY}\n{lab.system.with_password(command)}")
-        if step["settings"]:
-            lab.system.apply_settings(step["settings"])
-    elif "/etc/default/etcd" in step["text"] and step["settings"]:
-        for other in lab.sites[1:]:
-            copy_files(site, other)
-        infrastructure.start_etcd(lab, step["settings"])
+        site.shell(f"cd {DIRECTORY}\n{command}")
     elif "to the parent zone" in step["text"] and step["content"]:
         infrastructure.delegate(lab, step["content"])
+    elif "Open the console" in step["text"]:
+        server = step["text"].partition("https://")[2].partition("/")[0]
+        login = f"--server {server} --server-ca pointsman-ca.pem --token-file console.token"
+        as_operator(lab, f"pointsman api whoami {login}")
     else:
         raise StepError(f"`init` printed a step that installation.py cannot follow: {step['text']}")
-
-
-def copy_files(source: Host, target: Host) -> None:
-    shutil.copytree(source.path(DIRECTORY), target.path(DIRECTORY), dirs_exist_ok=True)
 
 
 def guard_options(lab: Lab) -> str:

@@ -39,7 +39,7 @@ def example(host: Host, name: str) -> str:
 def code_block(host: Host, guide: str, containing: str) -> str:
     """The first fenced or indented block of a how-to guide that contains a string."""
     page = host.read(f"{DOCUMENTS}/docs/how-to/{guide}.md")
-    for fenced, indented in re.findall(r"```\w*\n((?s:.*?))```|\n\n((?: {4}.*\n)+)", page):
+    for fenced, indented in re.findall(r"```\w*\n((?s:.*?)) *```|\n\n((?: {4}.*\n)+)", page):
         if containing in (block := localised(fenced or indented)):
             return textwrap.dedent(block)
     raise StepError(f"docs/how-to/{guide}.md has no code block with `{containing}`")

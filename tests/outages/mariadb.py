@@ -3,7 +3,6 @@
 import re
 from textwrap import dedent
 
-import manual
 from commands import in_parallel, until
 from evidence import Role
 from hosts import Host
@@ -91,18 +90,8 @@ class Mariadb(System):
     def init_options(self) -> list[str]:
         return ["--login root"]
 
-    def with_password(self, command: str) -> str:
-        if not command.startswith("mariadb "):
-            return command
-        return manual.edited(command, {" -p ": f" -p{PASSWORD} "})
-
-    def apply_settings(self, settings: str) -> None:
-        """The file takes effect at the next start. Its comments have the statements for the running servers."""
-        statements = dict(re.findall(r"^#   on (every server|each replica): (.*)$", settings, re.MULTILINE))
-        for host in self.server_hosts:
-            host.write(f"{SETTINGS}/90-failover.cnf", f"[mysqld]\n{settings}")
-            host.shell("mariadb", stdin=statements["every server"])
-        self.hosts[STANDBY].shell("mariadb", stdin=statements["each replica"])
+    def follow_notes(self, notes: list[str]) -> None:
+        super().follow_notes([note for note in notes if "through SSH" not in note])
 
     def orders(self, server: Node) -> set[int]:
         return set(map(int, self.hosts[server].shell("mariadb -N", stdin="SELECT id FROM shop.orders").split()))

@@ -3,9 +3,9 @@
 import json
 
 import infrastructure
+from by_hand import apply_settings, run_init
 from commands import until
 from hosts import Host
-from installation import run_init
 from lab import Lab
 from layouts import STANDBY, WRITER
 from postgresql import POSTGRESQL_UNIT, PSQL
@@ -62,7 +62,7 @@ def configuration(lab: Lab, host: Host) -> dict[str, object]:
 def install(lab: Lab) -> None:
     """Patroni adopts the servers. They and etcd get the same settings as under Pointsman."""
     postgresql, etcd = (step["settings"] for step in run_init(lab) if step["settings"])
-    lab.system.apply_settings(postgresql)
+    apply_settings(lab, postgresql)
     infrastructure.start_etcd(lab, etcd)
     for host in lab.system.server_hosts:
         host.write("/etc/patroni/config.yml", json.dumps(configuration(lab, host)))

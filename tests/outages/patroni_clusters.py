@@ -89,6 +89,13 @@ class PatroniClusters(Postgresql):
     def host_name(self, server: Node) -> str:
         return server.address
 
-    def apply_settings(self, settings: str) -> None:
-        for server in DATABASES.values():
-            self.hosts[server].shell(f"patronictl -c {CONFIGURATION} edit-config -q --force --apply -", stdin=settings)
+    def follow_notes(self, notes: list[str]) -> None:
+        """Each note ends with YAML or with rules. They are applied to both clusters."""
+        for note in notes:
+            text, _, settings = note.partition(":\n")
+            if "pg_hba" in text:
+                rules = ["local all all peer", *LOCAL_REPLICATION, *ACCESS_RULES, *settings.splitlines()]
+                settings = json.dumps({"postgresql": {"pg_hba": rules}})
+            for server in DATABASES.values():
+                edit = f"patronictl -c {CONFIGURATION} edit-config -q --force --apply -"
+                self.hosts[server].shell(edit, stdin=settings)

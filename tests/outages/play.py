@@ -16,6 +16,7 @@ from datetime import datetime
 from functools import partial
 from pathlib import Path
 
+import by_hand
 import history
 import infrastructure
 import maintenance
@@ -77,6 +78,7 @@ class Play:
 
     def __init__(self, trial: Trial, image: str, logs: Path) -> None:
         self.trial, self.lab = trial, self.lab_type(trial.scenario.system, trial.layout, trial.guards, image, logs)
+        self.lab.hosts |= {node: Host(node, image, logs) for node in trial.scenario.spare_hosts}
         self.system = self.lab.system
         self.pager, self.clients, self.operator = Pager(), Clients(self.system), Operator(self.lab)
         self.web_servers = [
@@ -94,7 +96,9 @@ class Play:
         if prepare := self.trial.scenario.before_boot:
             prepare(self.lab)
         for host in self.lab.hosts.values():
-            if self.trial.peer or host not in self.lab.sites:
+            # `install` does this itself.
+            is_left_to_install = host.node in self.system.servers and not self.trial.scenario.by_hand
+            if self.trial.peer or not (host in self.lab.sites or is_left_to_install):
                 run("systemctl", "--root", host.path("/"), "disable", "pointsman")
         in_parallel(Host.boot, list(self.lab.hosts.values()))
         infrastructure.start_dns(self.lab)
@@ -114,7 +118,10 @@ class Play:
         self.clients.start_pool()
 
     def start_service(self) -> None:
-        install(self.lab)
+        if self.trial.scenario.by_hand:
+            by_hand.install(self.lab)
+        else:
+            install(self.lab, self.trial.choices("order"))
         self.clients.start(partial(order_by_name, self.web_servers))
 
     def bound(self) -> float | None:
@@ -313,7 +320,7 @@ class ProxyPlay(Play):
         self.load = proxies.Load(self.lab)
 
     def start_service(self) -> None:
-        install(self.lab, proxies.publish)
+        install(self.lab, self.trial.choices("order"), proxies.publish)
         self.clients.start(partial(order_by_name, self.web_servers))
         proxies.install(self.lab)
 

@@ -13,10 +13,12 @@ POSTGRESQL_UNIT = "postgresql@15-main"
 PSQL = "runuser -u postgres -- /usr/lib/postgresql/15/bin/psql -qAt -v ON_ERROR_STOP=1"
 PG_CTL = "runuser -u postgres -- /usr/lib/postgresql/15/bin/pg_ctl -D /var/lib/postgresql/15/main"
 SETTINGS = "/etc/postgresql/15/main/conf.d"
+ACCESS_FILE = "/etc/postgresql/15/main/pg_hba.conf"
+# They do not admit Pointsman.
 ACCESS_RULES = [
     f"host all app {NETWORK} trust",
-    f"host all all {NETWORK} scram-sha-256",
-    f"host replication all {NETWORK} scram-sha-256",
+    f"host all postgres {NETWORK} scram-sha-256",
+    f"host replication replicator {NETWORK} scram-sha-256",
 ]
 SCHEMA = """
     CREATE ROLE app LOGIN;
@@ -62,8 +64,8 @@ class Postgresql(System):
 
     def _configure(self, host: Host) -> None:
         host.shell("systemctl enable --no-reload postgresql")
-        host.write(f"{SETTINGS}/local.conf", "listen_addresses = '*'\nshared_buffers = 16MB\n")
-        host.append("/etc/postgresql/15/main/pg_hba.conf", "".join(f"{rule}\n" for rule in ACCESS_RULES))
+        host.write(f"{SETTINGS}/local.conf", "listen_addresses = '*'\nshared_buffers = 16MB\nwal_log_hints = on\n")
+        host.append(ACCESS_FILE, "".join(f"{rule}\n" for rule in ACCESS_RULES))
         host.shell("install -o postgres -m 600 /dev/stdin ~postgres/.pgpass", stdin=f"*:*:*:replicator:{PASSWORD}\n")
 
     def start_standby(self, server: Node, upstream: Node) -> None:
@@ -75,14 +77,6 @@ class Postgresql(System):
 
     def init_options(self) -> list[str]:
         return ["--login postgres"]
-
-    def with_password(self, command: str) -> str:
-        return f"export PGPASSWORD={PASSWORD}\n{command}"
-
-    def apply_settings(self, settings: str) -> None:
-        for host in self.server_hosts:
-            host.write(f"{SETTINGS}/failover.conf", settings)
-            host.shell(f"systemctl restart {POSTGRESQL_UNIT}")
 
     def orders(self, server: Node) -> set[int]:
         return set(

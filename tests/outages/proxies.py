@@ -17,7 +17,7 @@ from application import SLOW_STATEMENT, WEB_PORT
 from commands import until
 from evidence import ProxyClient, Request
 from hosts import Host
-from installation import CONFIGURATION, DIRECTORY, UNITS
+from installation import UNITS
 from lab import Lab
 from layouts import DATABASES, OFFICE, SERVICE_NAME, STANDBY, WEB_SERVERS, Node, Place
 from protocols import PASSWORD, TIMEOUT, exchange, log_in
@@ -36,7 +36,7 @@ NGINX_CLIENT_TIMEOUT = 10
 Send = Callable[[], bool]
 
 
-def publish(site: Host) -> None:
+def publish(workstation: Host, directory: str) -> None:
     """docs/how-to/steer-a-proxy.md. `shop` leads to the web servers, so the database gets a service of its own."""
     answers = ", ".join(f"{region.value}: {node.address}" for region, node in DATABASES.items())
     writer = f"names: [{WRITER_NAME}], policy: {{failover: [eu-west, us-east]}}, switched_by: workflow, publish: both"
@@ -44,8 +44,9 @@ def publish(site: Host) -> None:
         "\nlisten:\n": f'\nlisten:\n  serving: "0.0.0.0:{SERVING_PORT}"\n  agent_check: "0.0.0.0:8057"\n',
         "\n  shop:\n": f"\n  writer: {{{writer}, answers: {{{answers}}}}}\n  shop:\n    publish: both\n",
     }
-    site.write(CONFIGURATION, manual.edited(site.read(CONFIGURATION), changes))
-    site.append(f"{DIRECTORY}/failover.yaml", "  dial-writer: {agent: dial, spec: {service: writer}}\n")
+    configuration = f"{directory}/pointsman.yaml"
+    workstation.write(configuration, manual.edited(workstation.read(configuration), changes))
+    workstation.append(f"{directory}/failover.yaml", "  dial-writer: {agent: dial, spec: {service: writer}}\n")
 
 
 def copy_recipe(host: Host, name: str, target: str, addresses: dict[str, str]) -> None:

@@ -3,7 +3,7 @@
 import re
 from textwrap import dedent
 
-from commands import expect, in_parallel, until
+from commands import in_parallel, until
 from evidence import Role
 from hosts import Host
 from layouts import DATABASES, SECOND_SERVERS, VOTERS, WRITER, Node
@@ -37,7 +37,6 @@ class RedisSentinel(System):
 
     def _start_server(self, host: Host) -> None:
         settings = f"{COMMON_SETTINGS}masterauth {PASSWORD}\nappendonly yes\nenable-protected-configs yes\n"
-        settings += "repl-timeout 10\nrepl-ping-replica-period 1\n"
         if host.node != WRITER:
             settings += f"replicaof {self.host_name(WRITER)} {self.session.port}\n"
         host.write(SETTINGS, settings)
@@ -60,15 +59,6 @@ class RedisSentinel(System):
 
     def init_options(self) -> list[str]:
         return [f"--sentinel {it.place.value}={it.address}:{SENTINEL_PORT}" for it in self.servers + self.voters]
-
-    def with_password(self, command: str) -> str:
-        return f"export REDISCLI_AUTH={PASSWORD}\n{command}"
-
-    def apply_settings(self, settings: str) -> None:
-        """The servers start with these settings, because Sentinel might replace a primary that restarts."""
-        present = self.hosts[WRITER].read(SETTINGS).splitlines()
-        for line in settings.splitlines():
-            expect(f"the servers to have `{line}`", line.startswith("#") or line in present)
 
     def orders(self, server: Node) -> set[int]:
         return set(map(int, self.hosts[server].shell(f"{CLIENT} SMEMBERS orders").split()))

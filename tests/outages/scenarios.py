@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
+import bundles
 import credentials
 import disks
 import faults
@@ -16,10 +17,11 @@ from faults import Fault, briefly, cut_off, follower_site, link_cut, outer_site,
 from guard_steps import Interruption
 from judge import Flag, Outcome
 from lab import Lab
-from layouts import Layout, Place
+from layouts import Layout, Node, Place
 from mariadb import Mariadb
 from patroni_clusters import PatroniClusters
 from postgresql import Postgresql, PostgresqlPairs
+from postgresql_rpm import PostgresqlRpm, without_package_and_polkit
 from redis_sentinel import RedisSentinel
 from systems import System
 
@@ -69,6 +71,12 @@ class Scenario:
     # The default run plays one of the scenario's trials with every seed. It only samples the other scenarios.
     in_every_run: bool = False
     known: tuple[KnownFailure, ...] = ()
+    # Installs with the manual steps instead of bundles.
+    by_hand: bool = False
+    # False if the fault installs bundles, which would undo the history's edits at the sites.
+    has_history: bool = True
+    # Hosts that have only the package.
+    spare_hosts: tuple[Node, ...] = ()
     # The end of the line in which `check` prints the bound for this fault. Other faults get the longest bound.
     bound: str = ""
 
@@ -160,6 +168,7 @@ ROUTINE_EVENTS = [
         (Outcome.STAY, None),
         layouts=SEVERAL_SITES,
         after=(maintenance.upgraded_and_rebooted,),
+        by_hand=True,
         is_clean=True,
     ),
     guard_interrupted("KILL", is_cut=True),
@@ -279,6 +288,7 @@ SCENARIOS = [
             guards.released_units_replaced,
             guards.restarted_without_etcd,
         ),
+        by_hand=True,
     ),
     *(
         Scenario(
@@ -293,7 +303,12 @@ SCENARIOS = [
     ),
     Scenario("guard-briefly-frozen", guards.briefly_frozen, (Outcome.STAY, None)),
     Scenario(
-        "guard-released", faults.writer_cut_off, (Outcome.MOVE, None), WRITER_IS_SILENT, after=(guards.released_units,)
+        "guard-released",
+        faults.writer_cut_off,
+        (Outcome.MOVE, None),
+        WRITER_IS_SILENT,
+        after=(guards.released_units,),
+        by_hand=True,
     ),
     Scenario(
         "guard-bypassed",
@@ -316,6 +331,30 @@ SCENARIOS = [
         WRITER_REFUSES,
         layouts=(Layout.ONE_SITE,),
         after=units.EVENTS,
+        by_hand=True,
+    ),
+    Scenario(
+        "hosts-maintained",
+        bundles.hosts_maintained,
+        (Outcome.STAY, None),
+        layouts=(Layout.TWO_DATA_CENTRES,),
+        spare_hosts=(bundles.NEW_SITE,),
+        has_history=False,
+    ),
+    Scenario(
+        "bundles-refused",
+        bundles.refused,
+        (Outcome.STAY, None),
+        layouts=(Layout.THREE_SITES,),
+        has_history=False,
+    ),
+    Scenario(
+        "hosts-adopted",
+        bundles.adopted,
+        (Outcome.STAY, None),
+        layouts=(Layout.TWO_DATA_CENTRES,),
+        by_hand=True,
+        has_history=False,
     ),
     Scenario("password-rotated", credentials.password_rotated, (Outcome.STAY, None), "password"),
     Scenario("check-mistyped", faults.check_mistyped, (Outcome.DOUBT, None), "check that has never passed"),
@@ -370,6 +409,11 @@ SCENARIOS = [
     # The standby beside the writer has commits that the other region lacks, and only an operator may give those up.
     host_power_cut(PostgresqlPairs, (Outcome.ASK, Outcome.ASK)),
     region_power_cut(PostgresqlPairs, FAIL_OVER),
+    replace(
+        host_power_cut(PostgresqlRpm, (Outcome.MOVE, None)),
+        layouts=(Layout.TWO_DATA_CENTRES,),
+        before_boot=without_package_and_polkit,
+    ),
     replace(host_power_cut(Mariadb, FAIL_OVER), bound=HOST_BOUND),
     replace(region_power_cut(Mariadb, FAIL_OVER), bound=REGION_BOUND),
     replace(

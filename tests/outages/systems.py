@@ -5,7 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import ClassVar
 
-from commands import StepError
+from commands import StepError, expect
 from evidence import Role
 from hosts import Host
 from layouts import DATABASES, Node, Place
@@ -62,13 +62,9 @@ class System(ABC):
     def init_options(self) -> list[str]:
         """The options of `init` that only this system needs."""
 
-    @abstractmethod
-    def with_password(self, command: str) -> str:
-        """Makes a command that `init` has printed run without a prompt for the password."""
-
-    @abstractmethod
-    def apply_settings(self, settings: str) -> None:
-        """Applies the servers' settings that `init` has printed."""
+    def follow_notes(self, notes: list[str]) -> None:
+        """Does what `install` has left to the operator. Most systems are set up so that nothing is left."""
+        expect(f"`install` to leave nothing to the operator: {notes}", not notes)
 
     @abstractmethod
     def orders(self, server: Node) -> set[int]:

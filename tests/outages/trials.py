@@ -42,7 +42,7 @@ class Trial:
         if self.peer or self.scenario.proxies or self.is_timed:
             return []
         # The seeded events concern the sites, so other database systems would show nothing new.
-        if self.scenario.system is not Postgresql:
+        if self.scenario.system is not Postgresql or not self.scenario.has_history:
             return list(self.scenario.after)
         return [*history.choose(self.layout, self.choices("history")), *self.scenario.after]
 

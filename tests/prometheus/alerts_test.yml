@@ -465,6 +465,23 @@ tests:
               description: "Renew it. If the files are already new, the log event `certificate.refused` gives the reason."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanapicertificateexpires"
 
+  - name: a host's certificate warns once for all sites, and not after its host is gone
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_certificate_expiry_timestamp_seconds{instance="fra1", holder="agent db-eu"}', values: '5000000x80'}
+      - {series: 'pointsman_certificate_expiry_timestamp_seconds{instance="ams1", holder="agent db-eu"}', values: '5000000x80'}
+      - {series: 'pointsman_certificate_expiry_timestamp_seconds{instance="fra1", holder="agent db-us"}', values: '5000000x66 NaN NaN NaN NaN NaN'}
+      - {series: 'pointsman_certificate_expiry_timestamp_seconds{instance="fra1", holder="site fra1"}', values: '5400000x80'}
+    alert_rule_test:
+      - eval_time: 70m
+        alertname: PointsmanHostCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, holder: agent db-eu}
+            exp_annotations:
+              summary: "The certificate of the agent db-eu expires within 60 days"
+              description: "Run `pointsman bundle --renew`, and install the bundles. If the certificate is your own, replace it."
+              runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanhostcertificateexpires"
+
   - name: a blind site pages at once, and once for each instance
     interval: 15s
     input_series:

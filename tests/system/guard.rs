@@ -621,6 +621,7 @@ async fn a_barred_guard_is_known_and_a_writer_outlives_sites_that_are_slow_to_no
             .map(|url| url.parse().unwrap())
             .into(),
         sites_ca: Some(certificates.ca),
+        site_names: Vec::new(),
     };
     let (tell, mut runs) = tokio::sync::watch::channel(false);
     let mut guard = tokio::spawn(guard.keep(Arc::new(Watcher(tell))));

@@ -254,6 +254,7 @@ async fn a_writer_that_is_barred_after_its_lease_was_lost_holds_a_lease_while_it
         stops_within: Duration::from_secs(2),
         sites: Vec::new(),
         sites_ca: None,
+        site_names: Vec::new(),
     };
     let (tell, mut runs) = tokio::sync::watch::channel(false);
     let guard = tokio::spawn(guard.keep(Arc::new(Watcher(tell))));

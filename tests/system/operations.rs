@@ -875,6 +875,7 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
     // code.
     let elsewhere = [
         "pointsman_alias_state",
+        "pointsman_certificate_expiry_timestamp_seconds",
         "pointsman_channel_up",
         "pointsman_cluster_parts",
         "pointsman_cluster_sides",

@@ -7,26 +7,25 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
-use std::{env, io, thread};
+use std::{io, thread};
 
 use pointsman_base::{SecretRef, no_such};
 use pointsman_config::{Config, DatabaseHost, HostPort, Reached};
 use pointsman_io::{read_secret_now, replace_file};
 use pointsman_sys as sys;
 
-use super::local_server::{ConfiguredServer, LocalServer, literal};
+use super::local_server::{ConfiguredServer, LocalServer};
+use super::restarts::{ServerRestarts, systemctl_keys};
 use crate::cli::account::Account;
 use crate::cli::args::{AgentInstallation, Common};
 use crate::cli::exit::{Done, Exit};
 use crate::cli::systemd::{
-    DIRECTORY, ensure_no_second_site, property, quoted, socket_of, systemctl, write_public,
+    DIRECTORY, ensure_no_second_site, own_program, property, quoted, systemctl, write_public,
 };
 use crate::cli::text::{complain, print_message};
 
 /// By then an agent has opened its files and its port, or has failed.
 const STARTS_WITHIN: Duration = Duration::from_secs(3);
-/// polkit notices a new rule after a delay.
-const RULE_TESTS: u32 = 10;
 
 pub(super) fn run(common: &Common, given: &AgentInstallation) -> Done {
     let path =
@@ -140,7 +139,13 @@ impl<'a> Installer<'a> {
             return Ok(());
         }
 
-        write_public(&path, &self.server.describe(&self.given.login, &password))
+        let restarts = match &self.server.unit {
+            None => String::new(),
+            Some(unit) if self.given.no_service => systemctl_keys(unit),
+            Some(_) => ServerRestarts::of_agent(&self.given.name).keys(&own_program()?),
+        };
+        let server = self.server.describe(&self.given.login, &password);
+        write_public(&path, &(server + &restarts))
     }
 
     fn write_passfile(&self, password: PathBuf) -> Result<PathBuf, String> {
@@ -200,8 +205,7 @@ impl<'a> Installer<'a> {
 
     /// The command line without `--state`.
     fn command(&self, quote: impl Fn(&str) -> String) -> Result<String, String> {
-        let program =
-            env::current_exe().map_err(|why| format!("cannot find this program: {why}"))?;
+        let program = own_program()?;
         let mut line = format!(
             "{} agent run --listen {}",
             quote(&program.to_string_lossy()),
@@ -234,8 +238,11 @@ impl<'a> Installer<'a> {
     fn start_service(&self, host: &DatabaseHost) -> Result<String, String> {
         let account = &self.server.account;
         let state = format!("pointsman-agent-{}", self.given.name);
+        let mut wants = "network-online.target".to_owned();
         if let Some(unit) = &self.server.unit {
-            allow_restarts(account, &property(unit, "Id")?, &state)?;
+            let restarts = ServerRestarts::of_agent(&self.given.name);
+            let socket = restarts.allow(account, &property(unit, "Id")?, &host.start)?;
+            wants.extend(socket.map(|socket| format!(" {socket}")));
         }
 
         let writable = host
@@ -248,6 +255,7 @@ impl<'a> Installer<'a> {
             name = self.given.name,
             command = self.command(quoted)?,
             state = state,
+            wants = wants,
             directory = self.directory.to_string_lossy().replace('%', "%%"),
             user = account.user(),
             group = account.group(),
@@ -290,40 +298,4 @@ fn listen_address(url: &HostPort) -> SocketAddr {
         .into_iter()
         .find(|address| UdpSocket::bind(SocketAddr::new(*address, 0)).is_ok());
     SocketAddr::new(usable.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), url.port)
-}
-
-/// Writes a rule for polkit, and tests it, which readiness cannot.
-fn allow_restarts(account: &Account, unit: &str, name: &str) -> Result<(), String> {
-    // The test starts the unit, which changes nothing only if it is active.
-    if property(unit, "ActiveState")? != "active" {
-        return Err(format!(
-            "{unit} is not active: start it, or correct `--unit`"
-        ));
-    }
-
-    let rule = format!(
-        include_str!("agent.rules"),
-        user = literal(account.user()),
-        unit = literal(unit),
-        socket = literal(socket_of(unit))
-    );
-    write_public(
-        Path::new(&format!("/etc/polkit-1/rules.d/50-{name}.rules")),
-        &rule,
-    )?;
-    let is_allowed = (0..RULE_TESTS).any(|_| {
-        thread::sleep(Duration::from_millis(500));
-        let output = account
-            .command("systemctl")
-            .args(["--no-ask-password", "start", "--", unit])
-            .output();
-        output.is_ok_and(|it| it.status.success())
-    });
-    is_allowed.then_some(()).ok_or_else(|| {
-        format!(
-            "{} may not start {unit}: install polkit 0.106 or later (Debian's package `polkitd`), \
-             and repeat this command",
-            account.user()
-        )
-    })
 }

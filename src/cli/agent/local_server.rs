@@ -1,6 +1,5 @@
 //! Finds the database server on this host, and describes it for an agent.
 
-use std::ffi::OsStr;
 use std::fs;
 use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
@@ -12,7 +11,7 @@ use pointsman_config::{
 
 use crate::cli::account::Account;
 use crate::cli::args::AgentInstallation;
-use crate::cli::systemd::{is_main_process, property, socket_of, unit_of};
+use crate::cli::systemd::{is_main_process, literal, unit_of};
 
 /// A server in the configuration that can rejoin through an agent.
 pub(super) struct ConfiguredServer<'a> {
@@ -117,7 +116,7 @@ impl<'a> LocalServer<'a> {
         })
     }
 
-    /// The agent's file. For PostgreSQL, `password` has the format of `.pgpass`.
+    /// The agent's file, without `stop` and `start`. For PostgreSQL, `password` has the format of `.pgpass`.
     pub fn describe(&self, user: &str, password: &Path) -> String {
         let data = literal(&self.data);
         let program = literal(&self.program);
@@ -132,64 +131,42 @@ impl<'a> LocalServer<'a> {
                  tools: /usr/bin\n  \
                  backup: [ssh, -o, BatchMode=yes, \"${{host}}\", mariadb-backup, --backup, \
                  --stream=xbstream, --user=mysql]\n",
-                literal(self.option_file())
+                literal(option_file(self.process))
             ),
             None => format!(
                 "mysql:\n  data: {data}\n  program: {program}\n  options: {}\n  \
                  clone: {{user: {}, password: {{file: {}}}}}\n",
-                literal(self.option_file()),
+                literal(option_file(self.process)),
                 literal(user),
                 literal(password)
             ),
         };
 
-        let mut text = format!(
+        format!(
             "# The database server on this host. `pointsman agent install` writes this file if it \
              is missing.\n\
              cluster: {}\nserver: {}\n{product}work: {}\n",
             literal(self.configured.cluster),
             literal(self.configured.address.to_string()),
             literal(format!("{}-pointsman", self.data.display()))
-        );
-        if let Some(unit) = &self.unit {
-            text += &stop_and_start(unit);
-        }
-
-        text
-    }
-
-    fn option_file(&self) -> String {
-        const DEBIAN: &str = "/etc/mysql/my.cnf";
-        let line =
-            fs::read_to_string(format!("/proc/{}/cmdline", self.process.id())).unwrap_or_default();
-        let named = line
-            .split('\0')
-            .find_map(|word| word.strip_prefix("--defaults-file="));
-        named
-            .unwrap_or(if Path::new(DEBIAN).exists() {
-                DEBIAN
-            } else {
-                "/etc/my.cnf"
-            })
-            .to_owned()
+        )
     }
 }
 
-/// The keys `stop` and `start`. They include a socket such as `mariadb.socket`, because a health
-/// check's connection would otherwise start the server during a rejoin.
-fn stop_and_start(unit: &str) -> String {
-    let socket = socket_of(unit);
-    let state = property(&socket, "UnitFileState").unwrap_or_default();
-
-    let alone = literal(unit);
-    let both = format!("{}, {alone}", literal(&socket));
-    let (stop, start) = match state.as_str() {
-        "enabled" => (&both, &both),
-        // It may be enabled later, and it does no harm to stop it until then.
-        "disabled" => (&both, &alone),
-        _ => (&alone, &alone),
-    };
-    format!("stop: [systemctl, stop, {stop}]\nstart: [systemctl, start, {start}]\n")
+/// The main option file of a MySQL or MariaDB server.
+pub(in crate::cli) fn option_file(process: ServerProcess) -> String {
+    const DEBIAN: &str = "/etc/mysql/my.cnf";
+    let line = fs::read_to_string(format!("/proc/{}/cmdline", process.id())).unwrap_or_default();
+    let named = line
+        .split('\0')
+        .find_map(|word| word.strip_prefix("--defaults-file="));
+    named
+        .unwrap_or(if Path::new(DEBIAN).exists() {
+            DEBIAN
+        } else {
+            "/etc/my.cnf"
+        })
+        .to_owned()
 }
 
 fn is_here(address: &HostPort) -> bool {
@@ -260,9 +237,4 @@ fn login(options: &PostgresOptions, tls: PostgresTls, user: &str, passfile: &Pat
         Some(ca) => login.with("sslrootcert", &ca.to_string_lossy()).reveal(),
         None => login.reveal(),
     }
-}
-
-/// A string in YAML and JavaScript.
-pub(super) fn literal(text: impl AsRef<OsStr>) -> String {
-    serde_json::Value::from(text.as_ref().to_string_lossy()).to_string()
 }

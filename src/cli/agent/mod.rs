@@ -2,7 +2,11 @@
 
 mod install;
 mod local_server;
+mod restarts;
 mod test;
+
+pub(super) use self::local_server::option_file;
+pub(super) use self::restarts::ServerRestarts;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -70,6 +74,9 @@ pub(super) fn run(common: &Common, command: AgentCommand) -> Done {
             ))
         }
         AgentCommand::Install(given) => install::run(common, &given),
+        AgentCommand::Request { socket, action } => {
+            restarts::request(&socket, &action).map_err(Exit::No)
+        }
         AgentCommand::Discard { directory } => {
             pointsman_agent::discard(&directory).map_err(|why| Exit::No(why.to_string()))
         }

@@ -54,6 +54,16 @@ pub enum AgentCommand {
     /// a service. Run it as root. Relative paths of files start at the directory of the
     /// configuration.
     Install(AgentInstallation),
+    /// Asks systemd to stop or start the database server, through the socket that `agent install`
+    /// has set up. The agent runs this.
+    #[command(hide = true)]
+    Request {
+        /// The socket.
+        socket: PathBuf,
+        /// What to do with the server.
+        #[arg(value_parser = ["stop", "start"])]
+        action: String,
+    },
     /// Removes a copy of old data that a rejoin has kept on this machine. `status` lists these
     /// copies, and says what exists only there. Refused while a server runs on the copy.
     Discard {
@@ -113,7 +123,7 @@ pub struct AgentInstallation {
     /// The key of that certificate.
     #[arg(long, value_name = "FILE", default_value = AGENT_KEY)]
     pub key: PathBuf,
-    /// Writes no unit and no polkit rule, and prints the command that runs the agent.
+    /// Writes no unit, and prints the command that runs the agent.
     #[arg(long)]
     pub no_service: bool,
 }

@@ -7,6 +7,11 @@ const EXAMPLES: &[&str] = &[
     "pointsman init",
     "pointsman init website --name www.gtm.example.com --region eu-west=192.0.2.10 --region \
      us-east=198.51.100.10 --name-server fra1=203.0.113.53",
+    "pointsman bundle",
+    "pointsman bundle --renew",
+    "pointsman install fra1.tar --dry-run",
+    "pointsman install --yes -",
+    "pointsman uninstall",
     "pointsman doctor",
     "pointsman doctor --skip delegation --fail-on warning -o json",
     "pointsman serve --config /etc/pointsman/pointsman.yaml",

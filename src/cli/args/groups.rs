@@ -11,6 +11,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         &[
             ("demo", "Demonstrates a failover on this machine"),
             ("init", "Writes the files of a first installation"),
+            ("install", "Sets up this host from its bundle"),
             (
                 "check",
                 "Validates the files, and prints the failover times",
@@ -56,6 +57,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("what-if", "Predicts what happens after a loss"),
             ("test", "Simulates the losses in a scenario file"),
             ("query", "Answers a DNS query from the files"),
+            ("bundle", "Writes the hosts' bundles again"),
             ("reload", "Applies the files on disk"),
         ],
     ),
@@ -69,6 +71,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("restore", "Restores a backup"),
             ("store", "Repairs the stored state"),
             ("upgrade", "Switches to a new binary without losing a query"),
+            ("uninstall", "Removes the services, and keeps all data"),
         ],
     ),
     (

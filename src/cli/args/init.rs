@@ -1,12 +1,12 @@
 //! `init`.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use pointsman_scaffold::{
-    ChannelAnswer, DatabaseServer, Domain, FailbackTime, HttpUrl, Label, NameServer, RegionAnswer,
-    System, WitnessAnswer,
+    CONFIGURATION, ChannelAnswer, DaemonRunner, DatabaseServer, Domain, FailbackTime, HttpUrl,
+    Label, NameServer, PrivateAddress, RegionAnswer, System, WitnessAnswer,
 };
 
 const SITES: &str = "Three sites";
@@ -28,9 +28,12 @@ pub enum Template {
 pub struct InitArguments {
     /// What to set up.
     pub template: Option<Template>,
-    /// The directory to write to. For /etc/pointsman, the next steps use systemd.
+    /// The directory to write to. /etc/pointsman implies `--manual`, with steps that use systemd.
     #[arg(long, value_name = "DIRECTORY", default_value = ".")]
     pub to: PathBuf,
+    /// Writes no bundles, and prints the steps with which you set up each host yourself.
+    #[arg(long)]
+    pub manual: bool,
     /// The DNS name that clients use. A name like shop.example.com becomes a CNAME of
     /// shop.gtm.example.com.
     #[arg(long)]
@@ -51,6 +54,10 @@ pub struct InitArguments {
     /// `--witness`.
     #[arg(long = "name-server", value_name = "SITE=IP[@REGION]")]
     pub name_servers: Vec<NameServer>,
+    /// The address of a site's own interface, if its public address is translated. The site listens
+    /// there, the other hosts reach it there, and the databases admit it.
+    #[arg(long = "private-address", value_name = "SITE=IP")]
+    pub private_addresses: Vec<PrivateAddress>,
     /// The resolver for the daemon and `doctor`; by default those of the system.
     #[arg(long, value_name = "IP[:PORT]", value_parser = resolver)]
     pub resolver: Option<SocketAddr>,
@@ -66,12 +73,12 @@ pub struct InitArguments {
     /// region.
     #[arg(long)]
     pub offline: bool,
-    /// A third site outside both regions, which votes and serves no DNS. Guards reach it at HOST,
-    /// by default its name.
+    /// A third site outside both regions, which votes and serves no DNS. The other hosts reach it
+    /// at HOST, by default its name.
     #[arg(long, value_name = "SITE[=HOST]", help_heading = SITES)]
     pub witness: Option<WitnessAnswer>,
-    /// The members of the etcd cluster that the sites share. A single site needs one only for
-    /// guards.
+    /// The members of an existing etcd cluster for the sites. Without this option, `install` runs a
+    /// member at each of three sites. A single site needs etcd only for guards.
     #[arg(long, value_name = "URL", value_delimiter = ',', help_heading = SITES)]
     pub etcd: Vec<HttpUrl>,
     /// The CA certificates that verify etcd; by default those of the system.
@@ -167,6 +174,21 @@ pub struct InitArguments {
 }
 
 impl InitArguments {
+    /// The directory of `--to`, as an absolute path.
+    pub fn directory(&self) -> PathBuf {
+        std::path::absolute(&self.to).unwrap_or_else(|_| self.to.clone())
+    }
+
+    pub fn runner(&self) -> DaemonRunner {
+        if self.directory().join(CONFIGURATION) == Path::new(super::CONFIG) {
+            DaemonRunner::Systemd
+        } else if self.manual || self.template == Some(Template::Kubernetes) {
+            DaemonRunner::Shell
+        } else {
+            DaemonRunner::Installer
+        }
+    }
+
     pub fn names_patroni(&self) -> bool {
         self.patroni_port.is_some() || self.patroni_ca.is_some() || self.patroni_user.is_some()
     }

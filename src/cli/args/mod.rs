@@ -13,6 +13,7 @@ mod groups;
 mod guard;
 mod history;
 mod init;
+mod install;
 mod keys;
 mod latency;
 mod offline;
@@ -36,6 +37,7 @@ pub use evacuation::{EvacuationCommand, OpenEvacuation};
 pub use guard::GuardArguments;
 pub use history::HistoryArguments;
 pub use init::{InitArguments, Template};
+pub use install::{BundleArguments, Consent, InstallArguments};
 pub use keys::{KeyFilesCommand, KeyRole, KeysCommand};
 pub use latency::{BuildArguments, LatencyCommand};
 pub use order::{DryRun, EvenIf, OWNER_VARIABLE, Why};
@@ -161,6 +163,15 @@ pub enum Command {
     /// Writes the files of a first installation, and prints the next steps. Asks for what the
     /// options leave open. Changes nothing on your servers, and never overwrites a file.
     Init(Box<InitArguments>),
+    /// Writes a bundle for each host again, after a change of the files that `init` has written.
+    /// Needs no root, and contacts no host.
+    Bundle(BundleArguments),
+    /// Sets up this host from its bundle: users, files, services and the database's settings. Shows
+    /// the changes and asks first. Can be repeated, and never restarts a database. Run it as root.
+    Install(InstallArguments),
+    /// Removes the services that `install` has set up. Keeps all data, files and database settings.
+    /// Run it as root.
+    Uninstall(Consent),
     /// Checks an installation from end to end, and prints a fix for each finding. Changes nothing.
     #[command(after_help = doctor::EXIT_CODES)]
     Doctor(DoctorArguments),
@@ -172,6 +183,10 @@ pub enum Command {
         /// Allows the change for which the reload guard has printed this hash. Can be repeated.
         #[arg(long, value_name = "HASH", value_delimiter = ',')]
         accept: Vec<String>,
+        /// Runs in `mode: observe`, whatever the configuration says. `install` starts a new site
+        /// in this way until every guard knows it.
+        #[arg(long, env = "POINTSMAN_OBSERVE")]
+        observe: bool,
     },
     /// Validates the configuration, its zones and its workflows. Prints all errors, or else the
     /// guaranteed failover times.

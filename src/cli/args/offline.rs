@@ -11,6 +11,7 @@ const OFFLINE: &[&str] = &[
     "api openapi",
     "api token",
     "backup",
+    "bundle",
     "check",
     "completions",
     "convert",
@@ -18,6 +19,7 @@ const OFFLINE: &[&str] = &[
     "geo",
     "guard",
     "init",
+    "install",
     "keys advance",
     "keys ds",
     "keys ds-seen",
@@ -34,6 +36,7 @@ const OFFLINE: &[&str] = &[
     "schema",
     "serve",
     "test",
+    "uninstall",
     "workflow lint",
 ];
 

@@ -69,6 +69,13 @@ pub(super) fn examine(file: &Path, setup: &Setup, account: &Account) -> Vec<Diag
         )];
     };
 
+    // The bundle of a witness lacks the secrets that only the other sites use.
+    let config = &setup.config;
+    if config.observers.contains(&config.site.name) && config.observers.len() < config.sites.len() {
+        let is_withheld = |path: &PathBuf| secrets.clone().any(|it| it == *path) && !path.exists();
+        defects.retain(|(path, _)| !is_withheld(path));
+    }
+
     defects.extend(
         secrets
             .filter(|path| is_exposed(path))

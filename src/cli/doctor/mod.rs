@@ -9,6 +9,8 @@ mod show;
 mod survey;
 
 use pointsman_config::EtcdStore;
+use pointsman_control::certificate_expiries;
+use pointsman_doctor::certificates::expiry;
 use pointsman_doctor::{
     Area, Diagnosis, Examination, Urgency, clocks, daemon, dns, etcd, survival,
 };
@@ -39,6 +41,12 @@ pub(super) fn run(common: &Common, arguments: &DoctorArguments) -> Done {
                 "the service's user is unknown",
                 "name it with `--user`",
             )],
+        });
+        report.examine(Area::Files, || {
+            let ends = runtime.block_on(certificate_expiries(&installation.setup.config));
+            let now = Clock.now().wall;
+            let each = ends.iter().map(|(holder, ends)| expiry(holder, *ends, now));
+            each.flatten().collect()
         });
     }
 

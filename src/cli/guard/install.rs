@@ -14,7 +14,7 @@ use pointsman_io::Clock;
 use super::units::{GuardUnit, STOP_TIMEOUT};
 use crate::cli::args::Common;
 use crate::cli::systemd::{
-    DIRECTORY, is_main_process, is_plain, property, systemctl, unit_of, write_public,
+    DIRECTORY, ensure_plain_unit, is_main_process, property, systemctl, unit_of, write_public,
 };
 use crate::cli::text::complain;
 
@@ -161,12 +161,7 @@ fn find_server(server: &GuardedServer, named: Option<String>) -> Result<(String,
 
 /// Finds errors that would otherwise show only in an outage.
 async fn check(guard: &GuardSettings, own: &GuardUnit, server: &str) -> Result<(), String> {
-    if !server.chars().all(|c| is_plain(c) || "@:".contains(c)) {
-        return Err(format!(
-            "the name {server} has special characters: rename the unit"
-        ));
-    }
-
+    ensure_plain_unit(server)?;
     if guard.stops_within < STOP_TIMEOUT * 2 {
         return Err(format!(
             "systemd needs a `--stops-within` of {} at least",

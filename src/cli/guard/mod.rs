@@ -6,13 +6,14 @@ mod service;
 mod unit_status;
 mod units;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_agent::{GuardSettings, GuardedServer, Supervisor as _, forget};
 use pointsman_base::{ClusterId, RegionId, show_span};
-use pointsman_config::{ClusterKind, Config, Endpoint, HostPort};
+use pointsman_bundle::guard_identity;
+use pointsman_config::{ClusterKind, Config, Endpoint, EtcdStore, HostPort};
 use pointsman_io::{Clock, Net, TrustFiles};
 use pointsman_log::error;
 use pointsman_sys as sys;
@@ -28,6 +29,14 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
             .map_err(Exit::No)?;
         print_message(common.output, &done);
         return Ok(());
+    }
+
+    // A database host is no site, and `--forget` is typed in an emergency.
+    if arguments.forget && common.site.is_none() {
+        let sites = sys::ConfigFile::read(&common.config)?.sites();
+        if let (None, Some(first)) = (&sites.own, sites.listed.first()) {
+            sys::name_site(first.clone());
+        }
     }
 
     let (config, _) = sys::load_config(&common.config)?;
@@ -59,7 +68,7 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         .regions
         .id(&region)
         .ok_or_else(|| unknown("region", &region))?;
-    let Some(store) = config.store.etcd.clone() else {
+    let Some(store) = store_of_guard(&config, &common.config, &cluster, &region) else {
         return Err(no(
             "a guard keeps its lease in the shared store, but the configuration has no `store: \
              {etcd: …}`"
@@ -114,6 +123,7 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         stops_within,
         sites,
         sites_ca: ask_ca,
+        site_names: config.sites.clone(),
     };
     if arguments.install {
         super::systemd::ensure_no_second_site(common, &config).map_err(no)?;
@@ -136,6 +146,28 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         error!(event = "guard.stops", %why, "the server must stop: {why}");
         Exit::No(format!("the server must stop: {why}"))
     })
+}
+
+/// How the guards of a region reach etcd. A certificate of their own, beside the configuration file
+/// `path`, takes the place of the sites' login.
+pub(super) fn store_of_guard(
+    config: &Config,
+    path: &Path,
+    cluster: &str,
+    region: &str,
+) -> Option<EtcdStore> {
+    let mut store = config.store.etcd.clone()?;
+    let [certificate, key] = guard_identity(cluster, region).map(|name| path.with_file_name(name));
+    if certificate.exists() {
+        store.access.identity = Some((certificate, key));
+        store.user = None;
+    }
+    Some(store)
+}
+
+/// The name of a guard's service.
+pub(super) fn unit_name(cluster: &str, name: &str) -> String {
+    units::GuardUnit::new(cluster, name).name()
 }
 
 /// Refuses a lease that would end before a server that has just started could be stopped.

@@ -21,6 +21,18 @@ pub(super) const WAIT: Duration = Duration::from_secs(10);
 /// PostgreSQL answers this message with one letter, before any login.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 
+/// MySQL 8 sends a password in clear text at the first login after a start, and the certificates
+/// that it makes itself name no host.
+const MYSQL_NEEDS_TLS: &str = "\
+MySQL's default logins need TLS with a certificate that names the server, which MySQL's own lacks.
+  1. Make one for all servers, with their names (DNS:) or addresses (IP:) as in --database:
+       openssl req -x509 -newkey rsa:3072 -nodes -days 3650 -subj /CN=mysql -keyout mysql.key \\
+         -out mysql.pem -addext subjectAltName=DNS:db1.example.com,DNS:db2.example.com
+  2. Copy both files to /etc/mysql on every server, where only the user `mysql` may read the key.
+  3. Add ssl_cert = /etc/mysql/mysql.pem and ssl_key = /etc/mysql/mysql.key to its option file.
+     Instead of a restart, run SET GLOBAL for both, and then ALTER INSTANCE RELOAD TLS.
+  4. Repeat this command with --database-ca mysql.pem.";
+
 /// What each database server reports.
 pub(super) async fn servers(
     given: &InitArguments,
@@ -35,11 +47,18 @@ pub(super) async fn servers(
             .as_deref()
             .map(|ca| TrustFiles::ca(Some(ca))),
     };
-    let each = servers.iter().map(async |server| {
-        let found = detector.inspect(server.address(), given.system).await;
-        found
+    let each =
+        servers.iter().map(async |server| {
+            let found = detector.inspect(server.address(), given.system).await;
+            found
             .map(|found| (server.clone(), found))
-            .map_err(|failure| {
+            .map_err(|Undetected { failure, needs_mysql_tls }| {
+                if needs_mysql_tls {
+                    let address = server.address();
+                    return Exit::Missing(format!(
+                        "--database {address}: {failure}\n{MYSQL_NEEDS_TLS}\nNothing was written."
+                    ));
+                }
                 if given
                     .databases
                     .iter()
@@ -64,7 +83,7 @@ pub(super) async fn servers(
                     server.address()
                 ))
             })
-    });
+        });
     join_all(each).await.into_iter().collect()
 }
 
@@ -94,6 +113,20 @@ pub(super) async fn failing_checks(config: &Config) -> Vec<String> {
     join_all(each).await.into_iter().flatten().collect()
 }
 
+struct Undetected {
+    failure: Failure,
+    needs_mysql_tls: bool,
+}
+
+impl From<Failure> for Undetected {
+    fn from(failure: Failure) -> Self {
+        Self {
+            failure,
+            needs_mysql_tls: false,
+        }
+    }
+}
+
 struct Detector<'a> {
     net: Net,
     user: Option<&'a str>,
@@ -106,15 +139,19 @@ impl Detector<'_> {
         &self,
         address: &HostPort,
         system: Option<System>,
-    ) -> Result<Detected, Failure> {
+    ) -> Result<Detected, Undetected> {
         let system = match system {
             Some(system) => system,
             None => self.protocol(address).await?,
         };
         match system {
-            System::Postgres => self.postgres(address).await.map_err(|it| it.failure),
-            System::Mysql | System::Mariadb => self.mysql(address).await.map_err(|it| it.failure),
-            System::Redis => self.redis(address).await,
+            System::Postgres => self.postgres(address).await.map_err(|it| it.failure.into()),
+            System::Mysql | System::Mariadb => self.mysql(address).await.map_err(|it| Undetected {
+                // The server has refused no login, so Pointsman has refused to send the password.
+                needs_mysql_tls: it.code.is_none() && it.failure.class == FailureClass::Denied,
+                failure: it.failure,
+            }),
+            System::Redis => Ok(self.redis(address).await?),
         }
     }
 

@@ -6,7 +6,7 @@ use std::io::{BufRead, Write};
 use std::str::FromStr;
 
 use clap::ValueEnum;
-use pointsman_scaffold::{Manager, PartialAnswers, RegionAnswer};
+use pointsman_scaffold::{DaemonRunner, Manager, PartialAnswers, RegionAnswer};
 use pointsman_workflow::quoted;
 
 use crate::cli::args::{InitArguments, Template};
@@ -191,8 +191,18 @@ impl<R: BufRead, W: Write> Interview<R, W> {
         }
 
         if self.given.name_servers.len() > 1 && self.given.etcd.is_empty() {
-            let question = "URLs of all etcd members (like https://etcd1.example.com:2379)";
-            self.ask(question, |it, text| add(&mut it.etcd, "--etcd", "", text))?;
+            let can_run_own = self.given.runner() == DaemonRunner::Installer;
+            let question = if can_run_own {
+                "URLs of an existing etcd (Enter to run a member at each site)"
+            } else {
+                "URLs of all etcd members (like https://etcd1.example.com:2379)"
+            };
+            self.ask(question, |it, text| {
+                if can_run_own && text.is_empty() {
+                    return Ok(Vec::new());
+                }
+                add(&mut it.etcd, "--etcd", "", text)
+            })?;
         }
 
         Ok(())

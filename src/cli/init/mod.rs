@@ -1,5 +1,6 @@
 //! `init`: writes the files of a first installation.
 
+mod copies;
 mod detect;
 mod interview;
 mod new_files;
@@ -10,22 +11,23 @@ mod summary;
 
 use std::io::{IsTerminal as _, stderr, stdin};
 use std::net::UdpSocket;
-use std::path::Path;
+use std::path::PathBuf;
 
 use pointsman_scaffold::{
-    ApplicationKind, Blueprint, CONFIGURATION, DaemonRunner, DatabaseServers, DnsListen, Etcd,
-    InitAnswers, Manager,
+    ApplicationKind, Blueprint, CONFIGURATION, DaemonRunner, DatabaseServers, DnsListen, ETCD_CA,
+    ETCD_CERTIFICATE, ETCD_KEY, Etcd, InitAnswers, Manager, PatroniAccess,
 };
 use pointsman_sys::ConfigFile;
 use pointsman_workflow::quoted;
 
+use self::copies::Copies;
 use self::interview::Interview;
 use self::new_files::NewFiles;
 use self::summary::Summary;
-use super::args::{CONFIG, Common, InitArguments, Output, Template};
+use super::args::{Common, InitArguments, Output, Template};
 use super::exit::{Done, Exit};
 use super::text::{colour, complain, print, print_json};
-use super::{check_sites, runtime};
+use super::{bundle, check_sites, runtime};
 
 pub(super) fn run(common: &Common, arguments: InitArguments) -> Done {
     new_files::ensure_absent(&arguments.to.join(CONFIGURATION))?;
@@ -63,7 +65,16 @@ fn manager(given: &InitArguments) -> Result<Option<Manager>, Exit> {
 }
 
 fn write(common: &Common, arguments: InitArguments) -> Done {
-    let (template, answers) = answers(&arguments)?;
+    let (template, mut answers) = answers(&arguments)?;
+    let runner = arguments.runner();
+    let mut copies = Copies::for_directory(&arguments);
+    answers.etcd.ca = copies.add(answers.etcd.ca, ETCD_CA);
+    answers.etcd.identity = copies
+        .add(arguments.etcd_cert.clone(), ETCD_CERTIFICATE)
+        .zip(copies.add(arguments.etcd_key.clone(), ETCD_KEY));
+    if runner == DaemonRunner::Installer {
+        answers.add_own_etcd();
+    }
     answers
         .validate(&arguments.databases, &arguments.sentinels)
         .map_err(refused)?;
@@ -74,7 +85,10 @@ fn write(common: &Common, arguments: InitArguments) -> Done {
             namespace: arguments.namespace.clone(),
         },
         Template::Database => {
-            ApplicationKind::Database(runtime.block_on(database(&arguments, &answers))?.into())
+            let ca = copies.add(arguments.database_ca.clone(), "database-ca.pem");
+            let patroni_ca = copies.add(arguments.patroni_ca.clone(), "patroni-ca.pem");
+            let found = runtime.block_on(database(&arguments, &answers, ca, patroni_ca))?;
+            ApplicationKind::Database(found.into())
         }
     };
 
@@ -91,24 +105,28 @@ fn write(common: &Common, arguments: InitArguments) -> Done {
             .name_servers
             .iter()
             .any(|it| UdpSocket::bind((it.address(), 0)).is_ok());
-    let listen = if has_address {
+    // On all addresses, port 53 collides with systemd-resolved. But a site can listen only on an
+    // address of its own, so that address must be known to be untranslated.
+    let has_own_etcd = answers.etcd.is_own;
+    let listen = if has_address || has_own_etcd || !answers.private_addresses.is_empty() {
         DnsListen::PublicAddress
     } else {
         DnsListen::AllAddresses
     };
-    let directory = std::path::absolute(&arguments.to).unwrap_or_else(|_| arguments.to.clone());
-    let is_of_unit = directory.join(CONFIGURATION) == Path::new(CONFIG);
-    let runner = if is_of_unit {
-        DaemonRunner::Systemd
-    } else {
-        DaemonRunner::Shell
-    };
+    let directory = arguments.directory();
     let blueprint = Blueprint::new(answers, application, listen, runner).map_err(refused)?;
 
-    let files = blueprint
+    let mut files = blueprint
         .files(&secrets::SystemSecrets)
         .map_err(Exit::Missing)?;
-    let written = NewFiles::create(&arguments.to, &files)?;
+    files.extend(copies.into_files());
+    let mut written = NewFiles::create(&arguments.to, &files)?;
+    let mut bundles = Vec::new();
+    if runner == DaemonRunner::Installer {
+        written.expect(&arguments.to, &bundle::created_names(has_own_etcd))?;
+        bundles = bundle::create(&directory)?.targets;
+    }
+
     let config = ConfigFile::read(&arguments.to.join(CONFIGURATION))?;
     let (setups, warnings) = check_sites::load(&config, None).map_err(|errors| {
         refused("these options lead to invalid files, so none was written").caused_by(&errors)
@@ -121,7 +139,7 @@ fn write(common: &Common, arguments: InitArguments) -> Done {
     } else {
         runtime.block_on(detect::failing_checks(&setups[0].config))
     };
-    let steps = blueprint.steps(&files);
+    let steps = blueprint.steps(&files, &bundles);
     let summary = Summary {
         directory,
         database,
@@ -129,6 +147,8 @@ fn write(common: &Common, arguments: InitArguments) -> Done {
         failing_checks,
         files,
         steps,
+        bundles,
+        console: blueprint.console_url(),
     };
     match common.output {
         Output::Json => print_json(&summary.json()),
@@ -185,7 +205,9 @@ fn answers(given: &InitArguments) -> Result<(Template, InitAnswers), Exit> {
         is_website: given.template == Some(Template::Website),
         name_servers: given.name_servers.clone(),
         witness: given.witness.clone(),
+        private_addresses: given.private_addresses.clone(),
         etcd: Etcd {
+            is_own: false,
             endpoints: given.etcd.clone(),
             ca: given.etcd_ca.clone(),
             identity: given.etcd_cert.clone().zip(given.etcd_key.clone()),
@@ -199,8 +221,13 @@ fn answers(given: &InitArguments) -> Result<(Template, InitAnswers), Exit> {
     Ok((template, answers))
 }
 
-async fn database(given: &InitArguments, answers: &InitAnswers) -> Result<DatabaseServers, Exit> {
-    let ca = given.database_ca.clone();
+/// `ca` and `patroni_ca` are the paths for the configuration.
+async fn database(
+    given: &InitArguments,
+    answers: &InitAnswers,
+    ca: Option<PathBuf>,
+    patroni_ca: Option<PathBuf>,
+) -> Result<DatabaseServers, Exit> {
     if given.offline
         && let Some(system) = given.system
     {
@@ -227,7 +254,10 @@ async fn database(given: &InitArguments, answers: &InitAnswers) -> Result<Databa
         let (members, access) = patroni::survey(given, firsts).await?;
         found = detect::servers(given, &members).await?;
         expected = Some(Manager::Patroni);
-        patroni = Some(access);
+        patroni = Some(PatroniAccess {
+            ca: patroni_ca,
+            ..access
+        });
     }
 
     if given.sentinels.is_empty() {

@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use pointsman_scaffold::File;
 
 use crate::cli::exit::{Done, Exit};
-
-const PACKAGED: &str = include_str!("../../../debian/pointsman.yaml");
+use crate::cli::systemd::PACKAGED;
 
 /// Files that are removed again on drop, unless they are kept.
 #[derive(Default)]
@@ -53,6 +52,15 @@ impl NewFiles {
         opened.write_all(file.text.as_bytes())
     }
 
+    /// Takes charge of files and directories that somebody else is about to create.
+    pub(super) fn expect(&mut self, directory: &Path, names: &[&str]) -> Done {
+        for path in names.iter().map(|name| directory.join(name)) {
+            ensure_absent(&path)?;
+            self.created.push(path);
+        }
+        Ok(())
+    }
+
     pub(super) fn keep(mut self) {
         self.created.clear();
         self.replaced = None;
@@ -65,7 +73,7 @@ impl Drop for NewFiles {
             let _ = fs::write(path, PACKAGED);
         }
         for path in &self.created {
-            let _ = fs::remove_file(path);
+            let _ = fs::remove_file(path).or_else(|_| fs::remove_dir_all(path));
         }
     }
 }

@@ -1,7 +1,11 @@
 //! New passwords and certificates.
 
-use pointsman_scaffold::SecretSource;
+use pointsman_admin::{NewToken, new_token};
+use pointsman_io::Clock;
+use pointsman_scaffold::{ConsoleLogin, SecretSource};
 use rcgen::{CertificateParams, DnType, KeyPair};
+
+use crate::cli::bundle::LIFETIME;
 
 pub(super) struct SystemSecrets;
 
@@ -11,6 +15,16 @@ impl SecretSource for SystemSecrets {
         Ok(random
             .map_err(|_| "the system has no random numbers")?
             .expose())
+    }
+
+    fn console_login(&self) -> Result<ConsoleLogin, String> {
+        let NewToken { token, sha256 } = new_token()?;
+        let expires = Clock.now().wall + LIFETIME;
+        Ok(ConsoleLogin {
+            token,
+            sha256,
+            expires: expires.strftime("%Y-%m-%d").to_string(),
+        })
     }
 
     /// The certificate is valid for centuries. Clients trust only this one file, and nothing would

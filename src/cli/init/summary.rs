@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use pointsman_config::HostPort;
-use pointsman_scaffold::{File, System, UserStep};
+use pointsman_scaffold::{BUNDLES, BundleTarget, File, System, UserStep};
 use serde_json::{Value, json};
 
 pub(super) struct Summary {
@@ -15,6 +15,8 @@ pub(super) struct Summary {
     pub failing_checks: Vec<String>,
     pub files: Vec<File>,
     pub steps: Vec<UserStep>,
+    pub bundles: Vec<BundleTarget>,
+    pub console: Option<String>,
 }
 
 impl Summary {
@@ -26,6 +28,8 @@ impl Summary {
             "failing_checks": self.failing_checks,
             "files": self.files.iter().map(|file| &file.name).collect::<Vec<_>>(),
             "steps": self.steps,
+            "bundles": self.bundles.iter().map(|it| format!("{BUNDLES}/{}.tar", it.name)).collect::<Vec<_>>(),
+            "console": self.console,
         })
     }
 }
@@ -59,6 +63,22 @@ impl fmt::Display for Summary {
         self.files
             .iter()
             .try_for_each(|file| writeln!(f, "  {:<width$}  {}", file.name, file.purpose))?;
+        if !self.bundles.is_empty() {
+            writeln!(
+                f,
+                "  {:<width$}  the keys of the CAs; they stay here",
+                "authority/"
+            )?;
+            writeln!(
+                f,
+                "  {:<width$}  a bundle for each host",
+                format!("{BUNDLES}/")
+            )?;
+            writeln!(
+                f,
+                "Keep this directory, and back it up. You need it for every later change."
+            )?;
+        }
         if !self.failing_checks.is_empty() {
             writeln!(
                 f,
@@ -71,6 +91,13 @@ impl fmt::Display for Summary {
         }
 
         writeln!(f, "\nNext steps, in that directory:")?;
+        if !self.bundles.is_empty() {
+            writeln!(
+                f,
+                "The hosts need the program `pointsman`, and can be installed in any order. To see \
+                 what would\nchange on a host, write --dry-run instead of --yes."
+            )?;
+        }
         for (number, step) in (1..).zip(&self.steps) {
             writeln!(f, "\n{number}. {}", step.text.replace(". ", ".\n   "))?;
             step.command

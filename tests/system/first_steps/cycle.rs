@@ -33,7 +33,7 @@ impl Setup {
     }
 
     fn try_init(&self, options: &str) -> CommandOutput {
-        let init = "pointsman init database -o json --name shop.gtm.example.com --region \
+        let init = "pointsman init database --manual -o json --name shop.gtm.example.com --region \
              us=127.0.0.2 --region eu=127.0.0.1 --check http://a:1/ --name-server a=127.0.0.1 \
              --resolver 127.0.0.1:1 --http 127.0.0.1:0 --failback never";
         run(self.path(), &format!("{init} {options}"))

@@ -17,7 +17,7 @@ const ONE: &str = "--name-server lon1=203.0.113.53";
 const TWO: &str = "--name-server fra1=192.0.2.53@eu-west --name-server nyc1=198.51.100.53@us-east \
      --etcd https://etcd-fra1.example.com:2379,https://etcd-nyc1.example.com:2379,https://etcd-lon1.example.com:2379";
 
-fn assert_valid(directory: &Path) {
+pub(super) fn assert_valid(directory: &Path) {
     succeed(
         directory,
         "pointsman -c pointsman.yaml check --fail-on warning",
@@ -63,7 +63,7 @@ fn the_shipped_example_is_what_init_writes() {
     succeed(
         scratch.path(),
         &format!(
-            "pointsman init {DATABASE} postgres {COMMON} {TWO} --witness lon1 && rm *.password \
+            "pointsman init {DATABASE} postgres --manual {COMMON} {TWO} --witness lon1 && rm *.password \
              create-user.sql agent.*"
         ),
     );
@@ -109,10 +109,14 @@ fn bad_options_are_named_and_leave_no_file() {
             "eu-west",
         ),
         (
-            format!("{website} --name-server a=192.0.2.1 --witness b"),
+            format!("{website} --manual --name-server a=192.0.2.1 --witness b"),
             "--etcd",
         ),
         (format!("{website}@mars"), "mars"),
+        (
+            format!("{website} --private-address a=10.0.0.1"),
+            "no site a",
+        ),
         (format!("{website} --zone tm.example.com"), "--zone"),
         (format!("{website} --system redis"), "--system"),
         (website.replace("shop.gtm.", ""), "--zone"),
@@ -148,7 +152,7 @@ fn bad_options_are_named_and_leave_no_file() {
 fn no_file_is_overwritten_and_the_password_is_private() {
     let scratch = Scratch::new("init");
     let at = scratch.path();
-    let init = format!("umask 0; pointsman init {DATABASE} postgres {COMMON} {ONE}");
+    let init = format!("umask 0; pointsman init {DATABASE} postgres --manual {COMMON} {ONE}");
     succeed(at, "echo mine > db.password");
     assert_eq!(run(at, &init).code, Some(1));
     assert_eq!(
@@ -321,7 +325,8 @@ fn etcd_forms_a_cluster_from_the_printed_settings() {
         .map(|net| format!("http://127.{net}.{high}.{low}:2479"))
         .join(",");
     let sites = TWO.split("--etcd").next().unwrap();
-    let line = format!("pointsman init website -o json {COMMON} {sites} {ONE} --etcd {urls}");
+    let line =
+        format!("pointsman init website --manual -o json {COMMON} {sites} {ONE} --etcd {urls}");
     let printed = json(&succeed(scratch.path(), &line));
     let (common, members) = printed["steps"][0]["settings"]
         .as_str()

@@ -62,7 +62,7 @@ fn two_sites_without_etcd_survive_the_loss_of_a_web_server_and_of_a_site() {
         .replace("ns2=198.51.100.53", &format!("nyc1={US}"))
         .replace("https://pager.example.com/hook", &channel.url("/told"));
     let init = format!(
-        "pointsman init website -o json --check http://shop.example.com/ --resolver \
+        "pointsman init website --manual -o json --check http://shop.example.com/ --resolver \
          10.77.0.4:5300 {options}"
     );
     let printed = json(&world.type_in("fra1", &init));

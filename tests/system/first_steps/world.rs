@@ -116,7 +116,7 @@ impl World {
 
         // The writer's region is named last, so that only detection can put it first.
         let init = format!(
-            "pointsman init database --no-rejoin -o json --name shop.{ZONE} --region us={US} \
+            "pointsman init database --manual --no-rejoin -o json --name shop.{ZONE} --region us={US} \
              --region eu={EU} --check http://shop.example.com/ --database us={US}:{} --database \
              eu={EU}:{} --resolver 10.77.0.4:5300 {sites}",
             self.standby.port, self.writer.port

@@ -66,6 +66,7 @@ fn a_writer_survives_a_short_partition_and_is_stopped_within_its_lease_in_a_long
         stops_within: STOPS_WITHIN,
         sites: Vec::new(),
         sites_ca: None,
+        site_names: Vec::new(),
     };
     let (tell, runs) = tokio::sync::watch::channel(false);
     net.within(

@@ -45,6 +45,7 @@ async fn readiness_names_the_lost_guard_of_a_barred_standby() {
         stops_within: Duration::from_secs(1),
         sites: Vec::new(),
         sites_ca: None,
+        site_names: Vec::new(),
     };
     let (tell, _runs) = tokio::sync::watch::channel(false);
     let guard = tokio::spawn(settings.keep(Arc::new(Watcher(tell))));

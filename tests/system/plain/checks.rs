@@ -126,4 +126,6 @@ fn a_maintenance_page_is_the_last_resort_without_a_warning() {
     until("the page to be answered", PATIENCE, || {
         site.daemon.addresses(SHOP) == ["192.0.2.9"]
     });
+    let status = site.daemon.cli(&["status"]);
+    assert!(status.out.contains("get no working region"), "{status}");
 }

@@ -133,3 +133,18 @@ fn only_members_can_be_disabled() {
     );
     assert_finds(&site, &configuration("", "ap", ""), "the policy has eu, us");
 }
+
+#[test]
+fn status_names_a_disabled_region_that_would_end_an_outage() {
+    let mut site = start();
+    site.configure(&configuration("", "eu", ""));
+    site.daemon.run(&["reload"]);
+    let status = site.daemon.cli(&["status"]);
+    assert!(status.out.contains("; eu is disabled"), "{status}");
+
+    site.target("us").set_healthy(false);
+    until("the choice to enable eu", PATIENCE, || {
+        let status = site.daemon.cli(&["status"]);
+        status.out.contains("Remove it from `disabled` of shop")
+    });
+}

@@ -14,6 +14,7 @@
 //! - `notices`: messages to notification channels in flight
 //! - `channels`: tests the notification channels
 //! - `listeners`: reports listeners that lack their address or their certificate
+//! - `expiries`: exports when the certificates of sites, agents and guards expire
 //! - `permanent`: restarts background tasks that end before the daemon
 //! - `restore`: reads back what an earlier process stored
 //! - `catch_up`: retries a store that could not be opened for writing
@@ -42,6 +43,7 @@ mod change;
 mod channels;
 mod chores;
 mod event_log;
+mod expiries;
 mod exposed;
 mod feed;
 mod fences;
@@ -73,6 +75,7 @@ mod updates;
 mod zone_files;
 
 pub use aliases::resolve;
+pub use expiries::{certificate_expiries, watch_expiries};
 pub use feed::FeedState;
 pub use handle::{DaemonStopped, Handle, ReloadRefused, Running, TraceEvent};
 pub use history::HistorySource;

@@ -9,8 +9,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use pointsman_agent::{Agents, Guards};
-use pointsman_base::Mono;
-use pointsman_config::Config;
+use pointsman_base::{Mono, SecretRef};
+use pointsman_config::{Config, Reached, RemoteAgent};
 use pointsman_decide::{ChannelTest, Daemon, ReadinessBasis, Setup};
 use pointsman_io::{Clock, Net, etcd};
 use pointsman_log::{info, warn};
@@ -163,6 +163,10 @@ impl Tester {
         let is_full_test = self.is_full_test_due(&setup, basis, began);
         let has_work = is_full_test || !self.requests.is_empty();
         if !is_first_round_over || !has_work {
+            return Some(());
+        }
+        if is_witness_without_tokens(&setup.config) {
+            self.requests.clear();
             return Some(());
         }
 
@@ -320,6 +324,22 @@ impl Tester {
             self.logged_blockers.insert(workflow.clone(), description);
         }
     }
+}
+
+/// Whether this site is a witness that was not given the tokens of the agents. It runs no workflow,
+/// and its tests could only report the missing tokens.
+fn is_witness_without_tokens(config: &Config) -> bool {
+    let lacks_token = |agent: &RemoteAgent| match &agent.reached {
+        Reached::Http {
+            token: SecretRef::File(path),
+            ..
+        } => !path.exists(),
+        Reached::Http { .. } | Reached::Bus { .. } => false,
+    };
+
+    config.observers.contains(&config.site.name)
+        && config.observers.len() < config.sites.len()
+        && config.agents.values().any(lacks_token)
 }
 
 fn new_agents(config: &Config) -> Agents {

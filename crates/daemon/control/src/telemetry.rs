@@ -75,6 +75,11 @@ fn describe_process() {
         "Expiry of the TLS certificate that is presented to clients, in seconds since the epoch."
     );
     describe_gauge!(
+        "pointsman_certificate_expiry_timestamp_seconds",
+        "Expiry of a certificate of this site, an agent or a guard that is valid for a year or more, \
+         in seconds since the epoch."
+    );
+    describe_gauge!(
         "pointsman_api_certificate_expiry_timestamp_seconds",
         "Expiry of the API's TLS certificate, in seconds since the epoch."
     );

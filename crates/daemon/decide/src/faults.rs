@@ -132,7 +132,8 @@ impl Fault<'_> {
     fn stuck_services(&self) -> Vec<ServiceId> {
         let is_stuck = |service: &ServiceId| {
             let answered = self.situation.answered(*service);
-            answered.contains(&self.region) || answered.is_empty()
+            let is_page = |it: &RegionId| self.situation.is_unchecked(*service, *it);
+            answered.contains(&self.region) || answered.iter().all(is_page)
         };
         self.services.iter().copied().filter(is_stuck).collect()
     }
@@ -244,14 +245,16 @@ impl Fault<'_> {
             return Vec::from_iter(database.remedy());
         }
 
-        vec![match &self.loss {
+        let repair = match &self.loss {
             Some(loss) if loss.why.unproven => IncidentChoice::with_command(
                 "Correct the check and reload, if the check is wrong. To repeat it:",
                 probe,
             ),
             Some(_) => repair_region(region),
             None => repair_servers(region),
-        }]
+        };
+        let enable = self.situation.enable_again(&self.services);
+        [repair].into_iter().chain(enable).collect()
     }
 }
 

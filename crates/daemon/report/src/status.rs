@@ -279,6 +279,14 @@ fn service_view(
         shown.scope = shown.scope.max(StickyPrefix::default().bits(client));
     }
 
+    // No override shows that a region is disabled.
+    let config = &daemon.setup().config;
+    for region in &config.services[id].regions {
+        if config.disabled.contains(&(id, *region)) {
+            view.rule += &format!("; {} is disabled", config.regions.name(*region));
+        }
+    }
+
     view::ServiceView {
         ttl: daemon
             .aliases()

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use pointsman_config::Environment;
 
@@ -12,6 +13,18 @@ static SITE: OnceLock<String> = OnceLock::new();
 pub fn name_site(site: String) {
     // The command line is read once.
     let _ = SITE.set(site);
+}
+
+/// Whether this process only observes, whatever `mode` its configuration has.
+static ONLY_OBSERVES: AtomicBool = AtomicBool::new(false);
+
+/// Gives every configuration that is read afterwards `mode: observe`.
+pub fn only_observe() {
+    ONLY_OBSERVES.store(true, Ordering::Relaxed);
+}
+
+pub(super) fn only_observes() -> bool {
+    ONLY_OBSERVES.load(Ordering::Relaxed)
 }
 
 pub(super) fn environment(path: &Path) -> Environment {

@@ -46,7 +46,7 @@ mod zones;
 pub use analysis::{Comparison, ConfigFile, load_copy_for_analysis, load_for_analysis};
 pub use config_files::ConfigFiles;
 pub use descriptors::raise_descriptor_limit;
-pub use environment::name_site;
+pub use environment::{name_site, only_observe};
 pub use file_stamps::{files_of, stamps};
 pub use geo::{geo_stamps, load_world};
 pub use handover::{Predecessor, Succession, Successor};

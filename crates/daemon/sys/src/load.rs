@@ -20,7 +20,7 @@ use pointsman_workflow::{self as workflow, Workflow};
 use pointsman_zone::{self as zone, Zone};
 
 use super::declared::with_objects;
-use super::environment::environment;
+use super::environment::{environment, only_observes};
 use super::files::{CONFIG_BYTES_MAX, Files};
 use super::geo::read_world;
 use super::keys::{check_dropped, load_keys, prepare_keys, zones_without_keys};
@@ -310,6 +310,17 @@ pub fn load_config(path: &Path) -> Result<(Config, Diagnostics), Diagnostics> {
 }
 
 pub(super) fn parse_config(
+    files: &Files<'_>,
+    purpose: Purpose,
+) -> Result<(Config, Diagnostics), Diagnostics> {
+    let (mut config, warnings) = parse_as_written(files, purpose)?;
+    if only_observes() {
+        config.mode = config::Mode::Observe;
+    }
+    Ok((config, warnings))
+}
+
+fn parse_as_written(
     files: &Files<'_>,
     purpose: Purpose,
 ) -> Result<(Config, Diagnostics), Diagnostics> {

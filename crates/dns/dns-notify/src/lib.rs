@@ -289,7 +289,8 @@ impl NotifyJob {
             theirs = theirs.0,
             %server,
             "{server} has {zone} version {theirs} and will not fetch ours, {serial}, which counts \
-             as older: raise the serial in the zone's file above {theirs}"
+             as older: raise the serial in the zone's file above {theirs}. For a zone without a file, \
+             set `serial: unixtime`, reload, and change a record"
         );
     }
 

@@ -30,8 +30,8 @@ mod worker;
 pub use bus::{Restart, Taker, Tried, try_agents};
 pub use database::discard;
 pub use guard::{
-    GuardSettings, GuardedServer, Guards, Reach, Registration, ServerProcess, ServerProgram,
-    Supervisor, UnitExit, UnitJob, UnitPhase, UnitStatus, forget,
+    GuardSettings, GuardedServer, Guards, Reach, RegisteredGuard, Registration, ServerProcess,
+    ServerProgram, Supervisor, UnitExit, UnitJob, UnitPhase, UnitStatus, forget, registered_guards,
 };
 pub use patronictl::Patronictl;
 pub use pointsman_attempt::{HostAnswer, HostOrder};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pointsman_base::Mono;
+use pointsman_base::{Mono, Timestamp};
 use pointsman_etcd_protocol::{EtcdAnswer, EtcdError, EtcdRequest};
 use pointsman_store_protocol::guards::{GuardReport, GuardStop};
 
@@ -192,6 +192,11 @@ impl Guard {
 
         self.has_news = true;
         self.advance(now);
+    }
+
+    /// Records the expiry of the guard's certificate. The next renewal stores it.
+    pub fn set_certificate_end(&mut self, ends: Option<Timestamp>) {
+        self.state.terms.setup.certificate_ends = ends;
     }
 
     /// The result of [`GuardOutput::AskPatroni`].

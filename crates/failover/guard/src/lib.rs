@@ -54,8 +54,10 @@ pub use activity::{
 };
 pub use guard::{Guard, GuardPredecessor};
 pub use output::{GuardOutput, GuardRequestId};
+pub use reading::keys_of_sites;
 pub use role::{GuardedRole, ServerPlacement, ServerSighting};
 pub use stored::{
-    ALLOWED, ALLOWED_FOR, BARRED, Bar, GuardRecord, StoredGuards, StoredReport, forgetting,
+    ALLOWED, ALLOWED_FOR, BARRED, Bar, GuardRecord, GuardSetup, StoredGuards, StoredReport,
+    forgetting,
 };
 pub use terms::{ASK_MAX, GuardTerms};

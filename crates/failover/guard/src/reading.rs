@@ -21,14 +21,16 @@ const COPY: &str = "copy";
 /// The transaction that reads them. The sites' reports are large, and do not matter to a guard that
 /// has its permission, so they are read only `with_sites`.
 pub(super) fn transaction(terms: &GuardTerms, with_sites: bool) -> Transaction {
-    let prefix = &terms.store_prefix;
+    let mut ranges = keys_of_sites(&terms.store_prefix, with_sites);
+    ranges.push(below(&terms.region_prefix));
+    Transaction::of(ranges.into_iter().map(Operation::Get))
+}
+
+/// All that a guard reads outside its region's keys, and so all that its role in etcd must allow.
+pub fn keys_of_sites(prefix: &str, with_reports: bool) -> Vec<Range> {
     let single = [HEAD, FILLING, UNVERIFIED].map(|name| Range::key(format!("{prefix}{name}")));
-    let sites = with_sites.then(|| below(&format!("{prefix}{SITES}")));
-    let ranges = single
-        .into_iter()
-        .chain(sites)
-        .chain([below(&terms.region_prefix)]);
-    Transaction::of(ranges.map(Operation::Get))
+    let reports = with_reports.then(|| below(&format!("{prefix}{SITES}")));
+    single.into_iter().chain(reports).collect()
 }
 
 /// Interprets the result of [`transaction`].

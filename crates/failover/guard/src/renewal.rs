@@ -457,6 +457,7 @@ fn record(terms: &GuardTerms) -> GuardRecord {
         lease: terms.lease.as_secs(),
         can_withdraw: terms.can_withdraw,
         shows_presence: true,
+        setup: terms.setup.clone(),
     }
 }
 

@@ -248,6 +248,7 @@ mod tests {
             asks_sites: false,
             can_withdraw: true,
             is_under_patroni: false,
+            setup: Default::default(),
         };
         let permitted = Held {
             until: Some(second(100)),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use pointsman_base::Timestamp;
 use pointsman_etcd_protocol::below;
 use pointsman_etcd_protocol::messages::{Operation, Pair, Range, Transaction};
 use pointsman_store_protocol::guards::{GuardReport, LEASES, RECORDS, REPORTS};
@@ -34,7 +35,7 @@ pub fn forgetting(prefix: &str, lease: i64) -> Transaction {
 }
 
 /// A guard's registration, which exists for as long as the guard vouches for its server.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct GuardRecord {
     /// Length of its lease, in seconds.
     pub lease: u64,
@@ -45,6 +46,21 @@ pub struct GuardRecord {
     /// not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shows_presence: bool,
+    /// Guards of earlier releases store none of this.
+    #[serde(flatten)]
+    pub setup: GuardSetup,
+}
+
+/// How a guard is set up. No decision of the guard or of a promotion depends on it.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GuardSetup {
+    /// The sites in the guard's configuration. If the guard asks sites, it asks all of these.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sites: Vec<String>,
+    /// When its certificate for etcd expires, if people must renew it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificate_ends: Option<Timestamp>,
 }
 
 /// What is stored about the guards of a cluster in a region.
@@ -200,9 +216,10 @@ mod tests {
             lease: 20,
             can_withdraw: true,
             shows_presence: true,
+            setup: GuardSetup::default(),
         };
         let installed = StoredGuards {
-            guards: [(name(), record)].into(),
+            guards: [(name(), record.clone())].into(),
             ..StoredGuards::default()
         };
         let held = StoredGuards {

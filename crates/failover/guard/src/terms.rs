@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use super::stored::GuardSetup;
+
 /// Time limit for asking etcd or the sites once.
 pub const ASK_MAX: Duration = Duration::from_secs(3);
 /// Time between two renewals. A partition may begin just before one, so it is deducted from the
@@ -34,6 +36,8 @@ pub struct GuardTerms {
     pub can_withdraw: bool,
     /// The server's unit runs Patroni.
     pub is_under_patroni: bool,
+    /// What the guard's record says about its set-up.
+    pub setup: GuardSetup,
 }
 
 impl GuardTerms {

@@ -461,7 +461,7 @@ fn content(check: &HttpCheck, answer: &Answer) -> Result<(), String> {
     {
         let encoding = shown(encoding.as_bytes());
         return Err(format!(
-            "its body is compressed ({encoding}), although the check did not request compression"
+            "its body is compressed ({encoding}), and the check can search only plain text"
         ));
     }
 

@@ -112,6 +112,7 @@ pub enum Kind {
     FileMissing,
     FileDenied,
     SecretExposed,
+    CertificateExpires,
     DaemonUnreachable,
     NotDelegated,
     NsDiffers,

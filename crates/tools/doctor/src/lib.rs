@@ -5,6 +5,7 @@
 //! problems, readiness and predictions are only translated.
 
 pub mod addresses;
+pub mod certificates;
 pub mod clocks;
 pub mod configuration;
 mod coverage;

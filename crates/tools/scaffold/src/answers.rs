@@ -1,12 +1,19 @@
 //! What the user has asked for, and whether it fits together.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
+use pointsman_config::HostPort;
+
+use crate::file_names::{ETCD_CA, ETCD_CERTIFICATE, ETCD_KEY};
 use crate::values::{
     ChannelAnswer, DatabaseServer, Domain, FailbackTime, Host, HttpUrl, Label, NameServer,
-    RegionAnswer, WitnessAnswer,
+    PrivateAddress, RegionAnswer, WitnessAnswer,
 };
+
+/// The client port of Pointsman's own etcd. It is not etcd's default, so that a member can run
+/// beside an etcd of Patroni or Kubernetes, or the one that Debian's package starts.
+const OWN_ETCD_PORT: u16 = 2479;
 
 /// The answers that all kinds of application need.
 #[derive(Debug)]
@@ -25,6 +32,8 @@ pub struct InitAnswers {
     pub name_servers: Vec<NameServer>,
     /// The site that only votes.
     pub witness: Option<WitnessAnswer>,
+    /// The sites that the other hosts do not reach at their public address.
+    pub private_addresses: Vec<PrivateAddress>,
     /// The store of three sites, and of guards.
     pub etcd: Etcd,
     /// `None`: the resolvers of the system.
@@ -48,6 +57,8 @@ pub struct Etcd {
     pub ca: Option<PathBuf>,
     /// A client certificate and its key.
     pub identity: Option<(PathBuf, PathBuf)>,
+    /// `pointsman install` runs the members.
+    pub is_own: bool,
 }
 
 /// Why answers do not fit together.
@@ -86,9 +97,13 @@ pub enum AnswerConflict {
          single site outside both regions, or three sites in three places"
     )]
     MajorityIn(Label),
-    #[error("--etcd: three sites need an etcd cluster; give the URLs of its members")]
+    #[error(
+        "--etcd: three sites need an etcd cluster. Give the URLs of its members, or let `pointsman \
+         install` run one: omit --manual, and write to another directory than /etc/pointsman"
+    )]
     EtcdMissing,
-
+    #[error("--private-address: there is no site {0}; use a name from --name-server")]
+    UnknownSite(Label),
     #[error("--database: {0} has no server; add --database {0}=HOST:PORT")]
     NoServerIn(Label),
     #[error("--witness: the Helm chart runs only sites that serve DNS; give a third --name-server")]
@@ -181,6 +196,11 @@ impl InitAnswers {
             sentinels,
         };
         answers.validate()?;
+        for PrivateAddress { site, .. } in &self.private_addresses {
+            if name_servers.iter().all(|it| it.site != *site) {
+                return Err(AnswerConflict::UnknownSite(site.clone()));
+            }
+        }
 
         let needs_majority = answers.needs_majority();
         if name_servers.is_empty() || (needs_majority && self.sites().count() == 2) {
@@ -201,6 +221,32 @@ impl InitAnswers {
         }
     }
 
+    /// Places a member of etcd at each site, if the sites need a store and have none.
+    pub fn add_own_etcd(&mut self) {
+        let needs_store = !self.is_website || self.witness.is_some();
+        if !needs_store || !self.has_several_sites() || !self.etcd.endpoints.is_empty() {
+            return;
+        }
+
+        let endpoint = |host| {
+            let port = OWN_ETCD_PORT;
+            format!("https://{}", HostPort { host, port }).parse().ok()
+        };
+        self.etcd = Etcd {
+            endpoints: self.site_hosts().filter_map(endpoint).collect(),
+            ca: Some(ETCD_CA.into()),
+            identity: Some((ETCD_CERTIFICATE.into(), ETCD_KEY.into())),
+            is_own: true,
+        };
+    }
+
+    /// The address that the site's own interface has.
+    pub(crate) fn local_address(&self, server: &NameServer) -> IpAddr {
+        let mut private = self.private_addresses.iter();
+        let private = private.find(|it| it.site == server.site);
+        private.map_or(server.address, |it| it.address)
+    }
+
     pub(crate) fn names(&self) -> Result<Names, AnswerConflict> {
         Names::new(&self.name, self.zone.as_ref())
     }
@@ -212,7 +258,7 @@ impl InitAnswers {
             .chain(self.witness.iter().map(|it| &it.site))
     }
 
-    /// Where guards reach each site.
+    /// Where the other hosts reach each site.
     pub(crate) fn site_hosts(&self) -> impl Iterator<Item = String> {
         let witness = self.witness.iter().map(|it| {
             it.host
@@ -221,7 +267,7 @@ impl InitAnswers {
         });
         self.name_servers
             .iter()
-            .map(|it| it.address.to_string())
+            .map(|it| self.local_address(it).to_string())
             .chain(witness)
     }
 

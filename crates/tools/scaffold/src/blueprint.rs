@@ -4,6 +4,7 @@ use pointsman_config::HostPort;
 
 use crate::answers::{AnswerConflict, InitAnswers, Names};
 use crate::database::{DatabaseServers, System};
+use crate::file_names::AGENT_TOKEN;
 use crate::values::{DatabaseServer, Domain, Label};
 use crate::yaml::scalar;
 
@@ -38,6 +39,8 @@ pub enum DnsListen {
 /// What runs the daemon outside Kubernetes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DaemonRunner {
+    /// The unit that `pointsman install` sets up from a bundle.
+    Installer,
     /// The shipped unit, which reads /etc/pointsman.
     Systemd,
     /// The user's shell.
@@ -161,11 +164,28 @@ impl Blueprint {
     }
 
     pub(crate) fn has_guards(&self) -> bool {
-        self.runner == DaemonRunner::Systemd
+        self.runner != DaemonRunner::Shell
             && !self.answers.etcd.endpoints.is_empty()
             && self
                 .database()
                 .is_some_and(|it| it.system != System::Redis && !it.spans_regions())
+    }
+
+    pub(crate) fn has_bundles(&self) -> bool {
+        self.runner == DaemonRunner::Installer
+    }
+
+    pub(crate) fn has_api(&self) -> bool {
+        self.has_bundles() || self.has_guards()
+    }
+
+    /// The file with the token of an agent.
+    pub(crate) fn token_file(&self, agent: &str) -> String {
+        if self.has_bundles() {
+            format!("agent-{agent}.token")
+        } else {
+            AGENT_TOKEN.to_owned()
+        }
     }
 
     pub(crate) fn is_in_pods(&self) -> bool {

@@ -9,9 +9,10 @@ use crate::answers::Etcd;
 use crate::blueprint::{API_PORT, Agent, ApplicationKind, Blueprint, DnsListen};
 use crate::database::{DatabaseServers, System};
 use crate::file_names::{
-    AGENT_CERTIFICATE, AGENT_TOKEN, API_CERTIFICATE, API_KEY, CHANNEL_SECRET, PASSWORD, REJOIN,
-    REJOIN_PASSWORD, WORKFLOW,
+    AGENT_CERTIFICATE, API_CERTIFICATE, API_KEY, CA, CHANNEL_SECRET, CONSOLE_TOKEN, PASSWORD,
+    REJOIN, REJOIN_PASSWORD, WORKFLOW,
 };
+use crate::files::ConsoleLogin;
 use crate::grants::REJOIN_USER;
 use crate::values::{Host, NameServer};
 use crate::yaml::{list, scalar};
@@ -22,7 +23,6 @@ pub(crate) const CLUSTER: &str = "db";
 pub(crate) const KUBECONFIGS: &str = "pointsman-clusters";
 
 const HEAD: &str = "\
-# Written by `pointsman init`. After a change, run `pointsman diff` and then `pointsman reload`.
 version: 1
 mode: act                       # observe: only report · answer: also serve DNS · act: also run workflows
 reload_guard: {enforce: true, strict: true}   # refuses changes that are likely to hurt
@@ -33,7 +33,12 @@ const NO_CHANNEL: &str = "\
 # channels: {on-call: {slack: {url: {file: slack.url}, subscribe: health}}}
 ";
 
-pub(crate) fn write(plan: &Blueprint) -> String {
+pub(crate) fn write(plan: &Blueprint, login: Option<&ConsoleLogin>) -> String {
+    let after_change = if plan.has_bundles() {
+        "run `pointsman bundle`, and install the bundles"
+    } else {
+        "run `pointsman diff` and then `pointsman reload`"
+    };
     let application = match &plan.application {
         ApplicationKind::Website => String::new(),
         ApplicationKind::Database(database) => cluster(plan, database),
@@ -46,8 +51,8 @@ pub(crate) fn write(plan: &Blueprint) -> String {
         ),
     };
 
-    let sections = [
-        HEAD,
+    let sections: [&str; _] = [
+        &format!("# Written by `pointsman init`. After a change, {after_change}.\n{HEAD}"),
         &sites(plan),
         &dns(plan),
         &regions(plan),
@@ -56,6 +61,7 @@ pub(crate) fn write(plan: &Blueprint) -> String {
         &(workflows(plan) + &way_back(plan)),
         &agents(plan),
         &channels(plan),
+        &login.map(console).unwrap_or_default(),
     ];
     sections
         .into_iter()
@@ -68,8 +74,8 @@ fn binds_public_address(plan: &Blueprint) -> bool {
     plan.listen == DnsListen::PublicAddress && !plan.is_in_pods()
 }
 
-fn public_address(server: &NameServer) -> String {
-    scalar(SocketAddr::new(server.address, 53))
+fn dns_address(plan: &Blueprint, server: &NameServer) -> String {
+    scalar(SocketAddr::new(plan.answers.local_address(server), 53))
 }
 
 fn sites(plan: &Blueprint) -> String {
@@ -89,7 +95,7 @@ fn sites(plan: &Blueprint) -> String {
             .iter()
             .map(|region| format!("region: {}", scalar(region)));
         let listen = binds_public_address(plan)
-            .then(|| format!("listen: {{dns: [{}]}}", public_address(server)));
+            .then(|| format!("listen: {{dns: [{}]}}", dns_address(plan, server)));
         out += &format!(
             "  {}: {{{}}}\n",
             scalar(&server.site),
@@ -113,10 +119,13 @@ fn store(etcd: &Etcd) -> String {
         return String::new();
     }
 
+    let members = if etcd.is_own {
+        "`pointsman install` runs a member at each of these sites"
+    } else {
+        "one member at each site, with --auto-compaction-retention=1h"
+    };
     let mut out = format!(
-        "store:\n  \
-         etcd:                         # one member at each site, with \
-         --auto-compaction-retention=1h\n    endpoints: {}\n",
+        "store:\n  etcd:                         # {members}\n    endpoints: {}\n",
         list(
             etcd.endpoints
                 .iter()
@@ -145,7 +154,7 @@ fn dns(plan: &Blueprint) -> String {
         (53, "127.0.0.1:8053")
     };
     let addresses = match &plan.answers.name_servers[..] {
-        [only] if binds_public_address(plan) => format!("[{}]", public_address(only)),
+        [only] if binds_public_address(plan) => format!("[{}]", dns_address(plan, only)),
         _ if binds_public_address(plan) => {
             "[]                       # set for each site above".to_owned()
         }
@@ -174,17 +183,21 @@ fn dns(plan: &Blueprint) -> String {
         "listen:\n  dns: {addresses}\n  http: {:<23} # status page and metrics, without a login\n",
         plan.answers.http.map_or_else(|| scalar(http), scalar)
     );
-    if plan.has_guards() {
+    if plan.has_api() {
         let any = if plan.answers.site_hosts().any(|it| it.contains(':')) {
             "[::]"
         } else {
             "0.0.0.0"
         };
-        out += &format!(
-            "  api: {:<24} # for the guards; commands there need a credential\n",
-            scalar(format!("{any}:{API_PORT}"))
-        );
-        out += &format!("api: {{tls: {{certificate: {API_CERTIFICATE}, key: {API_KEY}}}}}\n");
+        let address = scalar(format!("{any}:{API_PORT}"));
+        if plan.has_bundles() {
+            out += &format!("  api: {address:<24} # the console and the API, with a login\n");
+        } else {
+            out += &format!(
+                "  api: {address:<24} # for the guards; commands there need a credential\n\
+                 api: {{tls: {{certificate: {API_CERTIFICATE}, key: {API_KEY}}}}}\n"
+            );
+        }
     }
 
     let mut options = Vec::from_iter(
@@ -362,6 +375,13 @@ fn service(plan: &Blueprint) -> String {
 }
 
 fn workflows(plan: &Blueprint) -> String {
+    if plan.answers.has_separate_sites() {
+        return format!(
+            "workflows:\n  \
+             - file: {WORKFLOW}         # for drills; it moves only the answers of the site that \
+             runs it\n"
+        );
+    }
     if plan.database().is_none() {
         return format!(
             "workflows:\n  \
@@ -422,14 +442,42 @@ fn agents(plan: &Blueprint) -> String {
 
     let mut out =
         "agents:                         # they run the rejoin on the database hosts\n".to_owned();
+    let ca = if plan.has_bundles() {
+        CA
+    } else {
+        AGENT_CERTIFICATE
+    };
     for Agent { name, address, .. } in plan.agents() {
+        let token = plan.token_file(&name);
         out += &format!(
-            "  {name}: {{url: \"https://{address}\", ca: {AGENT_CERTIFICATE}, token: {{file: \
-             {AGENT_TOKEN}}}}}\n"
+            "  {name}: {{url: \"https://{address}\", ca: {ca}, token: {{file: {token}}}}}\n"
         );
     }
 
     out
+}
+
+fn console(
+    ConsoleLogin {
+        sha256, expires, ..
+    }: &ConsoleLogin,
+) -> String {
+    format!(
+        "\
+api:
+  tls: {{certificate: {API_CERTIFICATE}, key: {API_KEY}}}
+  roles:
+    operator:
+      allow: [read, read_config, export_zones, test_readiness, drain, force, release, dial, run, drill,
+              approve, steer, resolve, automation, override_guards, revoke]
+  credentials:                  # `pointsman api token` makes one for each further person
+    console:                    # its token is in {CONSOLE_TOKEN}
+      person: admin
+      token_sha256: \"{sha256}\"
+      expires: {expires}
+      roles: [operator]
+"
+    )
 }
 
 fn channels(plan: &Blueprint) -> String {

@@ -6,10 +6,10 @@ use crate::blueprint::Blueprint;
 use crate::database::{DatabaseServers, System};
 use crate::file_names::{
     AGENT_CERTIFICATE, AGENT_KEY, AGENT_TOKEN, API_CERTIFICATE, API_KEY, CHANNEL_SECRET,
-    CONFIGURATION, DELEGATION, PASSWORD, PATRONI_PASSWORD, REJOIN, REJOIN_PASSWORD, SCENARIOS,
-    SENTINEL_PASSWORD, WORKFLOW,
+    CONFIGURATION, CONSOLE_TOKEN, DELEGATION, INVENTORY, PASSWORD, PATRONI_PASSWORD, REJOIN,
+    REJOIN_PASSWORD, SCENARIOS, SENTINEL_PASSWORD, WORKFLOW,
 };
-use crate::{configuration, grants, workflow, zone};
+use crate::{configuration, grants, inventory, workflow, zone};
 
 /// A file to create. It has no `Debug`, because it may hold a password.
 pub struct File {
@@ -36,6 +36,14 @@ pub(crate) enum Reader {
 const BOTH: &[Reader] = &[Reader::Daemon, Reader::DatabaseHost];
 
 impl File {
+    /// A copy of a certificate or a key that an option names.
+    pub fn copy(name: &str, text: String) -> Self {
+        Self {
+            is_secret: text.contains("PRIVATE KEY"),
+            ..Self::public(name, "a copy, for the bundles", text)
+        }
+    }
+
     fn public(name: &str, purpose: &'static str, text: String) -> Self {
         Self {
             name: name.to_owned(),
@@ -67,6 +75,16 @@ pub(crate) fn secrets_of(files: &[File], reader: Reader) -> String {
     .join(" ")
 }
 
+/// A credential for the console.
+pub struct ConsoleLogin {
+    /// What the operator types.
+    pub token: String,
+    /// What the configuration has.
+    pub sha256: String,
+    /// The date on which it expires.
+    pub expires: String,
+}
+
 /// Makes new secrets.
 #[allow(
     clippy::missing_errors_doc,
@@ -78,6 +96,9 @@ pub trait SecretSource {
 
     /// A self-signed certificate for these names and addresses, and its key, as PEM.
     fn certificate(&self, hosts: Vec<String>) -> Result<[String; 2], String>;
+
+    /// A credential for the console.
+    fn console_login(&self) -> Result<ConsoleLogin, String>;
 }
 
 /// MySQL's usual policy needs the prefix, and its replicas accept at most 32 characters.
@@ -91,11 +112,13 @@ impl Blueprint {
     /// # Errors
     /// Those of `source`.
     pub fn files(&self, source: &impl SecretSource) -> Result<Vec<File>, String> {
+        let login = self.has_bundles().then(|| source.console_login());
+        let login = login.transpose()?;
         let mut files = vec![
             File::public(
                 CONFIGURATION,
                 "the configuration",
-                configuration::write(self),
+                configuration::write(self, login.as_ref()),
             ),
             File::public(
                 &self.zone_file(),
@@ -139,6 +162,49 @@ impl Blueprint {
             files.extend(self.logins(database, source)?);
         }
 
+        match login {
+            Some(login) => files.extend(self.for_bundles(&login, source)?),
+            None => files.extend(self.shared_credentials(source)?),
+        }
+        Ok(files)
+    }
+
+    /// The certificates are missing, because they are issued with the bundles.
+    fn for_bundles(
+        &self,
+        login: &ConsoleLogin,
+        source: &impl SecretSource,
+    ) -> Result<Vec<File>, String> {
+        let mut files = Vec::new();
+        for agent in self.agents() {
+            files.push(File::secret(
+                &self.token_file(&agent.name),
+                "the sites' login at that agent",
+                &hex(&source.random()?),
+                BOTH,
+            ));
+        }
+
+        let installation = hex(&source.random()?[..6]);
+        files.extend([
+            File::secret(
+                CONSOLE_TOKEN,
+                "your login for the console",
+                &login.token,
+                &[],
+            ),
+            File::public(
+                INVENTORY,
+                "the addresses of the sites",
+                inventory::write(self, &installation),
+            ),
+        ]);
+        Ok(files)
+    }
+
+    /// For the manual steps, in which all hosts get the same files.
+    fn shared_credentials(&self, source: &impl SecretSource) -> Result<Vec<File>, String> {
+        let mut files = Vec::new();
         if self.has_agents() {
             let hosts = self
                 .agents()
@@ -178,7 +244,11 @@ impl Blueprint {
         database: &DatabaseServers,
         source: &impl SecretSource,
     ) -> Result<Vec<File>, String> {
-        const CREATES: &str = "creates users; delete it after use";
+        let creates = if self.has_bundles() {
+            "creates users, if you do not use `pointsman install`"
+        } else {
+            "creates users; delete it after use"
+        };
         let own = password(source)?;
         let mut files = vec![File::secret(
             PASSWORD,
@@ -205,7 +275,7 @@ impl Blueprint {
 
         files.push(File::secret(
             grants::file_name(database.system),
-            CREATES,
+            creates,
             &statements,
             &[],
         ));
@@ -231,7 +301,7 @@ impl Blueprint {
             files.extend(
                 scripts
                     .iter()
-                    .map(|it| File::secret(&it.file, CREATES, &it.commands, &[])),
+                    .map(|it| File::secret(&it.file, creates, &it.commands, &[])),
             );
         }
 

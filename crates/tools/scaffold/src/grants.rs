@@ -1,11 +1,17 @@
 //! Writes the statements that create Pointsman's database users.
 
+use std::net::IpAddr;
+
 use pointsman_config::HostPort;
 use pointsman_workflow::quoted;
 
 use crate::database::{DatabaseServers, System};
 use crate::file_names::{PASSWORD, REJOIN_PASSWORD};
 
+/// The user that checks and moves the database.
+pub const USER: &str = "pointsman";
+/// The user that tests whether the writer can commit.
+pub const HEARTBEAT_USER: &str = "pointsman_heartbeat";
 /// The user with which an old writer copies and replicates the writer's data.
 pub const REJOIN_USER: &str = "pointsman_rejoin";
 
@@ -56,9 +62,17 @@ GRANT READ_ONLY ADMIN, CONNECTION ADMIN, REPLICATION SLAVE ADMIN, REPLICA MONITO
 GRANT BINLOG ADMIN, BINLOG MONITOR ON *.* TO pointsman_heartbeat@'%';
 ";
 
-const REDIS: &str = "+info +function|list +function|load +replicaof +bgsave +config|get \
+/// The permissions of [`USER`] at a Redis server.
+pub const REDIS: &str = "+info +function|list +function|load +replicaof +bgsave +config|get \
      +config|set +config|rewrite +client|id +client|setname +client|list +client|kill \
      +pubsub|numsub +acl|dryrun";
+
+/// The permissions of a region's Sentinels at its servers.
+pub const OF_SENTINELS: &str = "allchannels +multi +exec +slaveof +replicaof +ping +info +role \
+     +subscribe +publish +config|rewrite +client|setname +client|kill +script|kill";
+/// The permissions of [`USER`] at a Sentinel.
+pub const AT_SENTINELS: &str = "+sentinel|masters +sentinel|monitor +sentinel|set \
+     +sentinel|remove +sentinel|flushconfig +sentinel|config +acl|dryrun";
 
 pub(crate) fn file_name(system: System) -> &'static str {
     if system == System::Redis {
@@ -68,9 +82,11 @@ pub(crate) fn file_name(system: System) -> &'static str {
     }
 }
 
+/// The statements for [`USER`] and [`HEARTBEAT_USER`].
+///
 /// `password` must need no escapes. Without it the statements are for display, and are invalid so
 /// that pasting them creates no user with a known password.
-pub(crate) fn statements(system: System, password: Option<&str>) -> String {
+pub fn statements(system: System, password: Option<&str>) -> String {
     let password = match password {
         None => format!("[from {PASSWORD}]"),
         Some(text) if system == System::Redis => format!(">{text}"),
@@ -96,7 +112,7 @@ pub(crate) fn statements(system: System, password: Option<&str>) -> String {
 }
 
 /// The statements for [`REJOIN_USER`], which can read all data and therefore has its own password.
-pub(crate) fn rejoin(system: System, password: Option<&str>) -> String {
+pub fn rejoin(system: System, password: Option<&str>) -> String {
     let password = password.map_or_else(
         || format!("[from {REJOIN_PASSWORD}]"),
         |text| format!("'{text}'"),
@@ -118,6 +134,14 @@ DO $$ BEGIN IF to_regrole('pg_checkpoint') IS NOT NULL THEN GRANT pg_checkpoint 
         System::Mariadb => mysql("REPLICATION SLAVE"),
         System::Redis => String::new(),
     }
+}
+
+/// Statements for MySQL or MariaDB whose accounts admit only one address. They can be repeated.
+pub fn only_from(statements: &str, address: IpAddr) -> String {
+    statements
+        .replace("@'%'", &format!("@'{address}'"))
+        .replace("CREATE USER ", "CREATE USER IF NOT EXISTS ")
+        .replace("CREATE TABLE ", "CREATE TABLE IF NOT EXISTS ")
 }
 
 /// The shell command that runs the statements.

@@ -11,7 +11,8 @@ mod database;
 mod etcd;
 mod file_names;
 mod files;
-mod grants;
+pub mod grants;
+mod inventory;
 mod patroni;
 mod sentinel;
 mod steps;
@@ -23,13 +24,16 @@ mod zone;
 pub use answers::{AnswerConflict, Etcd, InitAnswers, PartialAnswers};
 pub use blueprint::{ApplicationKind, Blueprint, DaemonRunner, DnsListen};
 pub use database::{DatabaseServers, Detected, Manager, System, Unsupported};
-pub use file_names::{AGENT_CERTIFICATE, AGENT_KEY, CONFIGURATION, REJOIN_PASSWORD};
-pub use files::{File, SecretSource};
+pub use file_names::{
+    AGENT_CERTIFICATE, AGENT_KEY, API_CERTIFICATE, API_KEY, BUNDLES, CA, CONFIGURATION,
+    CONSOLE_TOKEN, ETCD_CA, ETCD_CERTIFICATE, ETCD_KEY, INVENTORY, REJOIN_PASSWORD,
+};
+pub use files::{ConsoleLogin, File, SecretSource};
 pub use grants::REJOIN_USER;
 pub use patroni::{ListedMember, PatroniAccess, PatroniLayout};
 pub use sentinel::MonitorSettings;
-pub use steps::UserStep;
+pub use steps::{BundleTarget, UserStep, rewind_under_patroni};
 pub use values::{
-    ChannelAnswer, DatabaseServer, Domain, FailbackTime, HttpUrl, Label, NameServer, RegionAnswer,
-    WitnessAnswer,
+    ChannelAnswer, DatabaseServer, Domain, FailbackTime, HttpUrl, Label, NameServer,
+    PrivateAddress, RegionAnswer, WitnessAnswer,
 };

@@ -5,13 +5,9 @@ use std::net::IpAddr;
 use pointsman_config::HostPort;
 
 use crate::file_names::{PASSWORD, SENTINEL_PASSWORD};
+use crate::grants::{AT_SENTINELS, OF_SENTINELS};
 use crate::values::{DatabaseServer, Label};
 use crate::yaml::{list, scalar};
-
-const AT_SERVERS: &str = "allchannels +multi +exec +slaveof +replicaof +ping +info +role \
-     +subscribe +publish +config|rewrite +client|setname +client|kill +script|kill";
-const AT_SENTINELS: &str = "+sentinel|masters +sentinel|monitor +sentinel|set +sentinel|remove \
-                            +sentinel|flushconfig +sentinel|config +acl|dryrun";
 
 /// The settings with which a Sentinel monitors the writer. Moves keep them.
 #[derive(Clone, Debug)]
@@ -117,7 +113,7 @@ impl SentinelGroups {
             scripts.push(Script {
                 file: format!("servers-{region}.redis"),
                 commands: format!(
-                    "ACL SETUSER sentinel-{region} on >{theirs} {AT_SERVERS}\nCONFIG REWRITE\n"
+                    "ACL SETUSER sentinel-{region} on >{theirs} {OF_SENTINELS}\nCONFIG REWRITE\n"
                 ),
                 targets: local,
                 is_for_sentinels: false,

@@ -271,6 +271,26 @@ impl FromStr for WitnessAnswer {
     }
 }
 
+/// The address at which the other hosts reach a site.
+#[derive(Clone, Debug)]
+pub struct PrivateAddress {
+    pub(crate) site: Label,
+    pub(crate) address: IpAddr,
+}
+
+impl FromStr for PrivateAddress {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        const FORM: &str = "write it like fra1=10.1.0.53";
+        let (site, address) = text.split_once('=').ok_or(FORM)?;
+        Ok(Self {
+            site: site.parse()?,
+            address: address.parse().map_err(|_| FORM)?,
+        })
+    }
+}
+
 /// Where notifications go.
 #[derive(Clone, Debug)]
 pub struct ChannelAnswer {

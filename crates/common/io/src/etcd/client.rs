@@ -40,6 +40,7 @@ pub(super) type LoginToken = MetadataValue<Ascii>;
 pub struct Client {
     channel: Channel,
     token: Option<LoginToken>,
+    needs_leader: bool,
 }
 
 impl Client {
@@ -147,6 +148,7 @@ impl Client {
         Ok(Self {
             channel: channel.map_err(|why| named(innermost(&why)))?,
             token: None,
+            needs_leader: true,
         })
     }
 
@@ -188,6 +190,14 @@ impl Client {
 
     pub(super) fn with_token(self, token: Option<LoginToken>) -> Self {
         Self { token, ..self }
+    }
+
+    /// The same connection for requests that a member without a quorum may answer.
+    pub(super) fn without_leader(self) -> Self {
+        Self {
+            needs_leader: false,
+            ..self
+        }
     }
 
     /// Reads a range of keys in one request.
@@ -301,7 +311,7 @@ impl Client {
             .map(|changes| (sender, changes))
     }
 
-    async fn ask<Q, A>(&self, method: &'static str, question: Q) -> Result<A, EtcdError>
+    pub(super) async fn ask<Q, A>(&self, method: &'static str, question: Q) -> Result<A, EtcdError>
     where
         Q: Message + 'static,
         A: Message + Default + 'static,
@@ -354,9 +364,11 @@ impl Client {
         let mut request = Request::new(message);
 
         // A member without a leader must fail the request instead of answering from stale data.
-        request
-            .metadata_mut()
-            .insert("hasleader", MetadataValue::from_static("true"));
+        if self.needs_leader {
+            request
+                .metadata_mut()
+                .insert("hasleader", MetadataValue::from_static("true"));
+        }
         if let Some(token) = &self.token {
             request.metadata_mut().insert("token", token.clone());
         }

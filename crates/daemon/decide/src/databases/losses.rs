@@ -214,7 +214,7 @@ impl AppliedCall {
         let detail = &self.detail;
         LossMessage {
             incident: self.incident("kept"),
-            message: format!("{impact}: {detail} ({})", self.call.execution),
+            message: format!("{impact} ({}).\nDetails: {detail}", self.call.execution),
             // Lost commits have an incident of their own already.
             harmless: gap.is_none(),
         }

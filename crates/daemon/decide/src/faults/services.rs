@@ -10,11 +10,24 @@ use pointsman_region::Why;
 use super::RegionLoss;
 use super::names::{first_lines, some_of};
 use crate::situation::Situation;
+use crate::view::IncidentChoice;
 
 impl Situation<'_> {
     /// How many of a service's regions work for it, and may get its clients.
+    ///
+    /// A maintenance page does not count once a failure has sent the clients there. It does while
+    /// the other regions are only drained, because an operator has then chosen it.
     pub fn fit_regions(&self, service: ServiceId) -> usize {
+        let regions = &self.setup.config.services[service].regions;
+        let has_failure = regions.iter().any(|region| {
+            let eligibility = self.traffic.eligibility_for(service, *region);
+            self.fails_in(service, *region) && eligibility.is_some_and(|it| !it.drained)
+        });
+
         let is_fit = |region: &&RegionId| {
+            if has_failure && self.is_unchecked(service, **region) {
+                return false;
+            }
             let Some(eligibility) = self.traffic.eligibility_for(service, **region) else {
                 return true;
             };
@@ -22,8 +35,35 @@ impl Situation<'_> {
             let is_excluded = eligibility.drained || eligibility.quarantined;
             !is_excluded && !self.fails_in(service, **region)
         };
-        let regions = &self.setup.config.services[service].regions;
         regions.iter().filter(is_fit).count()
+    }
+
+    /// Whether nothing measures a service in a region, as for a maintenance page.
+    pub(super) fn is_unchecked(&self, service: ServiceId, region: RegionId) -> bool {
+        let config = &self.setup.config;
+        let settings = &config.services[service];
+        config.regions[region].layers.is_empty()
+            && config.regions[region].kubernetes.is_none()
+            && !settings.layers.contains_key(&region)
+            && !settings.pools.contains_key(&region)
+    }
+
+    /// The choice to use regions that work, but that the configuration has disabled for services
+    /// without a fit region.
+    pub(crate) fn enable_again(&self, services: &[ServiceId]) -> Option<IncidentChoice> {
+        let config = &self.setup.config;
+        let (service, region) = config.disabled.iter().copied().find(|(service, region)| {
+            services.contains(service)
+                && self.fit_regions(*service) == 0
+                && !self.fails_in(*service, *region)
+        })?;
+
+        let what = format!(
+            "{} works. Remove it from `disabled` of {}, and apply that:",
+            config.regions.name(region),
+            config.services.name(service)
+        );
+        Some(IncidentChoice::with_command(what, "pointsman reload"))
     }
 
     /// Whether a service fails in a region, for whatever reason.
@@ -93,7 +133,9 @@ impl Situation<'_> {
         let own_checks = self.health_tracker.places.get(&(service, id));
         let pool = config.services[service].pools.get(&id);
 
-        Some(if eligibility.drained {
+        Some(if config.disabled.contains(&(service, id)) {
+            format!("{region} is disabled in the configuration")
+        } else if eligibility.drained {
             format!("{region} is drained")
         } else if !self.fails_in(service, id) {
             let is_quarantined = eligibility.quarantined;

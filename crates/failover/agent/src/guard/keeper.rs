@@ -4,10 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::Mono;
+use pointsman_base::{Mono, Timestamp};
 use pointsman_etcd_protocol::EtcdAnswer;
 use pointsman_guard::{Guard, GuardOutput, GuardRequestId};
 use pointsman_io::etcd::{Connection, EtcdError};
+use pointsman_io::long_lived_file_ends;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
@@ -23,6 +24,8 @@ use crate::Patronictl;
 /// How long systemd may take to say whether it is shutting down. Without an answer, the guard
 /// withdraws.
 const SHUTDOWN_SHOWS_WITHIN: Duration = Duration::from_millis(1500);
+/// How often the guard's certificate is read, which may have been renewed.
+const READ_CERTIFICATE_EVERY: Duration = Duration::from_secs(30);
 
 /// A running guard, and the requests that it has under way.
 struct Keeper {
@@ -75,6 +78,7 @@ impl GuardSettings {
             patroni,
             note,
         };
+        keeper.read_certificate(Duration::ZERO);
 
         loop {
             if let Some(result) = keeper.perform_outputs() {
@@ -111,6 +115,7 @@ enum Input {
     Patroni(bool),
     Response(GuardRequestId, Result<EtcdAnswer, EtcdError>),
     SitesAlone(Mono),
+    CertificateEnds(Option<Timestamp>),
 }
 
 impl Keeper {
@@ -129,7 +134,23 @@ impl Keeper {
             }
             Input::Response(id, response) => self.guard.handle_response(id, response, now()),
             Input::SitesAlone(asked_at) => self.guard.handle_sites_alone(asked_at, now()),
+            Input::CertificateEnds(ends) => {
+                self.guard.set_certificate_end(ends);
+                self.read_certificate(READ_CERTIFICATE_EVERY);
+            }
         }
+    }
+
+    fn read_certificate(&mut self, after: Duration) {
+        let Some((certificate, _)) = self.settings.store.access.identity.clone() else {
+            return;
+        };
+
+        self.questions.spawn(async move {
+            tokio::time::sleep(after).await;
+            let ends = tokio::task::spawn_blocking(move || long_lived_file_ends(&certificate));
+            Input::CertificateEnds(ends.await.ok().flatten())
+        });
     }
 
     fn ask_why_terminated(&mut self) {

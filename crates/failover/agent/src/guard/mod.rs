@@ -17,7 +17,7 @@ pub use pointsman_guard::{UnitExit, UnitJob, UnitPhase, UnitStatus};
 pub use process::{ServerProcess, ServerProgram};
 use rustix::time::{ClockId, clock_gettime};
 pub use server::GuardedServer;
-pub use settings::{GuardSettings, Registration, forget};
+pub use settings::{GuardSettings, RegisteredGuard, Registration, forget, registered_guards};
 pub use store::Guards;
 pub(crate) use store::SharedEtcd;
 pub use supervisor::{Reach, Supervisor};

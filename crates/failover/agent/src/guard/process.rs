@@ -65,10 +65,21 @@ impl ServerProgram {
         let id = Pid::from_raw(id.trim().parse().ok().filter(|id| *id > 0)?)?;
         let process = ServerProcess { id, program: self };
         let name = process.status("Name")?;
-        self.names()
-            .iter()
-            .any(|it| name.starts_with(it))
-            .then_some(process)
+        self.is_name(&name).then_some(process)
+    }
+
+    /// Builds of a server have suffixes, as in `mysqld-debug` and `postgres15`. Its tools have an
+    /// underscore, as in `postgres_exporter` and `mysqld_safe`, or are exporters under another
+    /// name. The kernel keeps only 15 characters.
+    fn is_name(self, name: &str) -> bool {
+        let mut suffixes = self
+            .names()
+            .into_iter()
+            .flat_map(|it| name.strip_prefix(it));
+        suffixes.any(|suffix| {
+            let is_tool = suffix.starts_with(|it: char| it == '_' || it.is_ascii_alphabetic());
+            !is_tool && !suffix.starts_with("-exp")
+        })
     }
 }
 
@@ -235,6 +246,22 @@ fn first_line(file: &Path) -> Result<Option<String>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_tool_with_a_similar_name_is_no_server() {
+        for name in ["postgres", "postmaster", "postgres15"] {
+            assert!(ServerProgram::Postgres.is_name(name), "{name}");
+        }
+        for name in ["postgres_export", "postgres-export", "postgrest"] {
+            assert!(!ServerProgram::Postgres.is_name(name), "{name}");
+        }
+        for name in ["mysqld", "mysqld-debug", "mariadbd"] {
+            assert!(ServerProgram::Mysql.is_name(name), "{name}");
+        }
+        for name in ["mysqld_exporter", "mysqld_safe", "mysqldump"] {
+            assert!(!ServerProgram::Mysql.is_name(name), "{name}");
+        }
+    }
 
     #[test]
     fn a_session_that_outlives_its_server_is_no_server() {

@@ -4,11 +4,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use pointsman_config::EtcdStore;
-use pointsman_guard::{ALLOWED_FOR, ASK_MAX, GuardTerms, StoredGuards, forgetting};
+use pointsman_guard::{
+    ALLOWED_FOR, ASK_MAX, GuardRecord, GuardSetup, GuardTerms, StoredGuards, forgetting,
+};
 use pointsman_io::etcd::{Client, below as beginning_with};
 use pointsman_io::web::{Request, send_trusting};
 use pointsman_io::{Clock, Net};
-use pointsman_store_protocol::guards::of_region;
+use pointsman_store_protocol::guards::{RECORDS, of_region};
 use reqwest::{Method, Url};
 use tokio::task::JoinSet;
 
@@ -35,6 +37,8 @@ pub struct GuardSettings {
     pub sites: Vec<Url>,
     /// The CA certificates for `https` URLs in `sites`; `None`: those of the system.
     pub sites_ca: Option<PathBuf>,
+    /// The names of the sites in the configuration.
+    pub site_names: Vec<String>,
 }
 
 impl GuardSettings {
@@ -56,6 +60,10 @@ impl GuardSettings {
             asks_sites: !self.sites.is_empty(),
             can_withdraw,
             is_under_patroni,
+            setup: GuardSetup {
+                sites: self.site_names.clone(),
+                certificate_ends: None,
+            },
         }
     }
 
@@ -120,6 +128,42 @@ pub enum Registration {
     Vouches,
     /// It does not vouch for its server, for this reason.
     Unverified(String),
+}
+
+/// A guard that vouches for its server.
+#[derive(Clone, Debug)]
+pub struct RegisteredGuard {
+    /// The cluster of its server.
+    pub cluster: String,
+    /// The region of its server.
+    pub region: String,
+    /// Its name within that region.
+    pub name: String,
+    /// What it has stored about itself.
+    pub setup: GuardSetup,
+}
+
+/// The guards of all clusters.
+///
+/// # Errors
+/// etcd does not answer.
+pub async fn registered_guards(store: &EtcdStore) -> Result<Vec<RegisteredGuard>, String> {
+    let prefix = format!("{}guards/", store.prefix);
+    let client = Client::connect(store).await?;
+    let found = client.all(beginning_with(&prefix)).await?;
+
+    let guard = |(key, text): (&str, &str)| {
+        let (cluster, rest) = key.strip_prefix(&prefix)?.split_once('/')?;
+        let (region, rest) = rest.split_once('/')?;
+        Some(RegisteredGuard {
+            cluster: cluster.to_owned(),
+            region: region.to_owned(),
+            name: rest.strip_prefix(RECORDS)?.to_owned(),
+            setup: serde_json::from_str::<GuardRecord>(text).ok()?.setup,
+        })
+    };
+    let texts = found.pairs.iter().filter_map(|pair| pair.texts());
+    Ok(texts.filter_map(guard).collect())
 }
 
 /// Removes what is stored about the guards of a cluster in a region. Returns what it was. Leases

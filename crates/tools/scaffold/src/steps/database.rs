@@ -76,6 +76,15 @@ const REDIS_REJOIN: &str = "\
 enable-protected-configs yes
 ";
 
+/// The lines below `postgresql` in Patroni's configuration that suit a rejoin.
+pub fn rewind_under_patroni(spans_regions: bool) -> &'static str {
+    if spans_regions {
+        PATRONI_KEEP
+    } else {
+        PATRONI_REWIND
+    }
+}
+
 impl Blueprint {
     pub(super) fn prepare_database(&self, database: &DatabaseServers) -> Vec<UserStep> {
         let mut text = "Create the database users.".to_owned();
@@ -116,10 +125,9 @@ impl Blueprint {
     fn server_settings(&self, database: &DatabaseServers) -> String {
         let (always, for_rejoin): (_, &[_]) = match (database.system, &database.patroni) {
             (System::Postgres, None) => (POSTGRES, &[]),
-            (System::Postgres, Some(patroni)) if patroni.spans_regions => {
-                (PATRONI, &[PATRONI_KEEP])
+            (System::Postgres, Some(patroni)) => {
+                (PATRONI, &[rewind_under_patroni(patroni.spans_regions)])
             }
-            (System::Postgres, Some(_)) => (PATRONI, &[PATRONI_REWIND]),
             (System::Mysql, _) => (MYSQL, &["plugin_load_add = mysql_clone.so\n", MYSQL_DATA]),
             (System::Mariadb, _) => (MYSQL, &[MYSQL_DATA, MARIADB_BACKUP]),
             (System::Redis, _) => (REDIS, &[REDIS_REJOIN]),
@@ -159,9 +167,6 @@ impl Blueprint {
             let mut command = format!("chown {user} {}", secrets_of(files, Reader::DatabaseHost));
             if let Some(Agent { name, address, .. }) = agent {
                 text += &format!(" The sites must reach the agent at port {}.", address.port);
-                if database.patroni.is_none() {
-                    text += " The agent needs polkit to restart the server.";
-                }
 
                 command += &format!(
                     " &&\n  {} agent install {name}{}",

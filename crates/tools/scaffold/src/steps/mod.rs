@@ -1,6 +1,10 @@
 //! The steps from the files to a verified failover, and back.
 
+mod bundles;
 mod database;
+
+pub use self::bundles::BundleTarget;
+pub use self::database::rewind_under_patroni;
 
 use crate::blueprint::{Blueprint, DaemonRunner};
 use crate::configuration::KUBECONFIGS;
@@ -62,9 +66,41 @@ impl UserStep {
 }
 
 impl Blueprint {
-    /// The steps that install these files, in order.
-    pub fn steps(&self, files: &[File]) -> Vec<UserStep> {
-        let mut steps = Vec::new();
+    /// The steps that install these files, in order. Only `DaemonRunner::Installer` has `bundles`.
+    pub fn steps(&self, files: &[File], bundles: &[BundleTarget]) -> Vec<UserStep> {
+        let mut steps = if self.has_bundles() {
+            bundles.iter().map(BundleTarget::install).collect()
+        } else {
+            self.install_by_hand(files)
+        };
+
+        let delegate = format!(
+            "Add the records in {DELEGATION} to the parent zone of {zone}. They hide every \
+             existing record at or below {zone}, so first copy those into the new zone file.",
+            zone = self.zone
+        );
+        steps.push(UserStep {
+            content: Some(zone::name_servers(self)),
+            ..UserStep::manual(delegate)
+        });
+
+        if self.answers.channel.is_some() {
+            steps.push(self.order("send a test notification.", "channel test on-call"));
+        }
+
+        steps.push(self.order("check the installation.", "doctor"));
+        steps.extend(self.point_name_to_service());
+        steps.extend(self.has_bundles().then(|| self.open_console()));
+        if self.answers.has_separate_sites() {
+            steps.push(self.drain_at_all_sites());
+        } else {
+            steps.extend(self.first_test());
+        }
+        steps
+    }
+
+    fn install_by_hand(&self, files: &[File]) -> Vec<UserStep> {
+        let mut steps = Vec::from_iter(self.copy_outside_files());
         if let Some(database) = self.database() {
             steps.extend(self.prepare_database(database));
             steps.extend(self.prepare_hosts(database, files));
@@ -96,29 +132,27 @@ impl Blueprint {
                     .map(|server| self.install_guard(database, server)),
             );
         }
-
-        let delegate = format!(
-            "Add the records in {DELEGATION} to the parent zone of {zone}. They hide every \
-             existing record at or below {zone}, so first copy those into the new zone file.",
-            zone = self.zone
-        );
-        steps.push(UserStep {
-            content: Some(zone::name_servers(self)),
-            ..UserStep::manual(delegate)
-        });
-
-        if self.answers.channel.is_some() {
-            steps.push(self.order("send a test notification.", "channel test on-call"));
-        }
-
-        steps.push(self.order("check the installation.", "doctor"));
-        steps.extend(self.point_name_to_service());
-        if self.answers.has_separate_sites() {
-            steps.push(self.drain_at_all_sites());
-        } else {
-            steps.extend(self.first_test());
-        }
         steps
+    }
+
+    /// The files that options have named are not in the directory that the other steps copy.
+    fn copy_outside_files(&self) -> Option<UserStep> {
+        let etcd = &self.answers.etcd;
+        let identity = etcd.identity.iter().flat_map(|(cert, key)| [cert, key]);
+        let of_database = self.database().into_iter().flat_map(|database| {
+            let patroni = database.patroni.iter().flat_map(|it| &it.ca);
+            database.ca.iter().chain(patroni)
+        });
+        let paths = etcd.ca.iter().chain(identity).chain(of_database);
+        let paths = Vec::from_iter(paths.map(|path| format!("{}\n", path.display())));
+
+        (!paths.is_empty()).then(|| UserStep {
+            content: Some(paths.concat()),
+            ..UserStep::manual(
+                "Put these files at the same paths on every site and database host. The services \
+                 must be able to read them, so they cannot be below /root or /home.",
+            )
+        })
     }
 
     fn drain_at_all_sites(&self) -> UserStep {
@@ -149,17 +183,18 @@ impl Blueprint {
             _ if self.is_in_pods() => {
                 "kubectl exec -n dns pointsman-0 -- /usr/bin/pointsman".to_owned()
             }
-            DaemonRunner::Systemd => "pointsman".to_owned(),
+            DaemonRunner::Installer | DaemonRunner::Systemd => "pointsman".to_owned(),
             DaemonRunner::Shell => format!("pointsman -c {CONFIGURATION}"),
         }
     }
 
     /// A command for the daemon of the first site.
     fn order(&self, text: &str, arguments: &str) -> UserStep {
+        let sudo = if self.has_bundles() { "sudo " } else { "" };
         UserStep::at(
             &self.answers.name_servers[0].site,
             text,
-            format!("{} {arguments}", self.program()),
+            format!("{sudo}{} {arguments}", self.program()),
         )
     }
 

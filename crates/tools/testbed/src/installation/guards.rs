@@ -110,6 +110,7 @@ impl Installation {
             asks_sites: self.conditions.guards_ask_sites,
             can_withdraw: true,
             is_under_patroni: false,
+            setup: Default::default(),
         };
         let drift = Drift {
             origin: Mono::default(),

@@ -73,7 +73,10 @@ impl<'a> Outages<'a> {
         IncidentText {
             causes: first_lines(causes),
             actions: situation.describe_answers(services),
-            choices: vec![choice],
+            choices: [choice]
+                .into_iter()
+                .chain(situation.enable_again(services))
+                .collect(),
             ..IncidentText::new(impact)
         }
     }

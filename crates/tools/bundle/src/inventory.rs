@@ -1,0 +1,43 @@
+//! Reads `hosts.yaml`.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+
+/// What the configuration does not say about the hosts.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HostInventory {
+    /// Tells the bundles of this installation from those of others.
+    pub installation: String,
+    /// Each host gets certificates of its own. Otherwise it gets those in the directory.
+    #[serde(default)]
+    pub issue_certificates: bool,
+    /// Servers of PostgreSQL, MySQL and MariaDB get guards.
+    #[serde(default)]
+    pub guards: bool,
+    /// The names and addresses of each site.
+    pub sites: BTreeMap<String, Vec<String>>,
+    /// The sites that create Pointsman's own etcd; empty if an existing one is used.
+    #[serde(default)]
+    pub etcd_founders: Vec<String>,
+}
+
+impl HostInventory {
+    /// Parses the file.
+    ///
+    /// # Errors
+    /// The message has the line.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let inventory: Self = serde_yaml::from_str(text).map_err(|why| why.to_string())?;
+        if inventory.has_own_etcd() && !inventory.issue_certificates {
+            return Err("`etcd_founders` needs `issue_certificates: true`".to_owned());
+        }
+        Ok(inventory)
+    }
+
+    /// Whether `pointsman install` runs the members of etcd.
+    pub fn has_own_etcd(&self) -> bool {
+        !self.etcd_founders.is_empty()
+    }
+}

@@ -1,0 +1,180 @@
+//! Decides how a host becomes a member of Pointsman's own etcd, and when it may stop.
+
+/// A member, as the cluster lists it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ListedEtcdMember {
+    /// It is the member of this host.
+    pub is_here: bool,
+    /// It has once been part of a quorum.
+    pub has_served: bool,
+    /// It counts towards the quorum.
+    pub votes: bool,
+    /// It serves requests now.
+    pub is_healthy: bool,
+}
+
+/// What is known on a host.
+#[derive(Clone, Copy, Debug)]
+pub struct JoinFacts<'a> {
+    /// The host has a member's data directory.
+    pub has_data: bool,
+    /// The host has had one before.
+    pub has_had_data: bool,
+    /// See [`crate::EtcdPart::may_found`].
+    pub may_found: bool,
+    /// The members; `None` if no other member answers.
+    pub members: Option<&'a [ListedEtcdMember]>,
+    /// A quorum has confirmed that list.
+    pub has_quorum: bool,
+}
+
+/// How a host becomes a member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Joining {
+    /// It is one, and starts with its data.
+    Resume,
+    /// It creates the cluster, together with the other founders.
+    Found,
+    /// The cluster expects it.
+    Start,
+    /// It is added as a learner. Data from an earlier membership is set aside.
+    Add,
+    /// It has lost its data, and so may have forgotten its votes. It is removed, and added again.
+    Replace,
+    /// The cluster must first be reachable, with a quorum.
+    Wait,
+}
+
+impl Joining {
+    /// A cluster is created only by a host that has never had a member, and knows of no cluster.
+    pub fn decide(facts: &JoinFacts<'_>) -> Self {
+        let Some(members) = facts.members else {
+            return match facts {
+                JoinFacts { has_data: true, .. } => Self::Resume,
+                JoinFacts {
+                    has_had_data: false,
+                    may_found: true,
+                    ..
+                } => Self::Found,
+                _ => Self::Wait,
+            };
+        };
+
+        match members.iter().find(|member| member.is_here) {
+            Some(_) if facts.has_data => Self::Resume,
+            Some(own) if !own.has_served && !facts.has_had_data => Self::Start,
+            // A member that is cut off may not have heard that this one was added.
+            None if facts.has_data && !facts.has_quorum => Self::Resume,
+            _ if !facts.has_quorum => Self::Wait,
+            Some(_) => Self::Replace,
+            None => Self::Add,
+        }
+    }
+}
+
+/// Whether the others have a quorum while this host's member restarts.
+pub fn can_restart(members: &[ListedEtcdMember]) -> bool {
+    let voters = members.iter().filter(|it| it.votes).count();
+    healthy_others(members) > voters / 2
+}
+
+/// Whether the others have a quorum after this host's member has been removed.
+pub fn can_leave(members: &[ListedEtcdMember]) -> bool {
+    let others = members.iter().filter(|it| it.votes && !it.is_here).count();
+    healthy_others(members) > others / 2
+}
+
+fn healthy_others(members: &[ListedEtcdMember]) -> usize {
+    let counts = |it: &&ListedEtcdMember| it.votes && it.is_healthy && !it.is_here;
+    members.iter().filter(counts).count()
+}
+
+/// Whether this version of etcd is fit for guards. Earlier ones can revoke a lease too soon.
+pub fn suits_guards(version: [u32; 3]) -> bool {
+    version >= [3, 5, 13] || (version >= [3, 4, 31] && version < [3, 5, 0])
+}
+
+/// The version in the output of `etcd --version`.
+pub fn parse_version(output: &str) -> Option<[u32; 3]> {
+    let (_, rest) = output.split_once("etcd Version:")?;
+    let mut numbers = rest.trim_start().split(|it: char| !it.is_ascii_digit());
+    let mut next = || numbers.next()?.parse().ok();
+    Some([next()?, next()?, next()?])
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// This host's member comes first. `+` is a healthy voter, `-` a failed one, and `l` a learner.
+    fn members(states: &str) -> Vec<ListedEtcdMember> {
+        let member = |(at, state)| ListedEtcdMember {
+            is_here: at == 0,
+            has_served: true,
+            votes: state != 'l',
+            is_healthy: state != '-',
+        };
+        states.chars().enumerate().map(member).collect()
+    }
+
+    #[test]
+    fn no_member_stops_while_the_quorum_needs_it() {
+        // The members → whether the first may restart, and whether it may leave.
+        for (states, expected) in [
+            ("+++", (true, true)),
+            ("-++", (true, true)),
+            ("++-", (false, false)),
+            ("++-l", (false, false)),
+            ("++", (false, true)),
+            ("+++-", (false, true)),
+            ("++++-", (true, true)),
+            ("+", (false, false)),
+        ] {
+            let members = members(states);
+            let found = (can_restart(&members), can_leave(&members));
+            assert_eq!(found, expected, "{states}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_cluster_is_created_once_and_a_member_never_returns_without_its_votes(
+            flags in any::<[bool; 7]>(),
+        ) {
+            let [has_data, has_had_data, may_found, has_quorum, answers, is_here, has_served] = flags;
+            let listed = [ListedEtcdMember { is_here, has_served, votes: true, is_healthy: false }];
+            let facts = JoinFacts {
+                has_data,
+                has_had_data,
+                may_found,
+                members: answers.then_some(&listed[..]),
+                has_quorum: has_quorum && answers,
+            };
+
+            match Joining::decide(&facts) {
+                Joining::Found => prop_assert!(may_found && !(has_data || has_had_data || answers)),
+                Joining::Start => prop_assert!(is_here && !has_served && !has_had_data),
+                Joining::Resume => prop_assert!(has_data),
+                Joining::Add => prop_assert!(facts.has_quorum && !is_here),
+                Joining::Replace => prop_assert!(facts.has_quorum && !has_data),
+                Joining::Wait => prop_assert!(!facts.has_quorum && !has_data),
+            }
+        }
+    }
+
+    #[test]
+    fn the_etcd_of_debian_12_and_ubuntu_24_04_is_too_old() {
+        let suits = |version: &str| {
+            let output = format!("etcd Version: {version}\nGit SHA: Not provided");
+            suits_guards(parse_version(&output).unwrap())
+        };
+        assert!(
+            !["3.3.25", "3.4.23", "3.4.30", "3.5.12"]
+                .into_iter()
+                .any(suits)
+        );
+        assert!(["3.4.31", "3.5.16", "3.6.0-rc.1"].into_iter().all(suits));
+    }
+}

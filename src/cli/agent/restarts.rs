@@ -1,0 +1,183 @@
+//! Lets the agent, which has no privileges, stop and start its database server.
+//!
+//! A socket unit runs `systemctl` for the agent. Descriptions from earlier releases run `systemctl`
+//! themselves, which needs a rule for polkit 0.106 or later.
+
+use std::io::{Read as _, Write as _};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::Duration;
+
+use crate::cli::account::Account;
+use crate::cli::systemd::{
+    DIRECTORY, ensure_plain_unit, literal, property, socket_of, systemctl, write_public,
+};
+
+/// The last line of the answer to a request that has succeeded.
+const DONE: &str = "done";
+/// polkit notices a new rule after a delay.
+const RULE_TESTS: u32 = 10;
+
+/// The units that `systemctl stop` and `systemctl start` get. They include a socket such as
+/// `mariadb.socket`, because a health check's connection would otherwise start the server during a
+/// rejoin.
+fn units_to_stop_and_start(unit: &str) -> [Vec<String>; 2] {
+    let socket = socket_of(unit);
+    let state = property(&socket, "UnitFileState").unwrap_or_default();
+
+    let alone = vec![unit.to_owned()];
+    let both = vec![socket, unit.to_owned()];
+    match state.as_str() {
+        "enabled" => [both.clone(), both],
+        // It may be enabled later, and it does no harm to stop it until then.
+        "disabled" => [both, alone],
+        _ => [alone.clone(), alone],
+    }
+}
+
+/// The keys `stop` and `start` of an agent that runs `systemctl` itself.
+pub(super) fn systemctl_keys(unit: &str) -> String {
+    let [stop, start] = units_to_stop_and_start(unit)
+        .map(|units| Vec::from_iter(units.iter().map(literal)).join(", "));
+    format!("stop: [systemctl, stop, {stop}]\nstart: [systemctl, start, {start}]\n")
+}
+
+/// The means by which one agent restarts its server.
+pub(in crate::cli) struct ServerRestarts {
+    /// The name of the agent's service, without the suffix.
+    agent: String,
+}
+
+impl ServerRestarts {
+    pub(in crate::cli) fn of_agent(name: &str) -> Self {
+        Self {
+            agent: format!("pointsman-agent-{name}"),
+        }
+    }
+
+    pub(in crate::cli) fn socket_unit(&self) -> String {
+        format!("{}-server.socket", self.agent)
+    }
+
+    fn socket(&self) -> String {
+        format!("/run/{}-server.sock", self.agent)
+    }
+
+    /// The socket's unit, its service, and the rule for polkit.
+    pub(in crate::cli) fn files(&self) -> [PathBuf; 3] {
+        [
+            Path::new(DIRECTORY).join(self.socket_unit()),
+            Path::new(DIRECTORY).join(format!("{}-server@.service", self.agent)),
+            format!("/etc/polkit-1/rules.d/50-{}.rules", self.agent).into(),
+        ]
+    }
+
+    /// The keys `stop` and `start` of an agent that uses the socket.
+    pub(super) fn keys(&self, program: &Path) -> String {
+        let request = format!(
+            "{}, agent, request, {}",
+            literal(program),
+            literal(self.socket())
+        );
+        format!("stop: [{request}, stop]\nstart: [{request}, start]\n")
+    }
+
+    /// Allows the command `start` of the agent's description, and tests that, which readiness
+    /// cannot. Returns the unit that the agent then needs.
+    pub(super) fn allow(
+        &self,
+        account: &Account,
+        unit: &str,
+        start: &[String],
+    ) -> Result<Option<String>, String> {
+        // The test starts the unit, which changes nothing only if it is active.
+        if property(unit, "ActiveState")? != "active" {
+            return Err(format!(
+                "{unit} is not active: start it, or correct `--unit`"
+            ));
+        }
+
+        if start.contains(&self.socket()) {
+            self.open_socket(account, unit)?;
+            Ok(Some(self.socket_unit()))
+        } else {
+            self.write_rule(account, unit).map(|()| None)
+        }
+    }
+
+    fn open_socket(&self, account: &Account, server: &str) -> Result<(), String> {
+        ensure_plain_unit(server)?;
+        let [stop, start] = units_to_stop_and_start(server).map(|units| units.join(" "));
+        let [socket_path, service_path, _] = self.files();
+
+        let socket = format!(
+            include_str!("restarts.socket"),
+            server = server,
+            socket = self.socket(),
+            user = account.user()
+        );
+        let service = format!(
+            include_str!("restarts.service"),
+            server = server,
+            stop = stop,
+            start = start,
+            done = DONE
+        );
+        write_public(&socket_path, &socket)?;
+        write_public(&service_path, &service)?;
+        systemctl(&["daemon-reload"])?;
+        systemctl(&["restart", &self.socket_unit()])?;
+
+        let tested = account.run(|| request(Path::new(&self.socket()), "start"));
+        tested.map_err(|why| why.to_string())?
+    }
+
+    fn write_rule(&self, account: &Account, unit: &str) -> Result<(), String> {
+        let rule = format!(
+            include_str!("agent.rules"),
+            user = literal(account.user()),
+            unit = literal(unit),
+            socket = literal(socket_of(unit))
+        );
+        let [.., path] = self.files();
+        write_public(&path, &rule)?;
+
+        let is_allowed = (0..RULE_TESTS).any(|_| {
+            thread::sleep(Duration::from_millis(500));
+            let output = account
+                .command("systemctl")
+                .args(["--no-ask-password", "start", "--", unit])
+                .output();
+            output.is_ok_and(|it| it.status.success())
+        });
+        is_allowed.then_some(()).ok_or_else(|| {
+            format!(
+                "{} may not start {unit}. Delete the agent's description, so that it is written \
+                 again without the need for polkit, and repeat this command",
+                account.user()
+            )
+        })
+    }
+}
+
+/// Has the server stopped or started, and waits for that.
+pub(super) fn request(socket: &Path, action: &str) -> Result<(), String> {
+    let mut answer = String::new();
+    let exchanged = UnixStream::connect(socket).and_then(|mut stream| {
+        writeln!(stream, "{action}")?;
+        stream.read_to_string(&mut answer)
+    });
+    exchanged.map_err(|why| {
+        format!(
+            "cannot use {}: {why}; install the agent again",
+            socket.display()
+        )
+    })?;
+
+    if answer.lines().last() == Some(DONE) {
+        Ok(())
+    } else {
+        Err(format!("`systemctl {action}` failed: {}", answer.trim()))
+    }
+}

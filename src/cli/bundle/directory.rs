@@ -1,0 +1,273 @@
+//! Reads the operator's directory, and selects the files of each host.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
+
+use pointsman_base::{SecretRef, SourceText};
+use pointsman_bundle::{
+    FileReader, HostPlan, Mention, ServerPart, files_of_host, mentions, without_secrets,
+};
+use pointsman_config::{Config, yaml};
+use pointsman_decide::Setup;
+use pointsman_scaffold::{AGENT_CERTIFICATE, AGENT_KEY, CONFIGURATION, REJOIN_PASSWORD};
+use pointsman_sys::{self as sys, ConfigFile, ConfigFiles};
+
+use crate::cli::args::CONFIG;
+use crate::cli::exit::Exit;
+
+/// A file for a bundle.
+pub(super) struct HostFile {
+    pub content: Vec<u8>,
+    pub reader: FileReader,
+    pub is_executable: bool,
+}
+
+pub(super) struct OperatorDirectory {
+    pub path: PathBuf,
+    /// The configuration as each site reads it.
+    pub sites: Vec<Arc<Setup>>,
+    /// The main file and the included ones.
+    configuration: BTreeMap<String, Arc<SourceText>>,
+    /// The other files that a reload reads, such as zones and workflows.
+    public: BTreeSet<String>,
+    /// The values that name a file of the directory.
+    mentions: Vec<Mention>,
+    pub included_directories: Vec<String>,
+}
+
+impl OperatorDirectory {
+    /// `path` must be absolute.
+    pub fn read(path: &Path) -> Result<Self, Exit> {
+        let main = path.join(CONFIGURATION);
+        let file = ConfigFile::read(&main)?;
+        let mut sites = Vec::new();
+        for site in &file.sites().listed {
+            sites.push(file.check_elsewhere(site)?.0);
+        }
+        if sites.is_empty() {
+            sites.push(file.analyse(None)?);
+        }
+
+        let mut directory = Self {
+            path: path.to_owned(),
+            sites,
+            configuration: BTreeMap::new(),
+            public: BTreeSet::new(),
+            mentions: Vec::new(),
+            included_directories: Vec::new(),
+        };
+        sys::name_site(directory.config().site.name.clone());
+        let read = ConfigFiles::find(&main).all();
+        directory.public = read.iter().filter_map(|it| directory.name_of(it)).collect();
+
+        directory.find_mentions().map_err(Exit::No)?;
+        directory.ensure_secrets().map_err(Exit::Missing)?;
+        Ok(directory)
+    }
+
+    pub fn config(&self) -> &Config {
+        &self.sites[0].config
+    }
+
+    /// The path below the directory, which becomes /etc/pointsman on the hosts; `None` for a file
+    /// elsewhere, which the operator puts on the hosts.
+    pub fn name_of(&self, path: &Path) -> Option<String> {
+        let installed = Path::new(CONFIG).parent()?;
+        let below = path.strip_prefix(&self.path);
+        let below = below.or_else(|_| path.strip_prefix(installed)).ok()?;
+
+        let mut parts = Vec::new();
+        for component in below.components() {
+            match component {
+                Component::ParentDir => drop(parts.pop()?),
+                Component::Normal(part) => parts.push(part.to_str()?),
+                _ => {}
+            }
+        }
+        Some(parts.join("/"))
+    }
+
+    fn find_mentions(&mut self) -> Result<(), String> {
+        let setup = Arc::clone(&self.sites[0]);
+        for source in setup.sources.texts.values() {
+            let path = self.path.join(source.name());
+            let is_yaml = path
+                .extension()
+                .is_some_and(|it| it == "yaml" || it == "yml");
+            let is_workflow = setup.config.workflows.iter().any(|it| it.file == path);
+            let Some(tree) = (is_yaml || is_workflow)
+                .then(|| yaml::parse(source).ok())
+                .flatten()
+            else {
+                continue;
+            };
+
+            if let Some(name) = self.name_of(&path)
+                && !is_workflow
+            {
+                self.configuration.insert(name, Arc::clone(source));
+            }
+            for mention in mentions(&tree, is_workflow) {
+                self.add_mention(&mention, &path)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A relative path starts at the main file, or at the file that has it.
+    fn add_mention(&mut self, mention: &Mention, source: &Path) -> Result<(), String> {
+        for path in [
+            self.path.join(&mention.file),
+            source.with_file_name("").join(&mention.file),
+        ] {
+            match self.name_of(&path) {
+                Some(file) if self.has(&file) => self.mentions.push(Mention {
+                    file,
+                    ..mention.clone()
+                }),
+                Some(name) if mention.keys == ["include"] && self.path.join(&name).is_dir() => {
+                    self.included_directories.push(name);
+                }
+                None if Path::new(&mention.file).is_relative() && path.is_file() => {
+                    return Err(format!(
+                        "{} names {}, which is outside {}: move that file into the directory, or \
+                         give its absolute path on the hosts",
+                        source.display(),
+                        mention.file,
+                        self.path.display()
+                    ));
+                }
+                _ => {}
+            }
+        }
+        self.included_directories.dedup();
+        Ok(())
+    }
+
+    /// The secret files of the configuration that belong in the directory.
+    pub fn secrets(&self) -> BTreeSet<String> {
+        let secrets = self.sites.iter().flat_map(|setup| &setup.config.secrets);
+        let names = secrets.filter_map(|secret| match secret {
+            SecretRef::File(path) => self.name_of(path),
+            SecretRef::Env(_) | SecretRef::Credential(_) => None,
+        });
+        names.collect()
+    }
+
+    /// A host would lose a secret that its new bundle lacks.
+    fn ensure_secrets(&self) -> Result<(), String> {
+        match self.secrets().into_iter().find(|name| !self.has(name)) {
+            Some(name) => Err(format!(
+                "the configuration names the secret {name}, which is not in {}: restore or create \
+                 that file",
+                self.path.display()
+            )),
+            None => Ok(()),
+        }
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.path.join(name).is_file()
+    }
+
+    /// The files of a host. `issued`: certificates and keys that replace those in the directory.
+    pub fn files_of(
+        &self,
+        host: &HostPlan,
+        issued: BTreeMap<String, (String, FileReader)>,
+    ) -> Result<BTreeMap<String, HostFile>, String> {
+        let has_identity = |server: &ServerPart| {
+            let [certificate, _] = server.guard_identity();
+            issued.contains_key(&certificate) || self.has(&certificate)
+        };
+        let mut readers = files_of_host(host, &self.mentions, has_identity);
+        for (name, reader) in self.unnamed_files(host) {
+            readers.entry(name).or_insert(reader);
+        }
+        if host.site.is_some() {
+            readers.extend(
+                self.public
+                    .iter()
+                    .map(|it| (it.clone(), FileReader::Everyone)),
+            );
+        }
+
+        let mut files = BTreeMap::new();
+        for (name, reader) in readers {
+            if self.has(&name) && !issued.contains_key(&name) {
+                files.insert(name.clone(), self.file(&name, reader)?);
+            }
+        }
+
+        let text_file = |text: String, reader| HostFile {
+            content: text.into_bytes(),
+            reader,
+            is_executable: false,
+        };
+        files.extend(
+            issued
+                .into_iter()
+                .map(|(name, (text, reader))| (name, text_file(text, reader))),
+        );
+        if host.site.is_none() {
+            let reader = if host.has_database_services() {
+                FileReader::Everyone
+            } else {
+                FileReader::Installer
+            };
+            for (name, source) in &self.configuration {
+                files.insert(name.clone(), text_file(without_secrets(source), reader));
+            }
+        }
+        Ok(files)
+    }
+
+    /// The files that agents and guards use, although the configuration does not name them.
+    fn unnamed_files(&self, host: &HostPlan) -> Vec<(String, FileReader)> {
+        let mut files = Vec::new();
+        for server in &host.servers {
+            if server.agent.is_some() {
+                let identity = [AGENT_CERTIFICATE, AGENT_KEY];
+                files.extend(identity.map(|name| (name.to_owned(), FileReader::Database)));
+                files.push((REJOIN_PASSWORD.to_owned(), FileReader::Root));
+            }
+            if let Some(guard) = &server.guard {
+                let names = server
+                    .guard_identity()
+                    .into_iter()
+                    .chain(guard.ask_ca.clone());
+                files.extend(names.map(|name| (name, FileReader::Database)));
+            }
+        }
+
+        // Any server may be the writer, on which the users are created.
+        if !host.servers.is_empty() {
+            files.push((REJOIN_PASSWORD.to_owned(), FileReader::Installer));
+        }
+        files
+    }
+
+    fn file(&self, name: &str, reader: FileReader) -> Result<HostFile, String> {
+        let path = self.path.join(name);
+        let unreadable = |why| format!("cannot read {}: {why}", path.display());
+        let content = fs::read(&path).map_err(unreadable)?;
+        let mode = path.metadata().map_err(unreadable)?.permissions().mode();
+
+        let is_certificate = std::str::from_utf8(&content).is_ok_and(|text| {
+            text.trim_start().starts_with("-----BEGIN CERTIFICATE") && !text.contains("PRIVATE KEY")
+        });
+        let is_public = is_certificate && reader != FileReader::Installer;
+        Ok(HostFile {
+            content,
+            reader: if is_public {
+                FileReader::Everyone
+            } else {
+                reader
+            },
+            is_executable: mode & 0o100 != 0,
+        })
+    }
+}

@@ -1,0 +1,274 @@
+//! `bundle`: writes an archive for each host, from the files in the operator's directory.
+
+mod authority;
+mod certificates;
+mod directory;
+
+use std::collections::BTreeMap;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, absolute};
+
+use pointsman_base::{Timestamp, plain_text};
+use pointsman_bundle::{
+    Bundle, FileReader, HostInventory, HostPlan, Manifest, PackedFile, plan_hosts, sha256,
+};
+use pointsman_io::Clock;
+use pointsman_scaffold::{
+    AGENT_CERTIFICATE, AGENT_KEY, API_CERTIFICATE, API_KEY, BUNDLES, BundleTarget, CA,
+    CONSOLE_TOKEN, ETCD_CA, ETCD_CERTIFICATE, ETCD_KEY, INVENTORY,
+};
+use serde_json::json;
+
+pub(super) use self::authority::LIFETIME;
+use self::authority::{AUTHORITY, Authority, Ca, write_private};
+use self::certificates::HostCertificates;
+use self::directory::{HostFile, OperatorDirectory};
+use super::args::{BundleArguments, Common, Output};
+use super::exit::{Done, Exit};
+use super::text::{complain, print, print_json};
+
+const INVENTORY_EXAMPLE: &str = "\
+For an installation that was set up by hand, write that file like this:
+
+    installation: production    # any name
+    guards: true                # whether the database servers have guards
+    sites:                      # where the other hosts reach each site
+      fra1: [192.0.2.53]";
+
+/// The bundles that were written.
+pub(super) struct WrittenBundles {
+    pub targets: Vec<BundleTarget>,
+    /// The earliest expiry of the certificates that were issued.
+    certificates_end: Option<Timestamp>,
+}
+
+pub(super) fn run(common: &Common, arguments: &BundleArguments) -> Done {
+    let path = absolute(&arguments.directory)
+        .map_err(|why| Exit::Missing(format!("{}: {why}", arguments.directory.display())))?;
+    let inventory = read_inventory(&path)?;
+    if arguments.renew && !inventory.issue_certificates {
+        return Err(Exit::No(format!(
+            "--renew: {INVENTORY} has no `issue_certificates: true`, so the certificates are your \
+             own. Replace their files, and run `pointsman bundle`"
+        )));
+    }
+
+    let written = write(&path, &inventory, arguments.renew)?;
+    if common.output == Output::Json {
+        let bundles = written.targets.iter();
+        let bundles =
+            bundles.map(|it| json!({"name": it.name, "host": it.address, "command": it.command()}));
+        print_json(&json!({
+            "bundles": Vec::from_iter(bundles),
+            "certificates_expire": written.certificates_end,
+        }));
+        return Ok(());
+    }
+
+    let mut text = format!(
+        "Wrote the bundles. Install them one at a time, from {}:\n\n",
+        path.display()
+    );
+    text.extend(
+        written
+            .targets
+            .iter()
+            .map(|it| format!("    {}\n", it.command())),
+    );
+    if let Some(ends) = written.certificates_end {
+        let date = ends.strftime("%Y-%m-%d");
+        text += &format!("\nTheir certificates are valid until {date}.\n");
+    }
+    print(&text);
+    Ok(())
+}
+
+/// What [`create`] adds to a directory.
+pub(super) fn created_names(has_own_etcd: bool) -> Vec<&'static str> {
+    let mut names = vec![AUTHORITY, BUNDLES, CA];
+    names.extend([API_CERTIFICATE, API_KEY, AGENT_CERTIFICATE, AGENT_KEY]);
+    if has_own_etcd {
+        names.extend([ETCD_CA, ETCD_CERTIFICATE, ETCD_KEY]);
+    }
+    names
+}
+
+/// Creates the CAs and the first bundles of a new installation.
+pub(super) fn create(path: &Path) -> Result<WrittenBundles, Exit> {
+    let inventory = read_inventory(path)?;
+    let authority = Authority::open(path, &inventory.installation, false);
+
+    let create = |ca, public: Option<&str>| {
+        authority.create(ca)?;
+        match public {
+            Some(name) => write_beside(path, name, &authority.certificate_of(ca)?, true),
+            None => Ok(()),
+        }
+    };
+    create(Ca::Hosts, Some(CA)).map_err(Exit::Missing)?;
+    if inventory.has_own_etcd() {
+        create(Ca::Etcd, Some(ETCD_CA)).map_err(Exit::Missing)?;
+        create(Ca::EtcdPeers, None).map_err(Exit::Missing)?;
+    }
+
+    write(path, &inventory, false)
+}
+
+fn read_inventory(directory: &Path) -> Result<HostInventory, Exit> {
+    let path = directory.join(INVENTORY);
+    let octets = fs::read(&path).map_err(|why| {
+        Exit::Missing(format!(
+            "cannot read {}: {why}\nRun this command in the directory that `pointsman init` has \
+             written. {INVENTORY_EXAMPLE}",
+            path.display()
+        ))
+    })?;
+    HostInventory::parse(&String::from_utf8_lossy(&plain_text(&octets)))
+        .map_err(|why| Exit::No(format!("{}: {why}", path.display())))
+}
+
+fn write(path: &Path, inventory: &HostInventory, renews: bool) -> Result<WrittenBundles, Exit> {
+    let mut directory = OperatorDirectory::read(path)?;
+    let configs = Vec::from_iter(directory.sites.iter().map(|setup| &*setup.config));
+    let api = directory.config().api.tls.as_ref();
+    let api = api.and_then(|tls| directory.name_of(&tls.certificate));
+    let hosts = plan_hosts(inventory, &configs, api.as_deref())
+        .map_err(Exit::No)?
+        .0;
+
+    let authority = Authority::open(path, &inventory.installation, renews);
+    let has_own_etcd = inventory.has_own_etcd();
+    if inventory.issue_certificates {
+        let own = certificates::of_directory(&authority, &hosts, has_own_etcd);
+        for (name, (text, reader)) in own.map_err(Exit::Missing)?.files {
+            write_beside(path, &name, &text, reader == FileReader::Everyone)
+                .map_err(Exit::Missing)?;
+        }
+        directory = OperatorDirectory::read(path)?;
+    }
+
+    // All bundles are packed before the first is written, so that an error leaves the earlier set.
+    let mut archives = BTreeMap::new();
+    let mut certificates_end = None;
+    for host in &hosts {
+        let issued = if inventory.issue_certificates {
+            certificates::of_host(&authority, host, has_own_etcd).map_err(Exit::Missing)?
+        } else {
+            HostCertificates::default()
+        };
+        certificates_end = certificates_end.into_iter().chain(issued.ends).min();
+
+        let files = directory
+            .files_of(host, issued.files)
+            .map_err(Exit::Missing)?;
+        warn_of_shared_login(host, &files);
+        let bundle = assemble(inventory, &directory, host, &hosts, files);
+        archives.insert(
+            format!("{}.tar", host.name),
+            pack(&bundle).map_err(Exit::No)?,
+        );
+    }
+    replace_archives(&path.join(BUNDLES), &archives).map_err(Exit::Missing)?;
+
+    let targets = hosts.iter().map(|host| BundleTarget {
+        name: host.name.clone(),
+        address: host.address().to_owned(),
+        contents: host.describe(),
+    });
+    Ok(WrittenBundles {
+        targets: targets.collect(),
+        certificates_end,
+    })
+}
+
+fn assemble(
+    inventory: &HostInventory,
+    directory: &OperatorDirectory,
+    host: &HostPlan,
+    all: &[HostPlan],
+    files: BTreeMap<String, HostFile>,
+) -> Bundle {
+    let mut withheld = directory.secrets();
+    withheld.extend([API_KEY, AGENT_KEY, CONSOLE_TOKEN, "create-user.sql"].map(str::to_owned));
+    withheld.retain(|name| !files.contains_key(name));
+
+    let listed = files.iter().map(|(name, file)| {
+        let packed = PackedFile {
+            sha256: sha256(&file.content),
+            reader: file.reader,
+            is_executable: file.is_executable,
+        };
+        (name.clone(), packed)
+    });
+    let manifest = Manifest {
+        installation: inventory.installation.clone(),
+        written_at: Clock.now().wall,
+        host: host.clone(),
+        others: all.iter().filter(|it| *it != host).cloned().collect(),
+        files: listed.collect(),
+        directories: directory.included_directories.clone(),
+        withheld: withheld.into_iter().collect(),
+    };
+
+    let contents = files.into_iter().map(|(name, file)| (name, file.content));
+    Bundle {
+        manifest,
+        contents: contents.collect(),
+    }
+}
+
+/// Reads the archive back, so that the operator gets the error instead of the host.
+fn pack(bundle: &Bundle) -> Result<Vec<u8>, String> {
+    let unfit = |why: String| {
+        let name = &bundle.manifest.host.name;
+        format!("cannot write the bundle of {name}: {why}; correct that in the files")
+    };
+    let archive = bundle.pack().map_err(|why| unfit(why.to_string()))?;
+    Bundle::unpack(&archive).map_err(|why| unfit(why.to_string()))?;
+    Ok(archive)
+}
+
+fn warn_of_shared_login(host: &HostPlan, files: &BTreeMap<String, HostFile>) {
+    for server in host.servers.iter().filter(|it| it.guard.is_some()) {
+        let [certificate, key] = server.guard_identity();
+        if !files.contains_key(&certificate) {
+            complain(&format!(
+                "warning: the guard of {} reaches etcd as the sites do, so its host can control \
+                 every site. Give it a user of its own, with {certificate} and {key}",
+                server.address
+            ));
+        }
+    }
+}
+
+/// Also removes the bundles of hosts that are gone.
+fn replace_archives(directory: &Path, archives: &BTreeMap<String, Vec<u8>>) -> Result<(), String> {
+    for (name, archive) in archives {
+        write_private(&directory.join(name), archive)?;
+    }
+
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        let is_current = archives.contains_key(&*entry.file_name().to_string_lossy());
+        if !is_current && fs::read(entry.path()).is_ok_and(|it| Bundle::unpack(&it).is_ok()) {
+            fs::remove_file(entry.path())
+                .map_err(|why| format!("cannot remove {}: {why}", entry.path().display()))?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes a file into the operator's directory, unless it has that text already.
+fn write_beside(directory: &Path, name: &str, text: &str, is_public: bool) -> Result<(), String> {
+    let path = directory.join(name);
+    if fs::read_to_string(&path).is_ok_and(|it| it == text) {
+        return Ok(());
+    }
+
+    write_private(&path, text.as_bytes())?;
+    if is_public {
+        fs::set_permissions(&path, Permissions::from_mode(0o644))
+            .map_err(|why| format!("cannot write {}: {why}", path.display()))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,387 @@
+//! Runs this host's member of Pointsman's own etcd.
+//!
+//! The member has its own unit, user, ports and data, so it never touches another etcd.
+
+use std::fs;
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use pointsman_bundle::EtcdPart;
+use pointsman_bundle::etcd_files::{ADMINISTRATOR, PEER, PEER_CA, SERVER};
+use pointsman_bundle::membership::{JoinFacts, Joining, can_restart};
+use pointsman_config::EtcdStore;
+use pointsman_io::Clock;
+use pointsman_io::etcd::{Client, EtcdMember};
+use pointsman_scaffold::ETCD_CA;
+
+use super::etcd_cluster::{self, SeenCluster, as_administrator};
+use super::etcd_program::EtcdProgram;
+use super::files::ETCD_USER;
+use super::host::{FILES, Host};
+use super::network::is_open;
+use super::plan::{Applied, Halt, InstallPlan};
+use super::program::runs_other_program;
+use super::system::{has_failed, is_enabled, is_running, unit_has, within, write_unit};
+use crate::cli::systemd::{quoted, systemctl, write_public};
+
+pub(super) const ETCD_UNIT: &str = "pointsman-etcd.service";
+pub(super) const ETCD_DATA: &str = "/var/lib/pointsman-etcd";
+/// How the member finds the cluster. etcd ignores that once it has data.
+const JOIN: &str = "/etc/pointsman/etcd/join.env";
+/// The line of that file that lets the member start without data.
+const MAY_JOIN: &str = "MAY_JOIN=true\n";
+/// The variables with which root can use `etcdctl`.
+pub(super) const ETCDCTL: &str = "/etc/pointsman/etcd/etcdctl.env";
+/// The part in the record that shows that the cluster has had a quorum.
+pub(super) const ROLES: &str = "etcd roles";
+/// The time for a start, an election, or the copy of a small database.
+const STARTS_WITHIN: Duration = Duration::from_secs(30);
+
+pub(super) struct Member<'a> {
+    host: &'a Host,
+    own: &'a EtcdPart,
+    program: EtcdProgram,
+    store: EtcdStore,
+}
+
+impl<'a> Member<'a> {
+    /// `None` if the host gets no member.
+    pub fn of(host: &'a Host) -> Result<Option<Self>, String> {
+        let Some(own) = &host.plan().etcd else {
+            return Ok(None);
+        };
+
+        let mut servers = host.manifest().hosts().flat_map(|it| &it.servers);
+        let has_guards = servers.any(|it| it.guard.is_some());
+        let program = EtcdProgram::find(host.record().options.etcd_program.as_deref(), has_guards)?;
+
+        for port in [own.client.port, own.peer.port] {
+            if !is_running(ETCD_UNIT) && TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_err() {
+                return Err(format!(
+                    "another program uses port {port}, and is left alone. Choose another port in \
+                     `store.etcd.endpoints`; the members also use the next one"
+                ));
+            }
+        }
+
+        Ok(Some(Self {
+            host,
+            own,
+            program,
+            store: as_administrator(host, own)?,
+        }))
+    }
+
+    pub fn plan(&'a self, plan: &mut InstallPlan<'a>) {
+        let seen = self.see();
+        let joining = self.joining(&seen);
+        let is_current =
+            unit_has(ETCD_UNIT, &self.unit()) && !runs_other_program(ETCD_UNIT, &self.program.path);
+        let is_up = joining == Joining::Resume && is_running(ETCD_UNIT);
+        let is_only_member = self.store.endpoints.len() == 1;
+
+        if !is_up {
+            plan.add(self.describe(joining), || self.join());
+        } else if !is_current && is_only_member {
+            plan.note(format!(
+                "etcd has one member, so restart {ETCD_UNIT} when it suits you"
+            ));
+        } else if !is_current {
+            plan.add(
+                "restart the etcd member, once the others have a quorum without it",
+                || self.restart(),
+            );
+        } else if !is_enabled(ETCD_UNIT) || !self.is_joining_closed() {
+            plan.add(format!("enable {ETCD_UNIT}"), || self.finish_start());
+        }
+
+        let is_learner = seen.own_member(self.own).is_some_and(|it| it.is_learner);
+        if is_learner || matches!(joining, Joining::Add | Joining::Replace | Joining::Wait) {
+            plan.add(
+                "let the etcd member vote, once it has copied the data",
+                || self.promote(),
+            );
+        }
+
+        let roles = etcd_cluster::roles(self.host, &self.store.prefix);
+        let input = format!("{} {roles:?}", self.host.manifest().installation);
+        if !self.host.is_set_up(ROLES, &input) {
+            plan.add(
+                "give the sites and the guards their roles in etcd",
+                move || {
+                    self.await_quorum()?;
+                    let grant = || {
+                        self.host
+                            .runtime
+                            .block_on(etcd_cluster::grant(&self.store, &roles))
+                    };
+
+                    // Another site may be creating the same users.
+                    within(STARTS_WITHIN / 3, grant).map_err(|why| {
+                        Halt::Waits(format!("etcd gets its roles once it answers: {why}"))
+                    })?;
+                    Ok(self.host.mark_set_up(ROLES, &input)?)
+                },
+            );
+        }
+
+        self.note_unplanned_members(plan, &seen);
+    }
+
+    fn describe(&self, joining: Joining) -> String {
+        let how = match joining {
+            Joining::Resume => "with the data that it has",
+            Joining::Found => "as one of the first members",
+            Joining::Start => "in the cluster that expects it",
+            Joining::Add => "as a new member of the cluster",
+            Joining::Replace => "in place of its earlier member, whose data is gone",
+            Joining::Wait => "once the other members have a quorum",
+        };
+        format!(
+            "start {} as {ETCD_UNIT}, {how}",
+            self.program.path.display()
+        )
+    }
+
+    /// Such a member counts towards the size of the quorum.
+    fn note_unplanned_members(&self, plan: &mut InstallPlan<'_>, seen: &SeenCluster) {
+        let planned = self.host.manifest().hosts().flat_map(|it| &it.etcd);
+        let planned = Vec::from_iter(planned.map(EtcdPart::peer_url));
+        for member in seen.members.iter().flatten() {
+            if !member.peer_urls.iter().any(|url| planned.contains(url)) {
+                plan.note(format!(
+                    "etcd has the member {} ({}), which the bundle lacks. Run `pointsman uninstall` \
+                     on its host. If that is lost, run here:\n\
+                     env $(cat {ETCDCTL}) etcdctl member remove {:x}",
+                    member.name,
+                    member.peer_urls.join(", "),
+                    member.id
+                ));
+            }
+        }
+    }
+
+    fn see(&self) -> SeenCluster {
+        self.host
+            .runtime
+            .block_on(etcd_cluster::see(&self.store, self.own))
+    }
+
+    fn data(&self) -> PathBuf {
+        Path::new(ETCD_DATA).join(&self.host.manifest().installation)
+    }
+
+    fn has_data(&self) -> bool {
+        self.data().join("member/wal").is_dir()
+    }
+
+    fn joining(&self, seen: &SeenCluster) -> Joining {
+        let memberships = self.host.record().etcd_memberships;
+        Joining::decide(&JoinFacts {
+            has_data: self.has_data(),
+            has_had_data: memberships.contains(&self.host.manifest().installation),
+            may_found: self.own.may_found,
+            members: seen.listed.as_deref(),
+            has_quorum: seen.client.is_some(),
+        })
+    }
+
+    /// Decides again, because the cluster may have changed while the operator read the plan.
+    fn join(&self) -> Applied {
+        let seen = self.see();
+        let joining = self.joining(&seen);
+        let members = match (joining, &seen.client) {
+            (Joining::Found, _) => None,
+            (Joining::Resume, _) => Some(Vec::new()),
+            (Joining::Start, _) => seen.members.clone(),
+            (Joining::Add | Joining::Replace, Some(client)) => {
+                Some(self.add(client, seen.own_member(self.own))?)
+            }
+            _ => {
+                let why = "the etcd member starts once this host reaches a quorum of the others";
+                return Err(Halt::Waits(why.to_owned()));
+            }
+        };
+
+        if joining != Joining::Resume || !Path::new(JOIN).exists() {
+            self.write_join(members.as_deref())?;
+        }
+        write_unit(ETCD_UNIT, &self.unit())?;
+        systemctl(&["restart", ETCD_UNIT])?;
+
+        if within(STARTS_WITHIN, || self.has_data().then_some(()).ok_or(())).is_err() {
+            systemctl(&["stop", ETCD_UNIT])?;
+            return Err(Halt::Fails(has_failed(ETCD_UNIT)));
+        }
+        self.finish_start()
+    }
+
+    /// From now on, a member without data must fail instead of creating another cluster.
+    fn finish_start(&self) -> Applied {
+        let text = fs::read_to_string(JOIN).map_err(|why| format!("{JOIN}: {why}"))?;
+        write_public(Path::new(JOIN), &text.replace(MAY_JOIN, ""))?;
+        systemctl(&["enable", ETCD_UNIT])?;
+
+        let variables = format!(
+            "ETCDCTL_ENDPOINTS={}\nETCDCTL_CACERT={FILES}/{ETCD_CA}\n\
+             ETCDCTL_CERT={FILES}/{ADMINISTRATOR}.pem\nETCDCTL_KEY={FILES}/{ADMINISTRATOR}.key\n",
+            self.own.client_url()
+        );
+        write_public(Path::new(ETCDCTL), &variables)?;
+
+        let installation = self.host.manifest().installation.clone();
+        Ok(self.host.update_record(|record| {
+            record.etcd_memberships.retain(|it| *it != installation);
+            record.etcd_memberships.push(installation);
+            record.options.etcd_program = Some(self.program.path.clone());
+        })?)
+    }
+
+    fn is_joining_closed(&self) -> bool {
+        fs::read_to_string(JOIN).map_or(true, |text| !text.contains(MAY_JOIN))
+    }
+
+    /// Adds this host as a learner, which cannot cost the others their quorum.
+    fn add(&self, client: &Client, earlier: Option<&EtcdMember>) -> Result<Vec<EtcdMember>, Halt> {
+        if is_running(ETCD_UNIT) {
+            systemctl(&["stop", ETCD_UNIT])?;
+        }
+        if self.data().exists() {
+            let time = Clock.now().wall.strftime("%Y%m%dT%H%M%SZ");
+            let aside = format!("{}-until-{time}", self.data().display());
+            fs::rename(self.data(), &aside).map_err(|why| format!("{aside}: {why}"))?;
+        }
+
+        // etcd refuses a change for some seconds after a member has connected or left.
+        let runtime = &self.host.runtime;
+        let refused = |why| Halt::Waits(format!("etcd does not accept this member yet: {why}"));
+        if let Some(earlier) = earlier {
+            within(STARTS_WITHIN, || {
+                runtime.block_on(client.remove_member(earlier.id))
+            })
+            .map_err(refused)?;
+        }
+        within(STARTS_WITHIN, || {
+            runtime.block_on(client.add_learner(&self.own.peer_url()))
+        })
+        .map_err(refused)
+    }
+
+    /// `members`: those of the running cluster; `None` to create one.
+    fn write_join(&self, members: Option<&[EtcdMember]>) -> Result<(), String> {
+        let manifest = self.host.manifest();
+        let planned = manifest
+            .hosts()
+            .filter_map(|it| Some((it.name.clone(), it.etcd.as_ref()?.peer_url())));
+        let planned = Vec::from_iter(planned);
+
+        let mut peers = Vec::new();
+        for member in members.unwrap_or_default() {
+            for url in &member.peer_urls {
+                let name = planned.iter().find(|(_, known)| known == url);
+                let name = name.map_or(format!("m{:x}", member.id), |(name, _)| name.clone());
+                peers.push((name, url.clone()));
+            }
+        }
+        let peers = if peers.is_empty() { planned } else { peers };
+
+        let cluster = Vec::from_iter(peers.iter().map(|(name, url)| format!("{name}={url}")));
+        let text = format!(
+            "ETCD_INITIAL_CLUSTER={}\nETCD_INITIAL_CLUSTER_STATE={}\nETCD_INITIAL_CLUSTER_TOKEN={}\n\
+             {MAY_JOIN}",
+            cluster.join(","),
+            if members.is_some() { "existing" } else { "new" },
+            manifest.installation
+        );
+        write_public(Path::new(JOIN), &text)
+    }
+
+    fn promote(&self) -> Applied {
+        let waits = |why: String| Halt::Waits(format!("the etcd member does not vote yet: {why}"));
+        if !is_running(ETCD_UNIT) {
+            return Ok(());
+        }
+
+        within(STARTS_WITHIN, || {
+            let seen = self.see();
+            match (seen.own_member(self.own), &seen.client) {
+                (Some(own), Some(client)) if own.is_learner => {
+                    Ok(self.host.runtime.block_on(client.promote_member(own.id))?)
+                }
+                (Some(_), Some(_)) => Ok(()),
+                _ => Err("the others have no quorum".to_owned()),
+            }
+        })
+        .map_err(waits)
+    }
+
+    fn restart(&self) -> Applied {
+        if !self
+            .see()
+            .listed
+            .is_some_and(|members| can_restart(&members))
+        {
+            let why = "the etcd member restarts once the others have a quorum without it";
+            return Err(Halt::Waits(why.to_owned()));
+        }
+
+        write_unit(ETCD_UNIT, &self.unit())?;
+        systemctl(&["restart", ETCD_UNIT])?;
+
+        // The operator continues with the next member, which the quorum must then not need.
+        let is_back = || {
+            let members = self.see().listed.unwrap_or_default();
+            members
+                .iter()
+                .any(|it| it.is_here && it.is_healthy)
+                .then_some(())
+                .ok_or(())
+        };
+        within(STARTS_WITHIN, is_back).map_err(|()| has_failed(ETCD_UNIT))?;
+        self.finish_start()
+    }
+
+    /// Waits for an election, unless too few members run.
+    fn await_quorum(&self) -> Applied {
+        let others = self.host.manifest().others.iter().flat_map(|it| &it.etcd);
+        let running = 1 + others.filter(|it| is_open(&it.peer)).count();
+        let limit = if running > self.store.endpoints.len() / 2 {
+            STARTS_WITHIN
+        } else {
+            Duration::ZERO
+        };
+
+        let connected = within(limit, || {
+            self.host.runtime.block_on(Client::connect(&self.store))
+        });
+        connected
+            .map(drop)
+            .map_err(|_| Halt::Waits("etcd gets its roles once it has a quorum".to_owned()))
+    }
+
+    fn unit(&self) -> String {
+        let skip_address = if self.program.version < [3, 6, 0] {
+            "ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION"
+        } else {
+            "ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION"
+        };
+        format!(
+            include_str!("etcd.service"),
+            program = quoted(&self.program.path.to_string_lossy()),
+            join = JOIN,
+            name = self.host.plan().name,
+            data = self.data().display(),
+            client_port = self.own.client.port,
+            client = self.own.client_url(),
+            peer_port = self.own.peer.port,
+            peer = self.own.peer_url(),
+            server_files = format!("{FILES}/{SERVER}"),
+            ca = format!("{FILES}/{ETCD_CA}"),
+            peer_files = format!("{FILES}/{PEER}"),
+            peer_ca = format!("{FILES}/{PEER_CA}"),
+            skip_address = skip_address,
+            user = ETCD_USER,
+        )
+    }
+}

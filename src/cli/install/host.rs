@@ -1,0 +1,144 @@
+//! This host, together with the bundle that it gets.
+
+use std::cell::RefCell;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use pointsman_base::{ClusterId, SecretRef};
+use pointsman_bundle::{Bundle, HostPlan, Manifest, sha256};
+use pointsman_config::{Cluster, Config};
+use pointsman_io::read_secret_now;
+use pointsman_scaffold::CONFIGURATION;
+use pointsman_sys::{self as sys, ConfigFile};
+use tokio::runtime::Runtime;
+
+use super::program::InstalledProgram;
+use super::record::{InstallRecord, write_state};
+use super::system::output_of;
+use crate::cli::args::{CONFIG_VARIABLE, CONTROL_VARIABLE, SITE_VARIABLE};
+use crate::cli::exit::Exit;
+use crate::cli::runtime;
+
+pub(super) const FILES: &str = "/etc/pointsman";
+/// The bundle's files, while they are examined. The lock keeps other runs out.
+const STAGED: &str = "/run/pointsman-install";
+
+pub(super) struct Host {
+    pub bundle: Bundle,
+    /// The bundle's configuration. Its paths lead to the staged files.
+    pub config: Config,
+    pub program: InstalledProgram,
+    pub runtime: Runtime,
+    record: RefCell<InstallRecord>,
+    _staged: Staged,
+}
+
+/// Removes the staged files, which include secrets.
+struct Staged;
+
+impl Drop for Staged {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(STAGED);
+    }
+}
+
+impl Host {
+    /// Validates the bundle's configuration with this program, and changes nothing.
+    pub fn new(bundle: Bundle, record: InstallRecord) -> Result<Self, Exit> {
+        let _ = fs::remove_dir_all(STAGED);
+        let staged = Staged;
+        for (name, content) in &bundle.contents {
+            write_state(&Path::new(STAGED).join(name), content).map_err(Exit::Missing)?;
+        }
+        for name in &bundle.manifest.directories {
+            fs::create_dir_all(Path::new(STAGED).join(name))
+                .map_err(|why| Exit::Missing(format!("cannot write to {STAGED}: {why}")))?;
+        }
+
+        let site = bundle.manifest.reads_as().unwrap_or_default();
+        sys::name_site(site.to_owned());
+        let path = Path::new(STAGED).join(CONFIGURATION);
+        let invalid = |errors| {
+            let why = "this program cannot use the bundle's configuration, so nothing was changed; \
+                       the host needs the release that has written the bundle";
+            Exit::No(why.to_owned()).caused_by(&errors)
+        };
+        if bundle.manifest.host.site.is_some() {
+            ConfigFile::read(&path)?
+                .analyse(Some(site))
+                .map_err(invalid)?;
+        }
+
+        Ok(Self {
+            config: sys::load_config(&path).map_err(invalid)?.0,
+            program: InstalledProgram::find().map_err(Exit::No)?,
+            runtime: runtime::new()?,
+            record: RefCell::new(record),
+            bundle,
+            _staged: staged,
+        })
+    }
+
+    pub fn manifest(&self) -> &Manifest {
+        &self.bundle.manifest
+    }
+
+    pub fn plan(&self) -> &HostPlan {
+        &self.bundle.manifest.host
+    }
+
+    pub fn staged(&self, name: &str) -> PathBuf {
+        Path::new(STAGED).join(name)
+    }
+
+    /// A secret of the bundle, if it has that file.
+    pub fn secret_file(&self, name: &str) -> Option<SecretRef> {
+        let is_there = self.bundle.contents.contains_key(name);
+        is_there.then(|| SecretRef::File(self.staged(name)))
+    }
+
+    pub fn cluster(&self, name: &str) -> Result<(ClusterId, &Cluster), String> {
+        let id = self.config.clusters.id(name);
+        let id = id.ok_or_else(|| format!("the bundle's configuration has no cluster `{name}`"))?;
+        Ok((id, &self.config.clusters[id]))
+    }
+
+    pub fn record(&self) -> InstallRecord {
+        self.record.borrow().clone()
+    }
+
+    pub fn update_record(&self, change: impl FnOnce(&mut InstallRecord)) -> Result<(), String> {
+        let mut record = self.record.borrow_mut();
+        change(&mut record);
+        record.save()
+    }
+
+    /// Whether a part was last set up with this input.
+    pub fn is_set_up(&self, part: &str, input: &str) -> bool {
+        self.record.borrow().parts.get(part) == Some(&sha256(input.as_bytes()))
+    }
+
+    pub fn mark_set_up(&self, part: &str, input: &str) -> Result<(), String> {
+        self.update_record(|record| {
+            record
+                .parts
+                .insert(part.to_owned(), sha256(input.as_bytes()));
+        })
+    }
+
+    /// Runs a command of the installed program, with the installed configuration.
+    pub fn run(&self, arguments: &[impl AsRef<str>]) -> Result<String, String> {
+        let mut command = Command::new(self.program.path());
+        for variable in [CONFIG_VARIABLE, CONTROL_VARIABLE, "POINTSMAN_SERVER"] {
+            command.env_remove(variable);
+        }
+        command.env(SITE_VARIABLE, &self.config.site.name);
+        output_of(command.args(arguments.iter().map(AsRef::as_ref)), "")
+    }
+}
+
+pub(super) fn reveal(secret: &SecretRef) -> Result<String, String> {
+    let secret = read_secret_now(secret).map_err(|why| why.description)?;
+    Ok(secret.reveal().to_owned())
+}

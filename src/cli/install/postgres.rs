@@ -1,0 +1,329 @@
+//! Prepares a PostgreSQL server: its roles, `pg_hba.conf` and its settings.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use pointsman_agent::ServerProcess;
+use pointsman_bundle::server_settings::{
+    ReportedSettings, WAL_LOG_HINTS, WantedSetting, of_postgres,
+};
+use pointsman_bundle::{ServerPart, with_block};
+use pointsman_config::{PostgresOptions, PostgresTls};
+use pointsman_scaffold::grants::{self, REJOIN_USER, USER};
+use pointsman_scaffold::{REJOIN_PASSWORD, System};
+
+use super::host::Host;
+use super::network::admitted_by;
+use super::plan::InstallPlan;
+use super::server::{
+    ADMINISTRATOR_HINT, account_of, administrators_password, as_user, has_agents, keep_copy,
+    pid_file_line, postgres_target, process_of, replace, sql_password,
+};
+use super::system::output_of;
+use crate::cli::account::Account;
+
+/// The first two keep the passwords of new roles out of the server's log.
+const SESSION: &str = "-c log_statement=none -c log_min_error_statement=panic \
+     -c log_min_duration_statement=-1 -c password_encryption=scram-sha-256 -c statement_timeout=60s";
+
+const FACTS: &str = "
+    SELECT name, setting FROM pg_settings WHERE name ~ '^(wal_|data_checksums$|hba_file$)'
+    UNION ALL SELECT 'pending ' || name, setting FROM pg_file_settings
+    UNION ALL SELECT 'in recovery', pg_is_in_recovery()::text
+    UNION ALL SELECT 'role ' || rolname, left(coalesce(rolpassword, ''), 3) FROM pg_authid
+        WHERE rolname LIKE 'pointsman%'";
+
+const RULE_ERRORS: &str =
+    "SELECT 'line ' || line_number || ': ' || error FROM pg_hba_file_rules WHERE error IS NOT NULL";
+
+/// Patroni begins the files that it writes with a warning that has this text.
+const BY_PATRONI: &str = "overwritten by Patroni";
+
+/// A session as the administrator, over the server's local socket.
+struct Psql {
+    account: Account,
+    program: PathBuf,
+    options: Vec<String>,
+    password: Option<String>,
+}
+
+impl Psql {
+    fn new(host: &Host, process: ServerProcess, database: &str) -> Result<Self, String> {
+        let line = |number| pid_file_line(process, number).filter(|it| !it.is_empty());
+        let directory = line(5).unwrap_or_else(|| "localhost".to_owned());
+        let port = line(4).ok_or("cannot read the server's postmaster.pid")?;
+
+        let mut options = vec![
+            format!("--host={directory}"),
+            format!("--port={port}"),
+            format!("--dbname={database}"),
+        ];
+        options.extend(
+            host.record()
+                .options
+                .login
+                .map(|user| format!("--username={user}")),
+        );
+
+        let beside = process.executable().map(|it| it.with_file_name("psql"));
+        Ok(Self {
+            account: account_of(process)?,
+            program: beside
+                .filter(|it| it.exists())
+                .unwrap_or_else(|| "psql".into()),
+            options,
+            password: administrators_password(host)?,
+        })
+    }
+
+    fn run(&self, statements: &str) -> Result<String, String> {
+        let mut psql = self.account.command(&self.program);
+        psql.env_clear()
+            .envs(std::env::var_os("PATH").map(|it| ("PATH", it)));
+        psql.env("PGOPTIONS", SESSION)
+            .env("PGCONNECT_TIMEOUT", "10");
+        psql.envs(self.password.iter().map(|it| ("PGPASSWORD", it)));
+
+        // A verbose error would repeat the statement, with its password.
+        psql.args([
+            "-XqAtw",
+            "-F",
+            "\t",
+            "-v",
+            "ON_ERROR_STOP=1",
+            "-v",
+            "VERBOSITY=terse",
+        ]);
+        output_of(psql.args(&self.options), statements)
+    }
+
+    fn reload(&self) -> Result<(), String> {
+        self.run("SELECT pg_reload_conf()").map(drop)
+    }
+}
+
+struct Preparation<'a> {
+    host: &'a Host,
+    server: &'a ServerPart,
+    options: &'a PostgresOptions,
+    psql: Rc<Psql>,
+    facts: ReportedSettings,
+}
+
+pub(super) fn plan<'a>(
+    plan: &mut InstallPlan<'a>,
+    host: &'a Host,
+    server: &'a ServerPart,
+    options: &'a PostgresOptions,
+) -> Result<(), String> {
+    let target = postgres_target(host, server).ok_or("the configuration lacks this server")?;
+    let process = process_of(host, server)?;
+    let psql = Psql::new(host, process, &target.database)?;
+    let facts = psql.run(FACTS).map_err(|why| {
+        format!(
+            "cannot ask {} as a superuser: {why}\n{ADMINISTRATOR_HINT}",
+            server.address
+        )
+    })?;
+    let facts = facts.lines().filter_map(|line| line.split_once('\t'));
+
+    let preparation = Preparation {
+        host,
+        server,
+        options,
+        psql: Rc::new(psql),
+        facts: facts
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect(),
+    };
+
+    // A configuration that was written by hand may have users of its own.
+    if target.user == USER && options.password.is_some() {
+        preparation.plan_roles(plan)?;
+        preparation.plan_rules(plan, target.tls)?;
+    }
+    preparation.plan_settings(plan, process);
+    Ok(())
+}
+
+impl<'a> Preparation<'a> {
+    fn lacks_role(&self, name: &str) -> bool {
+        !self.facts.contains_key(&format!("role {name}"))
+    }
+
+    /// A standby gets the roles by replication. An existing role is never changed.
+    fn plan_roles(&self, plan: &mut InstallPlan<'a>) -> Result<(), String> {
+        if self.facts.get("in recovery").is_none_or(|it| it != "false") {
+            return Ok(());
+        }
+
+        let mut shown = String::new();
+        let mut statements = String::new();
+        if let Some(password) = &self.options.password
+            && self.lacks_role(USER)
+        {
+            shown += &grants::statements(System::Postgres, None);
+            statements += &grants::statements(System::Postgres, Some(&sql_password(password)?));
+        }
+        if let Some(password) = self.host.secret_file(REJOIN_PASSWORD)
+            && self.lacks_role(REJOIN_USER)
+        {
+            shown += &grants::rejoin(System::Postgres, None);
+            statements += &grants::rejoin(System::Postgres, Some(&sql_password(&password)?));
+        }
+
+        if !statements.is_empty() {
+            let psql = Rc::clone(&self.psql);
+            let description = format!(
+                "create Pointsman's roles on {}:\n{shown}",
+                self.server.address
+            );
+            plan.add(description, move || {
+                psql.run(&format!("BEGIN;\n{statements}COMMIT;\n"))?;
+                Ok(())
+            });
+        }
+        Ok(())
+    }
+
+    fn plan_rules(&self, plan: &mut InstallPlan<'a>, tls: PostgresTls) -> Result<(), String> {
+        let kind = match tls {
+            PostgresTls::Disable | PostgresTls::Allow | PostgresTls::Prefer => "host",
+            PostgresTls::Require | PostgresTls::VerifyCa | PostgresTls::VerifyFull => "hostssl",
+        };
+        // SCRAM would lock out a role whose password is stored as an MD5 hash.
+        let has_md5 = self
+            .facts
+            .iter()
+            .any(|(name, it)| name.starts_with("role ") && it == "md5");
+        let method = if has_md5 { "md5" } else { "scram-sha-256" };
+        let rules =
+            admitted_by(self.host.manifest(), &self.server.cluster)?.postgres_rules(kind, method);
+
+        let path = PathBuf::from(
+            self.facts
+                .get("hba_file")
+                .ok_or("the server hides `hba_file`")?,
+        );
+        let account = &self.psql.account;
+        let earlier = as_user(account, &path, || fs::read_to_string(&path))?;
+        if rules.lines().all(|rule| earlier.contains(rule)) && earlier.contains(BY_PATRONI) {
+            return Ok(());
+        }
+        if earlier.contains(BY_PATRONI) {
+            plan.note(format!(
+                "Patroni manages pg_hba.conf. Unless its rules admit these hosts, add them to \
+                 `postgresql.pg_hba` with `patronictl edit-config`:\n{rules}"
+            ));
+            return Ok(());
+        }
+
+        // The first rule that matches decides, and these match only Pointsman's roles.
+        let text = with_block(&earlier, &rules, true)
+            .map_err(|why| format!("{}: {why}", path.display()))?;
+        if text == earlier {
+            return Ok(());
+        }
+        if !can_replace(account, &path) {
+            if !rules.lines().all(|rule| earlier.contains(rule)) {
+                plan.note(format!(
+                    "{} may not replace {}. Add these lines at its top, and reload the server:\n{rules}",
+                    account.user(),
+                    path.display()
+                ));
+            }
+            return Ok(());
+        }
+
+        let psql = Rc::clone(&self.psql);
+        let description = format!(
+            "put these rules into {}, and reload the server:\n{rules}",
+            path.display()
+        );
+        plan.add(description, move || {
+            replace(&psql.account, &path, &text)?;
+
+            // A server whose file has an error keeps its old rules, and cannot start again.
+            let errors = psql.run(RULE_ERRORS).unwrap_or_else(|why| why);
+            if !errors.is_empty() {
+                replace(&psql.account, &path, &earlier)?;
+                return Err(
+                    format!("the file would be invalid, and was restored: {errors}").into(),
+                );
+            }
+            Ok(psql.reload()?)
+        });
+        Ok(())
+    }
+
+    fn plan_settings(&self, plan: &mut InstallPlan<'a>, process: ServerProcess) {
+        let address = &self.server.address;
+        let mut wanted = of_postgres(&self.facts, has_agents(self.host, &self.server.cluster));
+        if let Some(patroni) = &self.options.patroni {
+            return note_for_patroni(plan, &wanted, patroni.spans_regions);
+        }
+
+        if wanted.contains(&WAL_LOG_HINTS) {
+            plan.note(format!(
+                "`wal_log_hints` takes effect when you next restart {address}. Until then, a rejoin \
+                 after a failover copies all data."
+            ));
+        }
+        if self
+            .facts
+            .get("pending wal_log_hints")
+            .is_some_and(|it| it == "on")
+        {
+            wanted.retain(|it| *it != WAL_LOG_HINTS);
+        }
+        if wanted.is_empty() {
+            return;
+        }
+
+        let statements = String::from_iter(wanted.iter().map(
+            |WantedSetting {
+                 name,
+                 value,
+                 reason,
+             }| { format!("ALTER SYSTEM SET {name} = '{value}';  -- {reason}\n") },
+        ));
+        let psql = Rc::clone(&self.psql);
+        let description = format!("change the settings of {address}, and reload it:\n{statements}");
+        plan.add(description, move || {
+            let data = process
+                .directory()
+                .ok_or("the server has just stopped".to_owned())?;
+            keep_copy(&psql.account, &data.join("postgresql.auto.conf"))?;
+            psql.run(&statements)?;
+            Ok(psql.reload()?)
+        });
+    }
+}
+
+fn can_replace(account: &Account, path: &Path) -> bool {
+    let tested = as_user(account, path, || {
+        let real = path.canonicalize()?;
+        Ok(rustix::fs::access(
+            real.with_file_name(""),
+            rustix::fs::Access::WRITE_OK,
+        )?)
+    });
+    tested.is_ok()
+}
+
+fn note_for_patroni(plan: &mut InstallPlan<'_>, wanted: &[WantedSetting], spans_regions: bool) {
+    if wanted.is_empty() {
+        return;
+    }
+
+    let parameters = wanted
+        .iter()
+        .map(|it| format!("    {}: \"{}\"  # {}\n", it.name, it.value, it.reason));
+    plan.note(format!(
+        "Patroni manages the settings. Add these with `patronictl edit-config`, once for each \
+         Patroni cluster:\npostgresql:\n  parameters:\n{}{}",
+        String::from_iter(parameters),
+        pointsman_scaffold::rewind_under_patroni(spans_regions)
+    ));
+}

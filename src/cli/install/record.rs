@@ -1,0 +1,93 @@
+//! What earlier runs of `install` have done on this host.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+use pointsman_base::Timestamp;
+use pointsman_io::replace_file;
+use serde::{Deserialize, Serialize};
+
+/// Only root can read it, because it has the bundle.
+pub(super) const STATE: &str = "/var/lib/pointsman-install";
+pub(super) const SAVED_BUNDLE: &str = "/var/lib/pointsman-install/bundle.tar";
+const RECORD: &str = "/var/lib/pointsman-install/record.json";
+const LOCK: &str = "/run/pointsman-install.lock";
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct InstallRecord {
+    /// The bundle that was applied last; `None` before the first, and after `uninstall`.
+    pub bundle: Option<AppliedBundle>,
+    /// The checksums of that bundle's files, by their paths below /etc/pointsman.
+    pub files: BTreeMap<String, String>,
+    /// The checksum of the input with which each part was last set up.
+    pub parts: BTreeMap<String, String>,
+    /// The installations of whose etcd this host has been a member.
+    pub etcd_memberships: Vec<String>,
+    /// Every guard knows the site, so it may do more than observe.
+    pub is_admitted: bool,
+    /// The user of the database server, which may be stopped at the next run.
+    pub database_user: Option<String>,
+    pub options: KeptOptions,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct AppliedBundle {
+    pub installation: String,
+    pub host: String,
+    pub written_at: Timestamp,
+}
+
+/// The options that later runs need too.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct KeptOptions {
+    pub etcd_program: Option<PathBuf>,
+    pub login: Option<String>,
+    pub password_file: Option<PathBuf>,
+}
+
+impl InstallRecord {
+    pub fn load() -> Result<Self, String> {
+        match fs::read(RECORD) {
+            Ok(text) => serde_json::from_slice(&text).map_err(|why| {
+                format!("{RECORD} is damaged: {why}; move it away, and install the bundle again")
+            }),
+            Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
+            Err(why) => Err(format!("cannot read {RECORD}: {why}")),
+        }
+    }
+
+    pub fn save(&self) -> Result<(), String> {
+        let text = serde_json::json!(self).to_string();
+        write_state(Path::new(RECORD), text.as_bytes())
+    }
+}
+
+/// Writes a file that only root can read, and creates its directory.
+pub(super) fn write_state(path: &Path, content: &[u8]) -> Result<(), String> {
+    let directory = path.parent().unwrap_or(path);
+    let created = DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(directory);
+    let draft = path.with_file_name(".draft");
+    created
+        .and_then(|()| replace_file(path, &draft, 0o600, |file| file.write_all(content)))
+        .map_err(|why| format!("cannot write {}: {why}", path.display()))
+}
+
+/// Waits until no other `install` changes this host. The lock ends with the returned file.
+pub(super) fn lock() -> Result<File, String> {
+    let opened = File::options()
+        .append(true)
+        .create(true)
+        .mode(0o600)
+        .open(LOCK);
+    opened
+        .and_then(|file| file.lock().map(|()| file))
+        .map_err(|why| format!("cannot lock {LOCK}: {why}"))
+}

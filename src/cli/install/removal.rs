@@ -1,0 +1,187 @@
+//! Plans the removal of a host's services. Its files, data and database settings stay.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use pointsman_agent::registered_guards;
+use pointsman_bundle::EtcdPart;
+use pointsman_bundle::membership::can_leave;
+
+use super::etcd::{ETCD_DATA, ETCD_UNIT, ROLES};
+use super::etcd_cluster::{self, as_administrator};
+use super::host::{FILES, Host};
+use super::plan::InstallPlan;
+use super::resume::RESUME_UNIT;
+use super::services::agent_unit;
+use super::site::{SITE_DROP_IN, SITE_UNIT, WRITTEN_UNIT};
+use super::system::{is_running, remove_unit};
+use crate::cli::agent::ServerRestarts;
+use crate::cli::guard::unit_name;
+use crate::cli::systemd::{DIRECTORY, systemctl};
+
+const NO_FILES: &[PathBuf] = &[];
+
+fn exists(unit: &str) -> bool {
+    Path::new(DIRECTORY).join(unit).exists()
+}
+
+pub(super) fn plan(host: &Host) -> Result<InstallPlan<'_>, String> {
+    let own = host.plan();
+    let mut plan = InstallPlan::default();
+    if exists(RESUME_UNIT) {
+        plan.add(format!("remove {RESUME_UNIT}"), || {
+            Ok(remove_unit(RESUME_UNIT, NO_FILES)?)
+        });
+    }
+
+    for server in &own.servers {
+        let guard = server
+            .guard
+            .iter()
+            .find(|it| exists(&unit_name(&server.cluster, &it.name)));
+        if let Some(guard) = guard {
+            let description = format!(
+                "remove the guard of {}; the server keeps running",
+                server.address
+            );
+            plan.add(description, || {
+                host.run(&[
+                    "guard",
+                    &server.cluster,
+                    &server.region,
+                    "--uninstall",
+                    "--name",
+                    &guard.name,
+                ])?;
+                Ok(())
+            });
+        }
+
+        if let Some(name) = server.agent.as_ref().filter(|it| exists(&agent_unit(it))) {
+            plan.add(format!("remove the agent {name}"), || {
+                let restarts = ServerRestarts::of_agent(name);
+                remove_unit(&agent_unit(name), NO_FILES)?;
+                Ok(remove_unit(&restarts.socket_unit(), &restarts.files())?)
+            });
+        }
+    }
+
+    if let Some(site) = &own.site {
+        plan.add(format!("stop and disable the site {site}"), || {
+            Ok(remove_site()?)
+        });
+        note_guards_that_ask(&mut plan, host, site);
+    }
+    if let Some(member) = &own.etcd
+        && exists(ETCD_UNIT)
+    {
+        plan_member(&mut plan, host, member)?;
+    }
+
+    plan.add("forget the bundle", || {
+        Ok(host.update_record(|record| {
+            record.bundle = None;
+            record.parts.clear();
+            record.is_admitted = false;
+        })?)
+    });
+    plan.note(kept(host));
+    Ok(plan)
+}
+
+fn kept(host: &Host) -> String {
+    let own = host.plan();
+    let mut kept = vec![FILES, super::record::STATE];
+    kept.extend(own.site.iter().map(|_| "/var/lib/pointsman"));
+    kept.extend(own.etcd.iter().map(|_| ETCD_DATA));
+
+    let mut text = format!(
+        "These directories stay, and have secrets: {}",
+        kept.join(" ")
+    );
+    if !own.servers.is_empty() {
+        text += "\nThe database keeps Pointsman's users and settings. A MySQL or MariaDB server \
+                 therefore starts read-only.";
+    }
+    text
+}
+
+fn remove_site() -> Result<(), String> {
+    systemctl(&["disable", "--now", SITE_UNIT])?;
+    for name in [SITE_DROP_IN, SITE_UNIT] {
+        let path = Path::new(DIRECTORY).join(name);
+        if fs::read_to_string(&path).is_ok_and(|text| text.starts_with(WRITTEN_UNIT)) {
+            fs::remove_file(&path)
+                .map_err(|why| format!("cannot remove {}: {why}", path.display()))?;
+        }
+    }
+    systemctl(&["daemon-reload"]).map(drop)
+}
+
+fn note_guards_that_ask(plan: &mut InstallPlan<'_>, host: &Host, site: &String) {
+    let guards = host
+        .config
+        .store
+        .etcd
+        .iter()
+        .flat_map(|store| host.runtime.block_on(registered_guards(store)));
+    if guards
+        .flatten()
+        .any(|guard| guard.setup.sites.contains(site))
+    {
+        plan.note(format!(
+            "Guards still ask {site}, and would stop their writer while etcd is down. Remove the \
+             site from pointsman.yaml and hosts.yaml, and install new bundles on all other hosts."
+        ));
+    }
+}
+
+/// Refuses to stop a member that the others need.
+fn plan_member<'a>(
+    plan: &mut InstallPlan<'a>,
+    host: &'a Host,
+    own: &'a EtcdPart,
+) -> Result<(), String> {
+    let store = as_administrator(host, own)?;
+    let seen = host.runtime.block_on(etcd_cluster::see(&store, own));
+    let listed = seen.listed.clone().unwrap_or_default();
+    let member = seen.own_member(own).map(|it| it.id);
+
+    let has_served = host.record().parts.contains_key(ROLES);
+    let leaves = match (&seen.client, member) {
+        (Some(_), None) => None,
+        (Some(_), Some(_)) if listed.len() == 1 => {
+            if !host.runtime.block_on(registered_guards(&store))?.is_empty() {
+                return Err(
+                    "guards still use this last member of etcd: first run `pointsman \
+                            uninstall` on the database hosts"
+                        .to_owned(),
+                );
+            }
+            None
+        }
+        (Some(client), Some(id)) if can_leave(&listed) => Some((client.clone(), id)),
+        (None, _) if !has_served || !is_running(ETCD_UNIT) => None,
+        _ => {
+            return Err(
+                "etcd needs this member for its quorum: first repair the other members, or \
+                        replace those that are lost"
+                    .to_owned(),
+            );
+        }
+    };
+
+    let description = match leaves {
+        Some(_) => format!("take the member out of etcd, and remove {ETCD_UNIT}"),
+        None => format!("remove {ETCD_UNIT}"),
+    };
+    plan.add(description, move || {
+        if let Some((client, id)) = leaves {
+            host.runtime
+                .block_on(client.remove_member(id))
+                .map_err(String::from)?;
+        }
+        Ok(remove_unit(ETCD_UNIT, NO_FILES)?)
+    });
+    Ok(())
+}

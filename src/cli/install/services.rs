@@ -1,0 +1,181 @@
+//! Sets up the agent and the guard of a database server, with the commands that operators use by
+//! hand.
+
+use std::path::Path;
+
+use pointsman_bundle::{DatabaseKind, GuardPart, ServerPart};
+use pointsman_config::{ClusterKind, DEFAULT_STOP_TIME, EtcdStore, HostPort};
+use pointsman_guard::keys_of_sites;
+use pointsman_io::etcd::Client;
+use pointsman_scaffold::{CONFIGURATION, REJOIN_PASSWORD};
+
+use super::host::{FILES, Host};
+use super::network::is_open;
+use super::plan::{Applied, Halt, InstallPlan};
+use super::server::{kind_of, log_in, process_of};
+use super::system::{is_enabled, is_running};
+use crate::cli::guard::{store_of_guard, unit_name};
+use crate::cli::systemd::{systemctl, unit_of};
+
+pub(super) fn agent_unit(name: &str) -> String {
+    format!("pointsman-agent-{name}.service")
+}
+
+fn is_current(host: &Host, unit: &str, input: &str) -> bool {
+    host.is_set_up(unit, input)
+        && is_enabled(unit)
+        && is_running(unit)
+        && !host.program.is_newer_than(unit)
+}
+
+/// The options that select the running server.
+fn server_options(host: &Host, server: &ServerPart, part: &str) -> Result<Vec<String>, Halt> {
+    let process = process_of(host, server)
+        .map_err(|why| Halt::Waits(format!("{part} is set up later: {why}")))?;
+    let data = match kind_of(host, server)? {
+        DatabaseKind::Postgres => process.directory(),
+        DatabaseKind::Mysql | DatabaseKind::Redis => None,
+    };
+    Ok(Vec::from_iter(
+        data.map(|it| format!("--data={}", it.display())),
+    ))
+}
+
+pub(super) fn plan_agent<'a>(
+    plan: &mut InstallPlan<'a>,
+    host: &'a Host,
+    server: &'a ServerPart,
+    name: &'a str,
+) {
+    let unit = agent_unit(name);
+    let password = host.manifest().files.get(REJOIN_PASSWORD);
+    let url = match host.config.agents.get(name).map(|it| &it.reached) {
+        Some(pointsman_config::Reached::Http { url, .. }) => url.as_str(),
+        _ => "",
+    };
+    let input = format!(
+        "{url} {} {:?}",
+        server.address,
+        password.map(|it| &it.sha256)
+    );
+    if is_current(host, &unit, &input) {
+        return;
+    }
+
+    let verb = if is_running(&unit) {
+        "restart"
+    } else {
+        "start"
+    };
+    plan.add(format!("{verb} the agent as {unit}"), move || {
+        // A rejoin stops the server, and a restart of the agent would interrupt that rejoin.
+        let options = server_options(host, server, "the agent")?;
+
+        // An agent that was set up by hand may have a login of its own.
+        if password.is_none() && is_enabled(&unit) {
+            systemctl(&["restart", &unit])?;
+        } else {
+            let member = format!("--member={}", server.address);
+            let command = ["agent", "install", name, &member].map(str::to_owned);
+            host.run(&[&command[..], &options].concat())?;
+        }
+        Ok(host.mark_set_up(&unit, &input)?)
+    });
+}
+
+pub(super) fn plan_guard<'a>(
+    plan: &mut InstallPlan<'a>,
+    host: &'a Host,
+    server: &'a ServerPart,
+    guard: &'a GuardPart,
+) -> Result<(), String> {
+    let (_, cluster) = host.cluster(&server.cluster)?;
+    let store = store_of_guard(
+        &host.config,
+        &host.staged(CONFIGURATION),
+        &server.cluster,
+        &server.region,
+    );
+    let store = store.ok_or("the bundle's configuration has no `store.etcd`")?;
+
+    // A guard reads all of this only when it starts. It reads its certificate at each connection.
+    let login = match &cluster.kind {
+        ClusterKind::Mysql(options) => Some(&options.login),
+        _ => None,
+    };
+    let lease = cluster.guard_lease(DEFAULT_STOP_TIME);
+    let input = format!(
+        "{guard:?} {store:?} {lease:?} {login:?} {:?}",
+        host.config.sites
+    );
+    let unit = unit_name(&server.cluster, &guard.name);
+    if is_current(host, &unit, &input) {
+        return Ok(());
+    }
+
+    let verb = if is_running(&unit) {
+        "restart"
+    } else {
+        "start"
+    };
+    plan.add(
+        format!("{verb} the guard as {unit}; the server keeps running"),
+        move || {
+            let mut command = vec![
+                "guard".to_owned(),
+                server.cluster.clone(),
+                server.region.clone(),
+                "--install".to_owned(),
+                format!("--name={}", guard.name),
+            ];
+            command.extend(server_options(host, server, "the guard")?);
+            command.extend(guard.asks.iter().map(|url| format!("--ask={url}")));
+            if let Some(ca) = &guard.ask_ca {
+                command.push(format!("--ask-ca={}", Path::new(FILES).join(ca).display()));
+            }
+            if matches!(&cluster.kind, ClusterKind::Postgres(options) if options.patroni.is_some())
+            {
+                let patroni = unit_of(&process_of(host, server)?);
+                command.extend(patroni.map(|unit| format!("--unit={unit}")));
+            }
+
+            can_register(host, server, guard, &store)?;
+            host.run(&command)?;
+            Ok(host.mark_set_up(&unit, &input)?)
+        },
+    );
+    Ok(())
+}
+
+/// An installed guard decides whether its server may start, so it is installed only when it can
+/// register at once.
+fn can_register(host: &Host, server: &ServerPart, guard: &GuardPart, store: &EtcdStore) -> Applied {
+    let waits = |reason: String| Halt::Waits(format!("the guard is set up once {reason}"));
+
+    let sites = guard.asks.iter().filter_map(|url| HostPort::of_url(url));
+    let closed = Vec::from_iter(sites.filter(|it| !is_open(it)).map(|it| it.to_string()));
+    if !closed.is_empty() {
+        return Err(waits(format!(
+            "this host reaches the sites at {}",
+            closed.join(", ")
+        )));
+    }
+
+    let has_leader = host.runtime.block_on(async {
+        let client = Client::connect(store).await?;
+        let mut is_written = false;
+        for range in keys_of_sites(&store.prefix, false) {
+            is_written |= !client.all(range).await?.pairs.is_empty();
+        }
+        Ok::<_, String>(is_written)
+    });
+    if !has_leader.map_err(|why| waits(format!("this host reaches etcd: {why}")))? {
+        return Err(waits("a site leads".to_owned()));
+    }
+
+    if kind_of(host, server)? == DatabaseKind::Mysql {
+        let login = host.runtime.block_on(log_in(host, server));
+        login.map_err(|why| waits(format!("the server has Pointsman's accounts: {why}")))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,317 @@
+//! The bundles that `init` and `bundle` write. `make outages` installs them on hosts with systemd.
+
+use std::fs;
+use std::path::Path;
+
+use pointsman_bundle::{Bundle, FileReader};
+
+use super::files::assert_valid;
+use super::{doctor_of, findings, json, run, succeed};
+use crate::common::Scratch;
+
+const PAGER: &str = "https://pager.example.com/T0K3N";
+const INIT: &str = "pointsman init database --offline --system postgres --name shop.example.com \
+     --resolver 127.0.0.1:1 --region eu=192.0.2.10 --region us=198.51.100.10 \
+     --database eu=127.0.1.1:5432 --database us=localhost:5432 \
+     --name-server fra1=127.0.2.1@eu --name-server nyc1=127.0.2.2@us --witness lon1=127.0.2.3";
+const HOSTS: [&str; 5] = ["fra1", "nyc1", "lon1", "127.0.1.1", "localhost"];
+
+fn init(options: &str) -> Scratch {
+    let scratch = Scratch::new("bundles");
+    succeed(
+        scratch.path(),
+        &format!("umask 0; {INIT} --channel {PAGER} {options}"),
+    );
+    scratch
+}
+
+fn bundle(at: &Path, host: &str) -> Bundle {
+    Bundle::unpack(&fs::read(at.join(format!("hosts/{host}.tar"))).unwrap()).unwrap()
+}
+
+/// The hosts whose archive has this text anywhere.
+fn holders_of(at: &Path, text: &str) -> Vec<&'static str> {
+    let has = |host: &&str| {
+        let archive = fs::read(at.join(format!("hosts/{host}.tar"))).unwrap();
+        String::from_utf8_lossy(&archive).contains(text.trim())
+    };
+    HOSTS.into_iter().filter(has).collect()
+}
+
+fn edit(at: &Path, name: &str, old: &str, new: &str) {
+    let text = fs::read_to_string(at.join(name)).unwrap();
+    assert!(text.contains(old), "{text}");
+    fs::write(at.join(name), text.replacen(old, new, 1)).unwrap();
+}
+
+#[test]
+fn each_secret_reaches_only_the_hosts_that_use_it() {
+    let scratch = init("");
+    let at = scratch.path();
+    assert_valid(at);
+
+    let holders = |file: &str| holders_of(at, &fs::read_to_string(at.join(file)).unwrap());
+    assert_eq!(holders("on-call.secret"), ["fra1", "nyc1"]);
+    assert_eq!(
+        holders("agent-db-eu_1.token"),
+        ["fra1", "nyc1", "127.0.1.1"]
+    );
+    assert_eq!(
+        holders("agent-db-us_1.token"),
+        ["fra1", "nyc1", "localhost"]
+    );
+    assert_eq!(holders("rejoin.password"), ["127.0.1.1", "localhost"]);
+    assert_eq!(holders("db.password"), HOSTS);
+
+    let kept = succeed(at, "ls console.token *.key authority/*.key").out;
+    assert_eq!(kept.lines().count(), 7, "{kept}");
+    for file in kept.lines() {
+        assert_eq!(holders(file), [""; 0], "{file}");
+    }
+
+    for host in HOSTS {
+        let Bundle { manifest, contents } = bundle(at, host);
+        for (name, content) in contents {
+            let text = String::from_utf8(content).unwrap();
+            if text.contains("PRIVATE KEY") {
+                assert_eq!(holders_of(at, &text), [host], "{name}");
+            }
+            let is_public = [".pem", ".yaml", ".zone"]
+                .iter()
+                .any(|it| name.ends_with(it));
+            assert_eq!(
+                manifest.files[&name].reader == FileReader::Everyone,
+                is_public,
+                "{name}"
+            );
+        }
+    }
+
+    let open = "find . -mindepth 1 -perm /077 ! -name '*.yaml' ! -name '*.zone' ! -name '*.pem'";
+    assert_eq!(succeed(at, open).out, "./parent-records.txt\n");
+}
+
+#[test]
+fn only_a_member_has_a_certificate_that_the_other_members_accept() {
+    let scratch = init("");
+    let at = scratch.path();
+    succeed(
+        at,
+        "mkdir site db && tar xf hosts/fra1.tar -C site && tar xf hosts/localhost.tar -C db",
+    );
+
+    let is_accepted = |ca: &str, purpose: &str, file: &str| {
+        let verify = format!("openssl verify -x509_strict -CAfile {ca} -purpose {purpose} {file}");
+        run(at, &verify).succeeded()
+    };
+    let peers = "site/files/etcd/peer-ca.pem";
+    assert!(is_accepted(peers, "sslclient", "site/files/etcd/peer.pem"));
+    for client in ["db/files/guard-db-us.pem", "site/files/etcd-client.pem"] {
+        assert!(is_accepted("etcd-ca.pem", "sslclient", client));
+        assert!(!is_accepted("etcd-ca.pem", "sslserver", client));
+        assert!(!is_accepted(peers, "sslclient", client));
+    }
+
+    let as_site = "sslserver -verify_ip 127.0.2.1";
+    assert!(is_accepted(
+        "pointsman-ca.pem",
+        as_site,
+        "site/files/api.pem"
+    ));
+    assert!(!is_accepted(
+        "pointsman-ca.pem",
+        as_site,
+        "db/files/agent.pem"
+    ));
+}
+
+#[test]
+fn doctor_warns_before_the_certificates_expire_and_bundle_renews_them() {
+    let scratch = Scratch::new("bundles");
+    let at = scratch.path();
+    succeed(at, &format!("faketime '790 days ago' {INIT} --no-rejoin"));
+    let doctor = format!(
+        "pointsman -c pointsman.yaml --site fra1 {} --user root",
+        doctor_of("files")
+    );
+    let is_warned = || {
+        findings(&run(at, &doctor))
+            .iter()
+            .any(|it| it["kind"] == "certificate_expires")
+    };
+    let certificate = || bundle(at, "fra1").contents["api.pem"].clone();
+
+    let first = bundle(at, "fra1");
+    assert!(is_warned());
+    succeed(at, "pointsman bundle");
+    assert!(!is_warned());
+
+    let renewed = certificate();
+    assert_ne!(renewed, first.contents["api.pem"]);
+    succeed(at, "pointsman bundle");
+    assert_eq!(certificate(), renewed);
+    succeed(at, "pointsman bundle --renew");
+    assert_ne!(certificate(), renewed);
+    assert_eq!(
+        bundle(at, "fra1").contents["api.key"],
+        first.contents["api.key"]
+    );
+}
+
+#[test]
+fn the_files_of_an_edit_reach_the_sites_and_its_secrets_no_database_host() {
+    let scratch = init("");
+    let at = scratch.path();
+    succeed(
+        at,
+        "mkdir teams empty && echo hunter2hunter2 > teams/hook.token && printf '#!/bin/sh\\n' > \
+         check.sh && chmod +x check.sh && echo unrelated > notes.txt",
+    );
+    let team = "channels: {chat: {slack: {url: {file: teams/hook.token}}}}\n";
+    fs::write(at.join("teams/a.yaml"), team).unwrap();
+    let more = "include: [teams, empty]\n# password=inacomment\nservices:\n";
+    edit(at, "pointsman.yaml", "services:\n", more);
+    let check = "    layers:\n      reach: [{exec: {argv: [/etc/pointsman/check.sh], env: {TOKEN: written}}}]\n";
+    edit(at, "pointsman.yaml", "    layers:\n", check);
+    succeed(at, "pointsman bundle");
+
+    assert_eq!(holders_of(at, "hunter2hunter2"), ["fra1", "nyc1"]);
+    assert_eq!(holders_of(at, "inacomment"), ["fra1", "nyc1", "lon1"]);
+    assert_eq!(holders_of(at, "TOKEN: written"), ["fra1", "nyc1", "lon1"]);
+    assert_eq!(holders_of(at, "channels: {chat"), HOSTS);
+    assert_eq!(holders_of(at, "unrelated"), [""; 0]);
+
+    let manifest = bundle(at, "lon1").manifest;
+    assert!(manifest.files["check.sh"].is_executable);
+    assert!(manifest.directories.contains(&"empty".to_owned()));
+}
+
+#[test]
+fn an_error_names_its_fix_and_leaves_the_bundles() {
+    let scratch = init("");
+    let at = scratch.path();
+    let before = bundle(at, "fra1");
+    succeed(at, "mkdir .good && cp -r * .good");
+
+    for (change, named) in [
+        ("sed -i /nyc1:/d hosts.yaml", "nyc1: [ADDRESS]"),
+        ("sed -i s/nyc1:/nyc2:/ hosts.yaml", "`nyc2`"),
+        (
+            "sed -i s/127.0.2.2/127.0.2.9/ hosts.yaml",
+            "store.etcd.endpoints",
+        ),
+        ("sed -i s/127.0.2.2/127.0.2.1/ hosts.yaml", "twice"),
+        ("sed -i s/^guards/gaurds/ hosts.yaml", "gaurds"),
+        ("rm hosts.yaml", "installation:"),
+        ("rm db.password", "db.password"),
+        ("rm -r authority", "backup"),
+        ("echo bogus: 1 >> pointsman.yaml", "bogus"),
+    ] {
+        let output = run(at, &format!("{change}; pointsman bundle"));
+        assert!(
+            !output.succeeded() && output.err.contains(named),
+            "{change}: {output}"
+        );
+        assert!(bundle(at, "fra1") == before, "{change}");
+        succeed(at, "cp -r .good/* .");
+    }
+}
+
+#[test]
+fn a_later_member_cannot_create_a_cluster_and_a_retired_site_has_no_bundle() {
+    let scratch = init("");
+    let at = scratch.path();
+    let may_found = |host| bundle(at, host).manifest.host.etcd.unwrap().may_found;
+    assert!(may_found("fra1"));
+
+    succeed(
+        at,
+        "sed -i 's/lon1:/ams1:/; s/127.0.2.3/127.0.2.4/' hosts.yaml pointsman.yaml",
+    );
+    succeed(at, "pointsman bundle");
+    assert!(!may_found("fra1") && !may_found("ams1"));
+    assert!(!at.join("hosts/lon1.tar").exists());
+
+    let guard = bundle(at, "localhost")
+        .manifest
+        .host
+        .servers
+        .remove(0)
+        .guard;
+    assert!(
+        guard
+            .unwrap()
+            .asks
+            .contains(&"https://127.0.2.4:8443".to_owned())
+    );
+}
+
+#[test]
+fn the_ca_of_an_existing_etcd_reaches_every_host() {
+    let scratch = Scratch::new("bundles");
+    let at = scratch.path();
+    succeed(
+        at,
+        "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=ca \
+         -keyout mine.key -out mine.pem",
+    );
+    let etcd = "--etcd https://127.0.2.1:2379 --etcd-ca mine.pem";
+
+    let printed = succeed(at, &format!("{INIT} {etcd} --to bundled"));
+    let ca = fs::read_to_string(at.join("mine.pem")).unwrap();
+    assert_eq!(holders_of(&at.join("bundled"), &ca), HOSTS);
+    assert!(
+        bundle(&at.join("bundled"), "fra1")
+            .manifest
+            .host
+            .etcd
+            .is_none()
+    );
+    assert!(printed.err.contains("guard-db-eu.pem"), "{printed}");
+
+    let printed = succeed(at, &format!("{INIT} {etcd} --to by-hand --manual"));
+    assert!(printed.out.contains("/mine.pem"), "{printed}");
+}
+
+#[test]
+fn five_hosts_fail_over_and_back_within_ten_commands() {
+    let scratch = Scratch::new("bundles");
+    let printed = json(&succeed(
+        scratch.path(),
+        &format!("{INIT} -o json --channel {PAGER}"),
+    ));
+    let steps = printed["steps"].as_array().unwrap();
+    let commands = Vec::from_iter(steps.iter().filter_map(|step| step["command"].as_str()));
+
+    assert!(
+        commands.len() < 10,
+        "`init` is one of the ten: {commands:?}"
+    );
+    assert_eq!(
+        commands
+            .iter()
+            .filter(|it| it.contains("install --yes"))
+            .count(),
+        5
+    );
+    assert_eq!(printed["console"], "https://127.0.2.1:8443/");
+}
+
+#[test]
+fn a_site_behind_nat_listens_on_its_private_address_and_can_share_a_database_host() {
+    let scratch = init("--private-address fra1=127.0.1.1");
+    let at = scratch.path();
+
+    let Bundle { manifest, contents } = bundle(at, "fra1");
+    assert_eq!(manifest.host.addresses, ["127.0.1.1", "127.0.2.1"]);
+    assert_eq!(manifest.host.servers.len(), 1);
+    assert_eq!(
+        manifest.files["db.password"].reader,
+        FileReader::DaemonAndDatabase
+    );
+    assert_eq!(manifest.files["on-call.secret"].reader, FileReader::Daemon);
+
+    let text = |name: &str| String::from_utf8_lossy(&contents[name]).into_owned();
+    assert!(text("pointsman.yaml").contains("127.0.1.1:53"));
+    assert!(text("gtm.example.com.zone").contains("A 127.0.2.1"));
+}
