@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import manual
+import network
 from commands import expect, until
 from guards import GUARD, until_guarded
 from hosts import Host
@@ -14,6 +15,7 @@ from infrastructure import etcdctl
 from installation import (
     CONFIGURATION,
     DIRECTORY,
+    UNITS,
     WORKSPACE,
     as_operator,
     edit,
@@ -23,7 +25,7 @@ from installation import (
 )
 from lab import Lab, Metrics
 from layouts import MONITOR, STANDBY, WRITER, Node, Place
-from postgresql import ACCESS_FILE
+from postgresql import ACCESS_FILE, POSTGRESQL_UNIT
 from servers import server_process
 
 PAGE = "manage-hosts"
@@ -56,18 +58,23 @@ def voters(site: Host) -> int:
 def add_site(lab: Lab) -> None:
     """The site also gets an etcd member, which makes the other sites hand over to a new process."""
     site = lab.hosts[NEW_SITE]
-    example = {"203.0.113.99": NEW_SITE.address}
-    entry = manual.edited(block(lab, "dxb1: {"), example)
-    endpoint = f'endpoints: ["https://{NEW_SITE.address}:2479", '
-    edit(lab, "pointsman.yaml", {"\nsites:\n": f"\nsites:\n  {entry}\n", "endpoints: [": endpoint})
-    edit(lab, "hosts.yaml", {"\nsites:\n": f"\nsites:\n  {manual.edited(block(lab, 'dxb1: ['), example)}\n"})
+    for name, text in [("pointsman.yaml", "dxb1: {"), ("hosts.yaml", "dxb1: [")]:
+        entry = manual.edited(block(lab, text), {"203.0.113.99": NEW_SITE.address}).splitlines()[-1]
+        edit(lab, name, {"\nsites:\n": f"\nsites:\n{entry}\n"})
+    edit(lab, "pointsman.yaml", {"endpoints: [": f'endpoints: ["https://{NEW_SITE.address}:2479", '})
     commands = write_bundles(lab)
 
-    for name in [NEW_SITE.name, WRITER.name]:
-        over_ssh(lab, commands.pop(name))
-        expect("the new site to observe while a guard does not ask it", mode_of(site) == "observe")
-    for name in [STANDBY.name, *(it.node.name for it in lab.sites)]:
-        over_ssh(lab, commands.pop(name))
+    # This guard cannot be installed again before the new site runs, and must still let its server start.
+    over_ssh(lab, commands.pop(STANDBY.name))
+    standby = lab.hosts[STANDBY]
+    standby.shell("systemctl stop pointsman-install")
+    standby.shell(f"systemctl restart {GUARD}; systemctl restart {POSTGRESQL_UNIT}")
+
+    over_ssh(lab, commands.pop(NEW_SITE.name))
+    expect("the new site to observe while a guard does not ask it", mode_of(site) == "observe")
+    standby.shell("systemctl start pointsman-install")
+    for command in commands.values():
+        over_ssh(lab, command)
     until_complete(lab)
     expect("the new site to act", mode_of(site) == "act")
     expect("four members that vote", voters(site) == len(lab.sites) + 1)
@@ -174,7 +181,13 @@ def refuse_bundles(lab: Lab) -> None:
     expect_no_change(lab, site, own, "--yes", "symbolic link")
     site.shell(f"mv /root/rejoin.yaml {DIRECTORY}")
 
-    edit(lab, "pointsman.yaml", {"strict: true": "strict: false"})
+    # A new listener needs a new process, which must not hide that the reload guard has refused the files.
+    hazard, listener = {"strict: true": "strict: false"}, {"\nlisten:\n": '\nlisten:\n  serving: "127.0.0.1:8056"\n'}
+    edit(lab, "pointsman.yaml", hazard | listener)
+    write_bundles(lab)
+    expect_no_change(lab, site, own, "--yes", "were restored")
+
+    edit(lab, "pointsman.yaml", {new: old for old, new in listener.items()})
     write_bundles(lab)
     expect_no_change(lab, site, own, "--yes", "install BUNDLE --accept")
     refusal = with_bundle(lab, site, own, "pointsman install --yes - 2>&1", check=False)
@@ -221,10 +234,53 @@ def keep_quorum(lab: Lab) -> None:
     expect("the postponed restart", processes([second], ETCD) != before)
 
 
+def replace_host_behind_firewall(lab: Lab) -> None:
+    """The new host reaches no member at first, and so takes itself for a founder."""
+    first, second, new = lab.sites
+    with network.cut(new.node.address, first.node.address, second.node.address):
+        new.shell(f"systemctl disable --now {ETCD}; rm -r /var/lib/{ETCD} /var/lib/pointsman-install")
+        report = over_ssh(lab, write_bundles(lab)[new.node.name])
+        expect("the host to found a cluster", "one of the first members" in "".join(report["changes"]))
+    until_complete(lab)
+    expect("the new member to serve", "true" not in etcdctl(new, "member list") and voters(new) == len(lab.sites))
+    etcdctl(new, "endpoint health")
+
+
+def recover_etcd(lab: Lab) -> None:
+    """The member that still has its data is installed last."""
+    *lost, last = lab.sites
+    for site in lost:
+        site.shell(f"systemctl stop {ETCD}; rm -r /var/lib/{ETCD}/*")
+    refusal = lost[0].shell("pointsman uninstall --yes 2>&1", check=False)
+    expect(f"a site on which the writer depends to stay: {refusal}", "Repair etcd first" in refusal)
+    expect("a hint", "Recover etcd" in lost[0].shell("pointsman install --yes"))
+
+    lab.hosts[MONITOR].append(f"{WORKSPACE}/hosts.yaml", f"{block(lab, 'etcd_generation')}\n")
+    commands = write_bundles(lab)
+    for site in lab.sites:
+        over_ssh(lab, commands[site.node.name])
+    until_complete(lab)
+    expect("three members that vote", voters(last) == len(lab.sites))
+    expect("the roles in the new etcd", "guard/db/" in etcdctl(last, "role list"))
+    lab.until_calm()
+    until_guarded(lab)
+
+
+def remove_guards(lab: Lab) -> None:
+    """A guard that lost its certificate would stop its writer."""
+    edit(lab, "hosts.yaml", {"guards: true": "guards: false"})
+    over_ssh(lab, write_bundles(lab)[WRITER.name])
+    expect("the guard to be removed", not list(lab.hosts[WRITER].path(UNITS).glob(f"{GUARD}*")))
+
+    edit(lab, "hosts.yaml", {"guards: false": "guards: true"})
+    over_ssh(lab, write_bundles(lab)[WRITER.name])
+    until_guarded(lab)
+
+
 @contextmanager
 def refused(lab: Lab) -> Iterator[None]:
     before = server_process(lab)
-    for step in [limit_secrets, refuse_bundles, keep_quorum]:
+    for step in [limit_secrets, refuse_bundles, keep_quorum, replace_host_behind_firewall, recover_etcd, remove_guards]:
         logging.info("refusals: %s", step.__name__)
         step(lab)
         lab.until_calm()

@@ -411,7 +411,6 @@ SCENARIOS = [
     region_power_cut(PostgresqlPairs, FAIL_OVER),
     replace(
         host_power_cut(PostgresqlRpm, (Outcome.MOVE, None)),
-        layouts=(Layout.TWO_DATA_CENTRES,),
         before_boot=without_package_and_polkit,
     ),
     replace(host_power_cut(Mariadb, FAIL_OVER), bound=HOST_BOUND),

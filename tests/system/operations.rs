@@ -905,6 +905,7 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
     ];
     let source = concat!(
         include_str!("../../crates/daemon/admin/src/tls.rs"),
+        include_str!("../../crates/daemon/control/src/expiries.rs"),
         include_str!("../../crates/daemon/control/src/telemetry.rs"),
         include_str!("../../crates/daemon/control/src/telemetry/pools.rs"),
         include_str!("../../crates/daemon/control/src/telemetry/declared.rs"),

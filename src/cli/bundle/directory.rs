@@ -10,7 +10,7 @@ use pointsman_base::{SecretRef, SourceText};
 use pointsman_bundle::{
     FileReader, HostPlan, Mention, ServerPart, files_of_host, mentions, without_secrets,
 };
-use pointsman_config::{Config, yaml};
+use pointsman_config::{Config, literal_secrets, yaml};
 use pointsman_decide::Setup;
 use pointsman_scaffold::{AGENT_CERTIFICATE, AGENT_KEY, CONFIGURATION, REJOIN_PASSWORD};
 use pointsman_sys::{self as sys, ConfigFile, ConfigFiles};
@@ -188,11 +188,8 @@ impl OperatorDirectory {
             readers.entry(name).or_insert(reader);
         }
         if host.site.is_some() {
-            readers.extend(
-                self.public
-                    .iter()
-                    .map(|it| (it.clone(), FileReader::Everyone)),
-            );
+            let each = self.public.iter();
+            readers.extend(each.map(|name| (name.clone(), self.reader_at_site(host, name))));
         }
 
         let mut files = BTreeMap::new();
@@ -223,6 +220,19 @@ impl OperatorDirectory {
             }
         }
         Ok(files)
+    }
+
+    /// Sites compare their configurations, so each gets the secrets that are written in them.
+    fn reader_at_site(&self, host: &HostPlan, name: &str) -> FileReader {
+        let mut sources = self.sites[0].sources.texts.values();
+        let source = sources.find(|it| self.name_of(Path::new(it.name())).as_deref() == Some(name));
+        if source.is_none_or(|it| literal_secrets(it).is_empty()) {
+            FileReader::Everyone
+        } else if host.has_database_services() {
+            FileReader::DaemonAndDatabase
+        } else {
+            FileReader::Daemon
+        }
     }
 
     /// The files that agents and guards use, although the configuration does not name them.

@@ -191,10 +191,12 @@ async fn check(guard: &GuardSettings, own: &GuardUnit, server: &str) -> Result<(
         .map_err(|why| format!("cannot reach etcd: {why}"))?;
     if registration == Registration::Vouches && !own.path().exists() {
         return Err(format!(
-            "{} already has a guard named `{}`. Check the region, and give each of its servers a \
-             `--name`. If that guard is gone, run this command with `--forget` instead of \
-             `--install` first",
-            guard.region, guard.name
+            "{region} already has a guard named `{name}`. Check the region, and give each of its \
+             servers a `--name`. If that guard is gone, first run:\n  \
+             pointsman guard {cluster} {region} --name {name} --forget",
+            cluster = guard.cluster,
+            region = guard.region,
+            name = guard.name
         ));
     }
 

@@ -21,7 +21,7 @@ use pointsman_sys as sys;
 use self::service::Service;
 use super::args::{Common, GuardArguments};
 use super::exit::{Done, Exit};
-use super::text::print_message;
+use super::text::{complain, print_message};
 
 pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
     if arguments.uninstall {
@@ -31,8 +31,8 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         return Ok(());
     }
 
-    // A database host is no site, and `--forget` is typed in an emergency.
-    if arguments.forget && common.site.is_none() {
+    // A database host is no site. A name in its unit would stop working when that site is retired.
+    if common.site.is_none() {
         let sites = sys::ConfigFile::read(&common.config)?.sites();
         if let (None, Some(first)) = (&sites.own, sites.listed.first()) {
             sys::name_site(first.clone());
@@ -48,7 +48,7 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         name,
         lease: given_lease,
         stops_within,
-        sites,
+        mut sites,
         ask_ca,
         log,
         ..
@@ -95,11 +95,22 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
 
     let server = server(&config, cluster_id, region_id, &name, data).map_err(no)?;
     if !sites.is_empty() && sites.len() != config.sites.len() {
-        return Err(no(format!(
+        let why = format!(
             "`--ask` names {} sites, and there are {}: all have to confirm",
             sites.len(),
             config.sites.len()
-        )));
+        );
+        if arguments.install {
+            return Err(no(why));
+        }
+
+        // The configuration has changed before the unit. A guard that refused to start would keep
+        // its server from starting, and only a running server gets a new guard.
+        complain(&format!(
+            "warning: {why}. Until this guard is installed again, it stops a writer while etcd is \
+             down"
+        ));
+        sites.clear();
     }
 
     let lease =

@@ -33,8 +33,12 @@ const JOIN: &str = "/etc/pointsman/etcd/join.env";
 const MAY_JOIN: &str = "MAY_JOIN=true\n";
 /// The variables with which root can use `etcdctl`.
 pub(super) const ETCDCTL: &str = "/etc/pointsman/etcd/etcdctl.env";
-/// The part in the record that shows that the cluster has had a quorum.
-pub(super) const ROLES: &str = "etcd roles";
+/// The part in the record for the users of the cluster.
+const ROLES: &str = "etcd roles";
+/// The part in the record that shows that this member has served with its present data.
+pub(super) const SERVED: &str = "etcd member";
+/// The key that a member holds while it restarts.
+const RESTART_KEY: &str = "/pointsman-install/restart";
 /// The time for a start, an election, or the copy of a small database.
 const STARTS_WITHIN: Duration = Duration::from_secs(30);
 
@@ -96,16 +100,14 @@ impl<'a> Member<'a> {
             plan.add(format!("enable {ETCD_UNIT}"), || self.finish_start());
         }
 
-        let is_learner = seen.own_member(self.own).is_some_and(|it| it.is_learner);
-        if is_learner || matches!(joining, Joining::Add | Joining::Replace | Joining::Wait) {
-            plan.add(
-                "let the etcd member vote, once it has copied the data",
-                || self.promote(),
-            );
+        if joining != Joining::Resume || !self.has_served() {
+            plan.add("let the etcd member vote, once it has the data", || {
+                self.await_vote()
+            });
         }
 
         let roles = etcd_cluster::roles(self.host, &self.store.prefix);
-        let input = format!("{} {roles:?}", self.host.manifest().installation);
+        let input = format!("{} {roles:?}", self.own.cluster);
         if !self.host.is_set_up(ROLES, &input) {
             plan.add(
                 "give the sites and the guards their roles in etcd",
@@ -169,7 +171,11 @@ impl<'a> Member<'a> {
     }
 
     fn data(&self) -> PathBuf {
-        Path::new(ETCD_DATA).join(&self.host.manifest().installation)
+        Path::new(ETCD_DATA).join(&self.own.cluster)
+    }
+
+    fn has_served(&self) -> bool {
+        self.host.is_set_up(SERVED, &self.own.cluster)
     }
 
     fn has_data(&self) -> bool {
@@ -180,7 +186,8 @@ impl<'a> Member<'a> {
         let memberships = self.host.record().etcd_memberships;
         Joining::decide(&JoinFacts {
             has_data: self.has_data(),
-            has_had_data: memberships.contains(&self.host.manifest().installation),
+            has_served_here: self.has_served(),
+            has_had_data: memberships.contains(&self.own.cluster),
             may_found: self.own.may_found,
             members: seen.listed.as_deref(),
             has_quorum: seen.client.is_some(),
@@ -189,7 +196,14 @@ impl<'a> Member<'a> {
 
     /// Decides again, because the cluster may have changed while the operator read the plan.
     fn join(&self) -> Applied {
-        let seen = self.see();
+        let mut seen = self.see();
+
+        // The last member of an earlier cluster would keep the founders from creating the new one.
+        if seen.client.is_none() && !self.has_data() && is_running(ETCD_UNIT) {
+            systemctl(&["stop", ETCD_UNIT])?;
+            seen = self.see();
+        }
+
         let joining = self.joining(&seen);
         let members = match (joining, &seen.client) {
             (Joining::Found, _) => None,
@@ -199,7 +213,9 @@ impl<'a> Member<'a> {
                 Some(self.add(client, seen.own_member(self.own))?)
             }
             _ => {
-                let why = "the etcd member starts once this host reaches a quorum of the others";
+                let why = "the etcd member starts once this host reaches a quorum of the others. If \
+                           most members have lost their data, follow \"Recover etcd\" in the \
+                           manual's page \"Manage the hosts\"";
                 return Err(Halt::Waits(why.to_owned()));
             }
         };
@@ -230,10 +246,10 @@ impl<'a> Member<'a> {
         );
         write_public(Path::new(ETCDCTL), &variables)?;
 
-        let installation = self.host.manifest().installation.clone();
+        let cluster = self.own.cluster.clone();
         Ok(self.host.update_record(|record| {
-            record.etcd_memberships.retain(|it| *it != installation);
-            record.etcd_memberships.push(installation);
+            record.etcd_memberships.retain(|it| *it != cluster);
+            record.etcd_memberships.push(cluster);
             record.options.etcd_program = Some(self.program.path.clone());
         })?)
     }
@@ -247,6 +263,8 @@ impl<'a> Member<'a> {
         if is_running(ETCD_UNIT) {
             systemctl(&["stop", ETCD_UNIT])?;
         }
+        self.host
+            .update_record(|record| drop(record.parts.remove(SERVED)))?;
         if self.data().exists() {
             let time = Clock.now().wall.strftime("%Y%m%dT%H%M%SZ");
             let aside = format!("{}-until-{time}", self.data().display());
@@ -292,52 +310,70 @@ impl<'a> Member<'a> {
              {MAY_JOIN}",
             cluster.join(","),
             if members.is_some() { "existing" } else { "new" },
-            manifest.installation
+            self.own.cluster
         );
         write_public(Path::new(JOIN), &text)
     }
 
-    fn promote(&self) -> Applied {
-        let waits = |why: String| Halt::Waits(format!("the etcd member does not vote yet: {why}"));
+    /// Promotes a learner, and waits until the member serves.
+    fn await_vote(&self) -> Applied {
         if !is_running(ETCD_UNIT) {
             return Ok(());
         }
+        self.await_quorum()?;
 
-        within(STARTS_WITHIN, || {
+        let votes = || {
             let seen = self.see();
-            match (seen.own_member(self.own), &seen.client) {
-                (Some(own), Some(client)) if own.is_learner => {
-                    Ok(self.host.runtime.block_on(client.promote_member(own.id))?)
-                }
-                (Some(_), Some(_)) => Ok(()),
-                _ => Err("the others have no quorum".to_owned()),
+            if let (Some(own), Some(client)) = (seen.own_member(self.own), &seen.client)
+                && own.is_learner
+            {
+                self.host.runtime.block_on(client.promote_member(own.id))?;
             }
-        })
-        .map_err(waits)
+            seen.is_own_healthy()
+                .then_some(())
+                .ok_or(has_failed(ETCD_UNIT))
+        };
+        within(STARTS_WITHIN, votes).map_err(|why: String| {
+            Halt::Waits(format!("the etcd member does not vote yet: {why}"))
+        })?;
+        Ok(self.host.mark_set_up(SERVED, &self.own.cluster)?)
     }
 
     fn restart(&self) -> Applied {
-        if !self
+        let waits = || {
+            Halt::Waits(
+                "the etcd member restarts once the others have a quorum without it".to_owned(),
+            )
+        };
+        let runtime = &self.host.runtime;
+
+        // Two hosts may be waiting for the same member to return, and would then restart together.
+        let turn = runtime.block_on(etcd_cluster::take(
+            &self.store,
+            RESTART_KEY,
+            3 * STARTS_WITHIN,
+        ));
+        let (client, lease) = turn.ok().flatten().ok_or_else(waits)?;
+        let restarted = if self
             .see()
             .listed
             .is_some_and(|members| can_restart(&members))
         {
-            let why = "the etcd member restarts once the others have a quorum without it";
-            return Err(Halt::Waits(why.to_owned()));
-        }
+            self.restart_now()
+        } else {
+            Err(waits())
+        };
 
+        // If this fails, the lease expires.
+        let _ = runtime.block_on(client.revoke(lease));
+        restarted
+    }
+
+    fn restart_now(&self) -> Applied {
         write_unit(ETCD_UNIT, &self.unit())?;
         systemctl(&["restart", ETCD_UNIT])?;
 
-        // The operator continues with the next member, which the quorum must then not need.
-        let is_back = || {
-            let members = self.see().listed.unwrap_or_default();
-            members
-                .iter()
-                .any(|it| it.is_here && it.is_healthy)
-                .then_some(())
-                .ok_or(())
-        };
+        let is_back = || self.see().is_own_healthy().then_some(()).ok_or(());
         within(STARTS_WITHIN, is_back).map_err(|()| has_failed(ETCD_UNIT))?;
         self.finish_start()
     }
@@ -355,9 +391,9 @@ impl<'a> Member<'a> {
         let connected = within(limit, || {
             self.host.runtime.block_on(Client::connect(&self.store))
         });
-        connected
-            .map(drop)
-            .map_err(|_| Halt::Waits("etcd gets its roles once it has a quorum".to_owned()))
+        connected.map(drop).map_err(|_| {
+            Halt::Waits("the set-up of etcd continues once it has a quorum".to_owned())
+        })
     }
 
     fn unit(&self) -> String {

@@ -1,6 +1,7 @@
 //! Asks Pointsman's own etcd about its members, and gives it its roles.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use pointsman_bundle::EtcdPart;
@@ -8,7 +9,7 @@ use pointsman_bundle::etcd_files::{ADMINISTRATOR, SITE_USER};
 use pointsman_bundle::membership::ListedEtcdMember;
 use pointsman_config::EtcdStore;
 use pointsman_guard::keys_of_sites;
-use pointsman_io::etcd::messages::Range;
+use pointsman_io::etcd::messages::{Compare, Expected, Operation, Range, Transaction};
 use pointsman_io::etcd::{Client, EtcdMember, below};
 use pointsman_store_protocol::guards::of_region;
 
@@ -25,6 +26,11 @@ pub(super) struct SeenCluster {
 }
 
 impl SeenCluster {
+    pub fn is_own_healthy(&self) -> bool {
+        let mut members = self.listed.iter().flatten();
+        members.any(|it| it.is_here && it.is_healthy && it.votes)
+    }
+
     pub fn own_member(&self, own: &EtcdPart) -> Option<&EtcdMember> {
         let mut members = self.members.iter().flatten();
         members.find(|it| it.peer_urls.contains(&own.peer_url()))
@@ -93,6 +99,22 @@ async fn examine(store: &EtcdStore, own: &EtcdPart, member: &EtcdMember) -> List
         votes: !member.is_learner,
         is_healthy: !alone.endpoints.is_empty() && Client::connect(&alone).await.is_ok(),
     }
+}
+
+/// Creates a key that ends with the returned lease; `None` if another host has it.
+pub(super) async fn take(
+    store: &EtcdStore,
+    key: &str,
+    time: Duration,
+) -> Result<Option<(Client, i64)>, String> {
+    let client = Client::connect(store).await?;
+    let lease = client.grant(time).await?;
+    let transaction = Transaction {
+        when: vec![Compare::new(key, Expected::Version(0))],
+        ..Transaction::of([Operation::put(key.to_owned(), String::new(), lease)])
+    };
+    let is_taken = client.transact(transaction).await?.succeeded;
+    Ok(is_taken.then_some((client, lease)))
 }
 
 /// What a user may read, and what it may also write.

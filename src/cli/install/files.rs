@@ -15,6 +15,7 @@ use crate::cli::account::{Account, SERVICE_USER};
 use crate::cli::systemd::PACKAGED;
 
 pub(super) const ETCD_USER: &str = "pointsman-etcd";
+const NAMES_PER_LINE: usize = 4;
 
 /// A file's content, and who may use it.
 #[derive(Clone, PartialEq, Eq)]
@@ -79,7 +80,8 @@ impl FilePlan {
     /// One line for each kind of change.
     pub fn describe(&self, host: &Host) -> Vec<String> {
         let line = |verb, names: Vec<&str>| {
-            (!names.is_empty()).then(|| format!("{verb} {}", names.join(", ")))
+            let rows = Vec::from_iter(names.chunks(NAMES_PER_LINE).map(|it| it.join(", ")));
+            (!names.is_empty()).then(|| format!("{verb} {}", rows.join(",\n  ")))
         };
 
         let mut unchanged = self.with(FileChange::None);
@@ -188,10 +190,12 @@ impl FilePlan {
 impl Undo {
     /// Restores the earlier files, and adds that to the message of the failure.
     pub fn after(self, why: String) -> String {
-        let each = self
+        // On a full disk, the file that could not be replaced cannot be written again either.
+        let changed = self
             .0
             .iter()
-            .map(|(path, earlier)| put(path, earlier.as_ref()));
+            .filter(|(path, earlier)| read(path).as_ref() != Ok(earlier));
+        let each = changed.map(|(path, earlier)| put(path, earlier.as_ref()));
         let failures = Vec::from_iter(each.filter_map(Result::err));
         if failures.is_empty() {
             format!("{why}\nThe earlier files were restored.")

@@ -130,11 +130,36 @@ impl Host {
     /// Runs a command of the installed program, with the installed configuration.
     pub fn run(&self, arguments: &[impl AsRef<str>]) -> Result<String, String> {
         let mut command = Command::new(self.program.path());
-        for variable in [CONFIG_VARIABLE, CONTROL_VARIABLE, "POINTSMAN_SERVER"] {
+        for variable in [
+            CONFIG_VARIABLE,
+            CONTROL_VARIABLE,
+            SITE_VARIABLE,
+            "POINTSMAN_SERVER",
+        ] {
             command.env_remove(variable);
         }
-        command.env(SITE_VARIABLE, &self.config.site.name);
+
+        // A guard would write the name into its unit, and needs none.
+        if arguments.first().is_some_and(|it| it.as_ref() != "guard") {
+            command.env(SITE_VARIABLE, &self.config.site.name);
+        }
         output_of(command.args(arguments.iter().map(AsRef::as_ref)), "")
+    }
+
+    /// Whether an earlier run was interrupted during this change, or has failed in it.
+    pub fn is_unfinished(&self, change: &str) -> bool {
+        self.record.borrow().unfinished.contains(change)
+    }
+
+    /// Makes a change whose first half would hide from the next run that the second is missing.
+    pub fn journaled(
+        &self,
+        change: &str,
+        apply: impl FnOnce() -> Result<(), String>,
+    ) -> Result<(), String> {
+        self.update_record(|record| record.unfinished.extend([change.to_owned()]))?;
+        apply()?;
+        self.update_record(|record| record.unfinished.retain(|it| it != change))
     }
 }
 

@@ -23,6 +23,7 @@ mod services;
 mod site;
 mod source;
 mod steps;
+mod surplus;
 mod system;
 mod verify;
 
@@ -81,8 +82,8 @@ pub(super) fn run(common: &Common, given: &InstallArguments) -> Done {
         report.failure = report.failure.or(scheduled.err());
     }
     if report.failure.is_none() {
-        report.failure = verify::own_services(&host, common).err();
-        report.missing = verify::elsewhere(&host);
+        report.failure = verify::own_services(&host, common, !report.waiting.is_empty()).err();
+        report.missing = verify::missing(&host);
     }
 
     let result = if report.waiting.is_empty() {

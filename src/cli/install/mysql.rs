@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use pointsman_agent::ServerProcess;
 use pointsman_bundle::{ServerPart, with_block};
-use pointsman_config::MysqlOptions;
+use pointsman_config::{MysqlOptions, RestartedWriter};
 use pointsman_scaffold::grants::{self, REJOIN_USER, USER, only_from};
 use pointsman_scaffold::{REJOIN_PASSWORD, System};
 
@@ -17,7 +17,8 @@ use super::host::Host;
 use super::network::admitted_by;
 use super::plan::InstallPlan;
 use super::server::{
-    ADMINISTRATOR_HINT, administrators_password, has_agents, process_of, replace, sql_password,
+    ADMINISTRATOR_HINT, administrators_password, has_agents, is_roots, process_of, replace,
+    sql_password,
 };
 use super::system::output_of;
 use crate::cli::account::Account;
@@ -25,11 +26,13 @@ use crate::cli::agent::option_file;
 
 const OPTIONS: &str = "\
 [mysqld]
-# From the next start on, only Pointsman lets the server accept writes.
-read_only = ON
 log_slave_updates = ON
 # A promotion can wait this long.
 slave_net_timeout = 10
+";
+const READ_ONLY: &str = "\
+# From the next start on, only Pointsman lets the server accept writes.
+read_only = ON
 ";
 const CLONE: &str = "plugin_load_add = mysql_clone.so\n";
 const TIMEOUT_IN_SECONDS: u32 = 10;
@@ -55,10 +58,11 @@ impl Shell {
         let mut programs =
             directories.flat_map(|it| ["mariadb", "mysql"].map(|name| it.join(name)));
 
+        // Root runs the client, so the database's user must not be able to choose it.
         let user = host.record().options.login.map(|it| format!("--user={it}"));
         Ok(Self {
             program: programs
-                .find(|it| it.is_file())
+                .find(|it| is_roots(it))
                 .ok_or("install the client `mysql` or `mariadb`")?,
             options: Vec::from_iter(user),
             password: administrators_password(host)?,
@@ -138,7 +142,9 @@ pub(super) fn plan<'a>(
     if options.login.user == USER {
         preparation.plan_accounts(plan, options)?;
     }
-    preparation.plan_option_file(plan, Path::new(&option_file(process)))?;
+    // Without `reopen`, a writer that starts read-only would wait for an operator.
+    let reopens = options.restarted_writer == RestartedWriter::Reopen;
+    preparation.plan_option_file(plan, Path::new(&option_file(process)), reopens)?;
     preparation.plan_timeout(plan);
     preparation.note_the_rest(plan, options);
     Ok(())
@@ -218,7 +224,20 @@ impl<'a> Preparation<'a> {
         });
     }
 
-    fn plan_option_file(&self, plan: &mut InstallPlan<'a>, main: &Path) -> Result<(), String> {
+    fn plan_option_file(
+        &self,
+        plan: &mut InstallPlan<'a>,
+        main: &Path,
+        reopens: bool,
+    ) -> Result<(), String> {
+        // The server's own command line names the file.
+        if main.extension().is_none_or(|it| it != "cnf") {
+            return Err(format!(
+                "the option file {} does not end with .cnf",
+                main.display()
+            ));
+        }
+
         // The file that is read last decides.
         let main_text = fs::read_to_string(main).unwrap_or_default();
         let mut included = main_text
@@ -238,11 +257,12 @@ impl<'a> Preparation<'a> {
         let with = |options: &str| {
             with_block(&earlier, options, false).map_err(|why| format!("{}: {why}", path.display()))
         };
-        let with_clone = format!("{OPTIONS}{CLONE}");
+        let always = format!("{OPTIONS}{}", if reopens { READ_ONLY } else { "" });
+        let with_clone = format!("{always}{CLONE}");
         let options = if self.lacks_clone() || with(&with_clone)? == earlier {
             &with_clone
         } else {
-            OPTIONS
+            &always
         };
         let text = with(options)?;
         if text != earlier {
@@ -260,16 +280,20 @@ impl<'a> Preparation<'a> {
 
     /// A replica must also ask for more heartbeats, or it loses an idle writer.
     fn plan_timeout(&self, plan: &mut InstallPlan<'a>) {
+        let host = self.host;
+        let name = format!("timeout of {}", self.server.address);
+        let was_interrupted = host.is_unfinished(&name) && !self.replication.is_empty();
         let timeout = self
             .facts
             .get("slave_net_timeout")
             .and_then(|it| it.parse().ok());
-        if timeout.is_none_or(|seconds: u32| seconds <= TIMEOUT_IN_SECONDS) {
+        if timeout.is_none_or(|seconds: u32| seconds <= TIMEOUT_IN_SECONDS) && !was_interrupted {
             return;
         }
 
         let count = |text| self.replication.matches(text).count();
-        let is_replicating = count("_IO_Running:") == 1 && count("_Running: Yes") == 2;
+        let is_running = count("_IO_Running:") == 1 && count("_Running: Yes") == 2;
+        let is_replicating = is_running || was_interrupted;
         if !self.replication.is_empty() && !is_replicating {
             let address = &self.server.address;
             return plan.note(format!(
@@ -296,9 +320,11 @@ impl<'a> Preparation<'a> {
             self.server.address
         );
         plan.add(description, move || {
-            // Replication resumes even if the change has failed.
-            let changed = shell.change(&format!("{change}{set}"));
-            Ok(shell.change(start).and(changed)?)
+            Ok(host.journaled(&name, || {
+                // Replication resumes even if the change has failed.
+                let changed = shell.change(&format!("{change}{set}"));
+                shell.change(start).and(changed)
+            })?)
         });
     }
 
@@ -306,8 +332,9 @@ impl<'a> Preparation<'a> {
         let address = &self.server.address;
         if self.lacks_clone() || !self.is("log_slave_updates", "ON") {
             plan.note(format!(
-                "Restart {address} before the first failover. A rejoin needs options that take \
-                 effect only then."
+                "Restart {address} before the first failover, because a rejoin needs options that \
+                 take effect only then. A slow restart of the writer starts a failover, so restart \
+                 the standby first, and switch over."
             ));
         }
         if self.system == System::Mariadb && self.server.agent.is_some() {

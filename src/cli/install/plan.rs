@@ -44,7 +44,7 @@ pub(super) struct InstallReport {
     pub changes: Vec<String>,
     /// What this host completes in the background.
     pub waiting: Vec<String>,
-    /// What is missing on other hosts.
+    /// What this host cannot reach yet.
     pub missing: Vec<String>,
     /// What only the operator can do or decide.
     pub notes: Vec<String>,
@@ -108,6 +108,7 @@ impl<'a> InstallPlan<'a> {
         for change in self.changes {
             match (change.apply)() {
                 Ok(()) => {}
+                Err(Halt::Waits(why)) if report.waiting.contains(&why) => {}
                 Err(Halt::Waits(why)) => report.waiting.push(why),
                 Err(Halt::Fails(why)) => {
                     let what = change.description.lines().next().unwrap_or_default();
@@ -130,7 +131,10 @@ impl InstallReport {
 
         let sections = [
             ("This host continues in the background:", &self.waiting),
-            ("Still missing elsewhere:", &self.missing),
+            (
+                "Still missing (install these hosts, or open their ports):",
+                &self.missing,
+            ),
             ("Left to you:", &self.notes),
         ];
         for (heading, items) in sections.iter().filter(|(_, items)| !items.is_empty()) {

@@ -1,6 +1,6 @@
 //! What earlier runs of `install` have done on this host.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
@@ -25,7 +25,9 @@ pub(super) struct InstallRecord {
     pub files: BTreeMap<String, String>,
     /// The checksum of the input with which each part was last set up.
     pub parts: BTreeMap<String, String>,
-    /// The installations of whose etcd this host has been a member.
+    /// The changes that were begun, and not completed.
+    pub unfinished: BTreeSet<String>,
+    /// The etcd clusters of which this host has been a member.
     pub etcd_memberships: Vec<String>,
     /// Every guard knows the site, so it may do more than observe.
     pub is_admitted: bool,

@@ -3,6 +3,7 @@
 use std::fs;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use pointsman_base::SecretRef;
 use pointsman_bundle::server_settings::{ReportedSettings, of_redis};
@@ -10,16 +11,19 @@ use pointsman_bundle::{SentinelPart, ServerPart};
 use pointsman_config::{HostPort, RedisLogin, RedisOptions};
 use pointsman_io::redis::{Info, Login, Reply, Session};
 use pointsman_io::{Contact, Net, TrustFiles};
-use pointsman_scaffold::grants::{AT_SENTINELS, OF_SENTINELS, REDIS};
+use pointsman_scaffold::acl::{AT_SENTINELS, OF_SENTINELS, REDIS};
 
 use super::host::{Host, reveal};
-use super::plan::{Applied, Halt, InstallPlan};
+use super::plan::{Halt, InstallPlan};
 use super::record::write_state;
 use super::server::{ADMINISTRATOR_HINT, LOGIN_WAIT, keep_copy, trust_of};
+use super::system::within;
 use crate::cli::account::Account;
 
 /// The directories in which packages put the configuration files.
 const CONFIGURED_IN: [&str; 3] = ["/etc/redis", "/etc/valkey", "/etc"];
+
+const APPEND_FILE_WITHIN: Duration = Duration::from_secs(600);
 
 /// A command, and how it is shown without its password.
 struct RedisCommand {
@@ -141,25 +145,70 @@ impl<'a> Caller<'a> {
         Ok(pairs.collect())
     }
 
-    /// Keeps a copy of the configuration file, which the commands rewrite.
-    fn run(&self, commands: &[RedisCommand]) -> Applied {
-        if let Reply::Text(text) = self.call(&["INFO", "server"])? {
-            let info = Info::new(&text);
-            let process = info.text("process_id").and_then(|it| it.parse().ok());
-            if let (Some(file), Some(account)) = (
-                info.text("config_file"),
-                process.and_then(Account::of_process),
-            ) {
-                keep_copy(&account, Path::new(file))?;
-            }
-        }
+    /// Keeps a copy of the configuration file, runs the commands, and then those that save them.
+    fn run(&self, commands: &[RedisCommand], saving: &[RedisCommand]) -> Result<(), String> {
+        self.keep_configuration()?;
+        self.host.journaled(&unsaved(self.address), || {
+            self.call_all(commands)?;
+            self.await_append_file()?;
+            self.call_all(saving)
+        })
+    }
 
+    fn call_all(&self, commands: &[RedisCommand]) -> Result<(), String> {
         for RedisCommand { words, shown } in commands {
             let words = Vec::from_iter(words.iter().map(String::as_str));
             self.call(&words).map_err(|why| format!("{shown}: {why}"))?;
         }
         Ok(())
     }
+
+    fn info(&self, section: &str) -> Result<String, String> {
+        match self.call(&["INFO", section])? {
+            Reply::Text(text) => Ok(text),
+            _ => Ok(String::new()),
+        }
+    }
+
+    /// The server names both the file and the user, so the copy is never made as root.
+    fn keep_configuration(&self) -> Result<(), String> {
+        let text = self.info("server")?;
+        let info = Info::new(&text);
+        let process = info.text("process_id").and_then(|it| it.parse().ok());
+        match (
+            info.text("config_file"),
+            process.and_then(Account::of_process),
+        ) {
+            (Some(file), Some(account)) if account.uid() != 0 => {
+                keep_copy(&account, Path::new(file))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// A server whose configuration has `appendonly yes` ignores its snapshot when it starts. So it
+    /// would start empty, and empty its replicas, if it crashed before its first append-only file
+    /// is complete.
+    fn await_append_file(&self) -> Result<(), String> {
+        within(APPEND_FILE_WITHIN, || {
+            let text = self.info("persistence")?;
+            let info = Info::new(&text);
+            let is_busy = ["aof_rewrite_in_progress", "aof_rewrite_scheduled"]
+                .into_iter()
+                .any(|field| info.text(field) == Some("1"));
+            if is_busy || info.text("aof_last_bgrewrite_status") == Some("err") {
+                return Err(
+                    "the server has not written its append-only file; see its log".to_owned(),
+                );
+            }
+            Ok(())
+        })
+    }
+}
+
+/// The name of the change whose commands a server may have run, and not saved.
+fn unsaved(address: &HostPort) -> String {
+    format!("redis {address}")
 }
 
 fn configured_passwords() -> Vec<String> {
@@ -183,8 +232,8 @@ fn configured_passwords() -> Vec<String> {
     passwords
 }
 
-fn describe(what: &str, commands: &[RedisCommand]) -> String {
-    let lines = Vec::from_iter(commands.iter().map(|it| it.shown.as_str()));
+fn describe(what: &str, commands: [&[RedisCommand]; 2]) -> String {
+    let lines = Vec::from_iter(commands.into_iter().flatten().map(|it| it.shown.as_str()));
     format!("{what}:\n{}", lines.join("\n"))
 }
 
@@ -209,9 +258,6 @@ pub(super) fn plan_server<'a>(
     if let Some(group) = group {
         commands.extend(caller.new_user(&group.auth, OF_SENTINELS)?);
     }
-    if !commands.is_empty() && !is("aclfile", "") {
-        commands.push(RedisCommand::new("ACL SAVE"));
-    }
     for setting in of_redis(&settings) {
         let mut command =
             RedisCommand::new(&format!("CONFIG SET {} {}", setting.name, setting.value));
@@ -219,13 +265,13 @@ pub(super) fn plan_server<'a>(
         commands.push(command);
     }
 
-    if !commands.is_empty() {
-        commands.push(RedisCommand::new("CONFIG REWRITE"));
+    if !commands.is_empty() || host.is_unfinished(&unsaved(address)) {
+        let mut saving = vec![RedisCommand::new("CONFIG REWRITE")];
+        saving.extend((!is("aclfile", "")).then(|| RedisCommand::new("ACL SAVE")));
+
         let caller = caller.clone();
-        plan.add(
-            describe(&format!("prepare {address}"), &commands),
-            move || caller.run(&commands),
-        );
+        let description = describe(&format!("prepare {address}"), [&commands, &saving]);
+        plan.add(description, move || Ok(caller.run(&commands, &saving)?));
     }
 
     if is("enable-protected-configs", "no") {
@@ -263,9 +309,10 @@ pub(super) fn plan_sentinel<'a>(
         .get(&sentinel.region)
         .ok_or("the configuration lacks this Sentinel")?;
     let caller = Caller::administrator(host, &sentinel.address, options)?;
-    let Some(new_user) = caller.new_user(&sentinels.login, AT_SENTINELS)? else {
+    let new_user = caller.new_user(&sentinels.login, AT_SENTINELS)?;
+    if new_user.is_none() && !host.is_unfinished(&unsaved(&sentinel.address)) {
         return Ok(());
-    };
+    }
 
     let servers = host.manifest().hosts().flat_map(|it| &it.servers);
     let servers = servers.filter(|it| it.cluster == sentinel.cluster);
@@ -303,14 +350,14 @@ pub(super) fn plan_sentinel<'a>(
         commands.push(command.with(reveal(password)?, "PASSWORD"));
     }
 
-    // The user comes last, because it shows that the rest is done.
-    commands.extend([new_user, RedisCommand::new("SENTINEL FLUSHCONFIG")]);
+    commands.extend(new_user);
+    let saving = [RedisCommand::new("SENTINEL FLUSHCONFIG")];
     let login = group.auth.clone();
     let what = format!(
         "prepare the Sentinel {}, once its region's servers know its user",
         sentinel.address
     );
-    plan.add(describe(&what, &commands), move || {
+    plan.add(describe(&what, [&commands, &saving]), move || {
         // With a login that a server refuses, the Sentinel would take that server for dead.
         for server in local {
             let as_sentinel = Caller {
@@ -325,7 +372,7 @@ pub(super) fn plan_sentinel<'a>(
                 ))
             })?;
         }
-        caller.run(&commands)
+        Ok(caller.run(&commands, &saving)?)
     });
     Ok(())
 }

@@ -4,13 +4,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use pointsman_agent::registered_guards;
-use pointsman_bundle::EtcdPart;
 use pointsman_bundle::membership::can_leave;
+use pointsman_bundle::{EtcdPart, ServerPart};
 
-use super::etcd::{ETCD_DATA, ETCD_UNIT, ROLES};
+use super::etcd::{ETCD_DATA, ETCD_UNIT, SERVED};
 use super::etcd_cluster::{self, as_administrator};
 use super::host::{FILES, Host};
 use super::plan::InstallPlan;
+use super::record::{SAVED_BUNDLE, STATE};
 use super::resume::RESUME_UNIT;
 use super::services::agent_unit;
 use super::site::{SITE_DROP_IN, SITE_UNIT, WRITTEN_UNIT};
@@ -35,42 +36,15 @@ pub(super) fn plan(host: &Host) -> Result<InstallPlan<'_>, String> {
     }
 
     for server in &own.servers {
-        let guard = server
-            .guard
-            .iter()
-            .find(|it| exists(&unit_name(&server.cluster, &it.name)));
-        if let Some(guard) = guard {
-            let description = format!(
-                "remove the guard of {}; the server keeps running",
-                server.address
-            );
-            plan.add(description, || {
-                host.run(&[
-                    "guard",
-                    &server.cluster,
-                    &server.region,
-                    "--uninstall",
-                    "--name",
-                    &guard.name,
-                ])?;
-                Ok(())
-            });
-        }
-
-        if let Some(name) = server.agent.as_ref().filter(|it| exists(&agent_unit(it))) {
-            plan.add(format!("remove the agent {name}"), || {
-                let restarts = ServerRestarts::of_agent(name);
-                remove_unit(&agent_unit(name), NO_FILES)?;
-                Ok(remove_unit(&restarts.socket_unit(), &restarts.files())?)
-            });
-        }
+        plan_guard_removal(&mut plan, host, server);
+        plan_agent_removal(&mut plan, server);
     }
 
     if let Some(site) = &own.site {
+        consider_guards(&mut plan, host, site)?;
         plan.add(format!("stop and disable the site {site}"), || {
             Ok(remove_site()?)
         });
-        note_guards_that_ask(&mut plan, host, site);
     }
     if let Some(member) = &own.etcd
         && exists(ETCD_UNIT)
@@ -78,20 +52,60 @@ pub(super) fn plan(host: &Host) -> Result<InstallPlan<'_>, String> {
         plan_member(&mut plan, host, member)?;
     }
 
-    plan.add("forget the bundle", || {
-        Ok(host.update_record(|record| {
+    plan.add("delete the saved bundle", || {
+        host.update_record(|record| {
             record.bundle = None;
-            record.parts.clear();
+            record.parts.retain(|part, _| part == SERVED);
             record.is_admitted = false;
-        })?)
+        })?;
+        Ok(fs::remove_file(SAVED_BUNDLE).map_err(|why| format!("{SAVED_BUNDLE}: {why}"))?)
     });
     plan.note(kept(host));
     Ok(plan)
 }
 
+pub(super) fn plan_guard_removal<'a>(
+    plan: &mut InstallPlan<'a>,
+    host: &'a Host,
+    server: &'a ServerPart,
+) {
+    let mut guards = server.guard.iter();
+    let Some(guard) = guards.find(|it| exists(&unit_name(&server.cluster, &it.name))) else {
+        return;
+    };
+
+    let unit = unit_name(&server.cluster, &guard.name);
+    plan.add(
+        format!("remove the guard {unit}; the server keeps running"),
+        || {
+            let name = format!("--name={}", guard.name);
+            host.run(&[
+                "guard",
+                &server.cluster,
+                &server.region,
+                "--uninstall",
+                &name,
+            ])?;
+            Ok(())
+        },
+    );
+}
+
+pub(super) fn plan_agent_removal<'a>(plan: &mut InstallPlan<'a>, server: &'a ServerPart) {
+    let Some(name) = server.agent.as_ref().filter(|it| exists(&agent_unit(it))) else {
+        return;
+    };
+
+    plan.add(format!("remove the agent {name}"), || {
+        let restarts = ServerRestarts::of_agent(name);
+        remove_unit(&agent_unit(name), NO_FILES)?;
+        Ok(remove_unit(&restarts.socket_unit(), &restarts.files())?)
+    });
+}
+
 fn kept(host: &Host) -> String {
     let own = host.plan();
-    let mut kept = vec![FILES, super::record::STATE];
+    let mut kept = vec![FILES, STATE];
     kept.extend(own.site.iter().map(|_| "/var/lib/pointsman"));
     kept.extend(own.etcd.iter().map(|_| ETCD_DATA));
 
@@ -118,22 +132,33 @@ fn remove_site() -> Result<(), String> {
     systemctl(&["daemon-reload"]).map(drop)
 }
 
-fn note_guards_that_ask(plan: &mut InstallPlan<'_>, host: &Host, site: &String) {
-    let guards = host
-        .config
-        .store
-        .etcd
-        .iter()
-        .flat_map(|store| host.runtime.block_on(registered_guards(store)));
-    if guards
-        .flatten()
-        .any(|guard| guard.setup.sites.contains(site))
-    {
+/// Refuses to stop a site on whose answers a writer depends right now.
+fn consider_guards(plan: &mut InstallPlan<'_>, host: &Host, site: &String) -> Result<(), String> {
+    let mut servers = host.manifest().hosts().flat_map(|it| &it.servers);
+    let has_guards = servers.any(|it| it.guard.is_some());
+    let Some(store) = &host.config.store.etcd else {
+        return Ok(());
+    };
+
+    let guards = match host.runtime.block_on(registered_guards(store)) {
+        Ok(guards) => guards,
+        Err(_) if has_guards && host.record().is_admitted && is_running(SITE_UNIT) => {
+            return Err(format!(
+                "etcd has no quorum, so the guards keep their writer running only while {site} \
+                 answers them. Repair etcd first. If no guard is left, run `systemctl stop \
+                 pointsman`, and repeat this command"
+            ));
+        }
+        Err(_) => Vec::new(),
+    };
+
+    if guards.iter().any(|guard| guard.setup.sites.contains(site)) {
         plan.note(format!(
             "Guards still ask {site}, and would stop their writer while etcd is down. Remove the \
              site from pointsman.yaml and hosts.yaml, and install new bundles on all other hosts."
         ));
     }
+    Ok(())
 }
 
 /// Refuses to stop a member that the others need.
@@ -147,7 +172,7 @@ fn plan_member<'a>(
     let listed = seen.listed.clone().unwrap_or_default();
     let member = seen.own_member(own).map(|it| it.id);
 
-    let has_served = host.record().parts.contains_key(ROLES);
+    let has_served = host.record().parts.contains_key(SERVED);
     let leaves = match (&seen.client, member) {
         (Some(_), None) => None,
         (Some(_), Some(_)) if listed.len() == 1 => {

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use pointsman_io::{
 
 use super::host::{Host, reveal};
 use crate::cli::account::Account;
+use crate::cli::systemd::unit_of;
 
 pub(super) const LOGIN_WAIT: Duration = Duration::from_secs(5);
 pub(super) const ADMINISTRATOR_HINT: &str =
@@ -33,7 +34,8 @@ pub(super) fn process_of(host: &Host, server: &ServerPart) -> Result<ServerProce
         DatabaseKind::Mysql | DatabaseKind::Redis => ServerProgram::Mysql,
     };
 
-    let mut running = Vec::from_iter(program.servers());
+    // Any user can start a program of that name, and would get the secrets of the agent.
+    let mut running = Vec::from_iter(program.servers().filter(is_in_system_service));
     if running.len() > 1 || host.plan().servers.len() > 1 {
         let port = server.address.port.to_string();
         running.retain(|it| {
@@ -42,7 +44,10 @@ pub(super) fn process_of(host: &Host, server: &ServerPart) -> Result<ServerProce
     }
     match running[..] {
         [only] => Ok(only),
-        [] => Err(format!("the server {} does not run", server.address)),
+        [] => Err(format!(
+            "the server {} does not run in a systemd service",
+            server.address
+        )),
         _ => Err(format!(
             "cannot tell which of the servers on this host is {}; set this host up by hand",
             server.address
@@ -50,10 +55,29 @@ pub(super) fn process_of(host: &Host, server: &ServerPart) -> Result<ServerProce
     }
 }
 
+fn is_in_system_service(process: &ServerProcess) -> bool {
+    let group = process.control_group().unwrap_or_default();
+    unit_of(process).is_some() && !group.iter().any(|it| it == "user.slice")
+}
+
 /// A line of PostgreSQL's `postmaster.pid`, counted from 1.
 pub(super) fn pid_file_line(process: ServerProcess, number: usize) -> Option<String> {
-    let text = fs::read_to_string(process.directory()?.join("postmaster.pid")).ok()?;
+    let path = process.directory()?.join("postmaster.pid");
+    let text = as_user(&account_of(process).ok()?, &path, || {
+        fs::read_to_string(&path)
+    })
+    .ok()?;
     Some(text.lines().nth(number - 1)?.trim().to_owned())
+}
+
+/// Whether only root can change a file, or replace a directory that leads to it.
+pub(super) fn is_roots(path: &Path) -> bool {
+    let is_protected = |it: &Path| {
+        it.metadata()
+            .is_ok_and(|it| it.uid() == 0 && it.mode() & 0o022 == 0)
+    };
+    let is_safe = |path: &Path| path.ancestors().all(is_protected);
+    is_safe(path) && path.canonicalize().is_ok_and(|real| is_safe(&real))
 }
 
 pub(super) fn account_of(process: ServerProcess) -> Result<Account, String> {
@@ -173,12 +197,16 @@ pub(super) fn keep_copy(account: &Account, path: &Path) -> Result<(), String> {
     let time = Clock.now().wall.strftime("%Y%m%dT%H%M%SZ");
     let copy = format!("{}.before-pointsman-{time}", path.display());
     as_user(account, path, || {
-        let is_needed = path.exists() && !Path::new(&copy).exists();
-        if is_needed {
-            fs::copy(path, &copy).map(drop)
-        } else {
-            Ok(())
+        if !path.exists() || Path::new(&copy).exists() {
+            return Ok(());
         }
+
+        let mut options = fs::File::options();
+        options
+            .write(true)
+            .create_new(true)
+            .mode(path.metadata()?.mode() & 0o777);
+        io::copy(&mut fs::File::open(path)?, &mut options.open(&copy)?).map(drop)
     })
 }
 

@@ -1,6 +1,7 @@
 //! Sets up the agent and the guard of a database server, with the commands that operators use by
 //! hand.
 
+use std::fs;
 use std::path::Path;
 
 use pointsman_bundle::{DatabaseKind, GuardPart, ServerPart};
@@ -15,7 +16,7 @@ use super::plan::{Applied, Halt, InstallPlan};
 use super::server::{kind_of, log_in, process_of};
 use super::system::{is_enabled, is_running};
 use crate::cli::guard::{store_of_guard, unit_name};
-use crate::cli::systemd::{systemctl, unit_of};
+use crate::cli::systemd::{DIRECTORY, systemctl, unit_of};
 
 pub(super) fn agent_unit(name: &str) -> String {
     format!("pointsman-agent-{name}.service")
@@ -129,6 +130,7 @@ pub(super) fn plan_guard<'a>(
                 format!("--name={}", guard.name),
             ];
             command.extend(server_options(host, server, "the guard")?);
+            command.extend(own_timing(&unit));
             command.extend(guard.asks.iter().map(|url| format!("--ask={url}")));
             if let Some(ca) = &guard.ask_ca {
                 command.push(format!("--ask-ca={}", Path::new(FILES).join(ca).display()));
@@ -145,6 +147,17 @@ pub(super) fn plan_guard<'a>(
         },
     );
     Ok(())
+}
+
+/// The times in an installed guard's unit, which an operator may have chosen.
+fn own_timing(unit: &str) -> Vec<String> {
+    let text = fs::read_to_string(Path::new(DIRECTORY).join(unit)).unwrap_or_default();
+    let is_timing =
+        |word: &&str| word.starts_with("--lease=") || word.starts_with("--stops-within=");
+    text.split_whitespace()
+        .filter(is_timing)
+        .map(str::to_owned)
+        .collect()
 }
 
 /// An installed guard decides whether its server may start, so it is installed only when it can

@@ -100,8 +100,9 @@ pub(super) fn check_listeners(host: &Host) -> Result<(), String> {
 /// Has the running daemon apply the files on disk, under the rules of the reload guard.
 pub(super) fn apply_files(host: &Host, common: &Common, accept: &[String]) -> Result<(), String> {
     if is_restart_needed(common) {
-        // A new process takes over the sockets of the old one.
-        return host.run(&["upgrade"]).map(drop);
+        // A new process takes over the sockets of the old one. If its reload guard refuses the
+        // files, it serves the saved configuration, and only the reload below reports that.
+        host.run(&["upgrade"])?;
     }
 
     let mut reload = vec!["reload".to_owned(), "--reason=pointsman install".to_owned()];

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use pointsman_bundle::{FileChange, SentinelPart, ServerPart};
+use pointsman_bundle::{FileChange, HostPlan, SentinelPart, ServerPart};
 use pointsman_config::ClusterKind;
 
 use super::etcd::Member;
@@ -14,7 +14,7 @@ use super::record::{AppliedBundle, SAVED_BUNDLE, STATE, write_state};
 use super::server::{account_of, process_of};
 use super::site::{self, RunningDaemon, SITE_UNIT};
 use super::system::plan_user;
-use super::{mysql, postgres, redis, services};
+use super::{mysql, postgres, redis, services, source, surplus};
 use crate::cli::account::SERVICE_USER;
 use crate::cli::args::{Common, InstallArguments};
 
@@ -24,6 +24,8 @@ pub(super) struct Steps<'a> {
     common: &'a Common,
     member: Option<Member<'a>>,
     daemon: RunningDaemon,
+    /// This host in the bundle that was installed last.
+    earlier: Option<HostPlan>,
 }
 
 impl<'a> Steps<'a> {
@@ -35,7 +37,9 @@ impl<'a> Steps<'a> {
             site::check_listeners(host)?;
         }
 
+        let saved = host.record().bundle.and_then(|_| source::read(None).ok());
         Ok(Self {
+            earlier: saved.map(|bundle| bundle.manifest.host),
             host,
             common,
             member,
@@ -69,6 +73,7 @@ impl<'a> Steps<'a> {
             );
         }
 
+        surplus::plan(&mut plan, host, self.earlier.as_ref())?;
         self.plan_files(&mut plan, given)?;
         for server in &own.servers {
             self.tolerate_later(&mut plan, |plan| prepare_server(plan, host, server))?;
@@ -162,10 +167,7 @@ impl<'a> Steps<'a> {
             if needs_reload && let Err(why) = site::apply_files(host, self.common, &given.accept) {
                 let why = undo.after(why);
                 // Otherwise the site would keep reporting files that it has refused.
-                let _ = host.run(&[
-                    "reload",
-                    "--reason=pointsman install has restored the files",
-                ]);
+                let _ = site::apply_files(host, self.common, &[]);
                 return Err(why.into());
             }
 

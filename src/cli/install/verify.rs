@@ -1,11 +1,14 @@
 //! Verifies this host after an installation, and finds what the other hosts still lack.
 
+use std::time::Duration;
+
 use futures_util::future::join_all;
 use pointsman_agent::registered_guards;
 use pointsman_bundle::{HostPlan, ServerPart};
 use pointsman_config::{HostPort, Reached};
 use pointsman_decide::view::Status;
-use pointsman_scaffold::BUNDLES;
+use pointsman_io::{Failure, FailureClass};
+use pointsman_scaffold::{PASSWORD, REJOIN_PASSWORD};
 
 use super::etcd::ETCD_UNIT;
 use super::host::Host;
@@ -13,15 +16,20 @@ use super::network::is_open;
 use super::server::log_in;
 use super::services::agent_unit;
 use super::site::SITE_UNIT;
-use super::system::{has_failed, is_enabled};
+use super::system::{has_failed, is_enabled, within};
 use crate::cli::args::Common;
 use crate::cli::client;
 use crate::cli::systemd::property;
 
+/// The time in which systemd starts a service again.
+const RESTARTS_WITHIN: Duration = Duration::from_secs(6);
+
 /// Fails if a service that was started does not run.
-pub(super) fn own_services(host: &Host, common: &Common) -> Result<(), String> {
+///
+/// `waits`: a step waits for other hosts, and the etcd member may not be able to run before that.
+pub(super) fn own_services(host: &Host, common: &Common, waits: bool) -> Result<(), String> {
     let plan = host.plan();
-    let mut units = Vec::from_iter(plan.etcd.iter().map(|_| ETCD_UNIT.to_owned()));
+    let mut units = Vec::from_iter((plan.etcd.is_some() && !waits).then(|| ETCD_UNIT.to_owned()));
     units.extend(
         plan.servers
             .iter()
@@ -29,9 +37,12 @@ pub(super) fn own_services(host: &Host, common: &Common) -> Result<(), String> {
             .map(|name| agent_unit(name)),
     );
     for unit in units.iter().filter(|unit| is_enabled(unit)) {
-        if property(unit, "ActiveState")? != "active" {
-            return Err(has_failed(unit));
-        }
+        within(RESTARTS_WITHIN, || {
+            match property(unit, "ActiveState")?.as_str() {
+                "active" => Ok(()),
+                _ => Err(has_failed(unit)),
+            }
+        })?;
     }
 
     if plan.site.is_some() {
@@ -40,8 +51,8 @@ pub(super) fn own_services(host: &Host, common: &Common) -> Result<(), String> {
     Ok(())
 }
 
-/// One entry for each host that this host cannot use yet.
-pub(super) fn elsewhere(host: &Host) -> Vec<String> {
+/// One entry for each host, including this one, that this host cannot use yet.
+pub(super) fn missing(host: &Host) -> Vec<String> {
     let manifest = host.manifest();
     let ports = Vec::from_iter(
         manifest
@@ -74,25 +85,38 @@ pub(super) fn elsewhere(host: &Host) -> Vec<String> {
 
     let own = std::iter::once(Vec::new());
     let mut missing = Vec::new();
+    let mut refusals = Vec::new();
     for (other, ports) in manifest.hosts().zip(own.chain(ports.iter().cloned())) {
         let ports = ports.iter().filter(|(_, it)| closed.contains(&it));
         let mut lacks =
             Vec::from_iter(ports.map(|(what, it)| format!("{what} does not answer at {it}")));
-        lacks.extend(failed_logins(host, other));
+        for failure in failed_logins(host, other) {
+            if failure.class == FailureClass::Denied {
+                refusals.push(format!("{}: {failure}", other.name));
+            } else {
+                lacks.push(format!(
+                    "Pointsman cannot log in to the database ({failure})"
+                ));
+            }
+        }
+
         if !lacks.is_empty() {
-            missing.push(format!(
-                "{0}: {1}\nInstall {BUNDLES}/{0}.tar and the writer's bundle, if you have not. Then check \
-                 the firewall.",
-                other.name,
-                lacks.join("; ")
-            ));
+            missing.push(format!("{}: {}", other.name, lacks.join("; ")));
         } else if other != host.plan() && other.servers.iter().any(lacks_guard) {
             missing.push(format!(
-                "{0}: its guard has not registered yet. It does that automatically, once \
-                 {BUNDLES}/{0}.tar and all sites are installed.",
+                "{}: its guard registers once that host and all sites are installed",
                 other.name
             ));
         }
+    }
+
+    if !refusals.is_empty() {
+        missing.push(format!(
+            "The database does not admit Pointsman from here:\n{}\nInstall the bundles of its \
+             hosts. If an earlier installation has created Pointsman's users,\ngive them the \
+             passwords in {PASSWORD} and {REJOIN_PASSWORD}.",
+            refusals.join("\n")
+        ));
     }
     missing
 }
@@ -128,17 +152,13 @@ fn needed_ports(host: &Host, other: &HostPlan) -> Vec<(&'static str, HostPort)> 
     ports
 }
 
-fn failed_logins(host: &Host, other: &HostPlan) -> Vec<String> {
+fn failed_logins(host: &Host, other: &HostPlan) -> Vec<Failure> {
     let own = host.plan();
     let is_used = |server: &&ServerPart| {
         own.site.is_some() || own.servers.iter().any(|it| it.cluster == server.cluster)
     };
-    let logins = other.servers.iter().filter(is_used).map(async |server| {
-        let why = log_in(host, server).await.err()?;
-        Some(format!(
-            "Pointsman cannot log in to the database from here ({why})"
-        ))
-    });
+    let servers = other.servers.iter().filter(is_used);
+    let logins = servers.map(async |server| log_in(host, server).await.err());
     host.runtime
         .block_on(join_all(logins))
         .into_iter()

@@ -162,6 +162,15 @@ fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
         .collect()
 }
 
+/// A block in a list is indented like the list's text.
+fn without_indentation(block: &str) -> String {
+    let indentation = &block[..block.len() - block.trim_start_matches(' ').len()];
+    let lines = block.split_inclusive('\n');
+    lines
+        .map(|line| line.strip_prefix(indentation).unwrap_or(line))
+        .collect()
+}
+
 /// The top-level keys that complete a partial example.
 const REST: &str = "\
 version: 1
@@ -309,6 +318,13 @@ fn configurations_load() {
         }
 
         for example in blocks(&text, "yaml") {
+            let example = &without_indentation(example);
+
+            // The outage suite follows these examples.
+            if example.starts_with("# hosts.yaml\n") {
+                continue;
+            }
+
             // The configuration of Alertmanager; other tests run it.
             if example.starts_with("route:") {
                 continue;

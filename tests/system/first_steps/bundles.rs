@@ -167,7 +167,7 @@ fn the_files_of_an_edit_reach_the_sites_and_its_secrets_no_database_host() {
         "mkdir teams empty && echo hunter2hunter2 > teams/hook.token && printf '#!/bin/sh\\n' > \
          check.sh && chmod +x check.sh && echo unrelated > notes.txt",
     );
-    let team = "channels: {chat: {slack: {url: {file: teams/hook.token}}}}\n";
+    let team = "channels: {chat: {slack: {url: {file: hook.token}}}}\n";
     fs::write(at.join("teams/a.yaml"), team).unwrap();
     let more = "include: [teams, empty]\n# password=inacomment\nservices:\n";
     edit(at, "pointsman.yaml", "services:\n", more);
@@ -182,6 +182,7 @@ fn the_files_of_an_edit_reach_the_sites_and_its_secrets_no_database_host() {
     assert_eq!(holders_of(at, "unrelated"), [""; 0]);
 
     let manifest = bundle(at, "lon1").manifest;
+    assert_eq!(manifest.files["pointsman.yaml"].reader, FileReader::Daemon);
     assert!(manifest.files["check.sh"].is_executable);
     assert!(manifest.directories.contains(&"empty".to_owned()));
 }

@@ -14,7 +14,7 @@ fn init(at: &Path, [eu, us]: [u16; 2], login: &str) -> CommandOutput {
     run(
         at,
         &format!(
-            "pointsman init database --no-rejoin -o json --name shop.gtm.example.com --region \
+            "pointsman init database --manual --no-rejoin -o json --name shop.gtm.example.com --region \
              eu=127.0.0.1 --region us=127.0.0.2 --check http://a:1/ --name-server a=127.0.0.1 \
              --resolver 127.0.0.1:1 --database eu=127.0.0.1:{eu} --database us=127.0.0.1:{us} \
              {login}"

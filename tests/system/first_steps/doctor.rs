@@ -5,7 +5,7 @@ use crate::common::net::Net;
 use crate::common::web_server::WebServer;
 use crate::common::{PATIENCE, Program, Scratch, until};
 
-const INIT: &str = "pointsman init website -o json --name www.gtm.example.com --region \
+const INIT: &str = "pointsman init website --manual -o json --name www.gtm.example.com --region \
      eu=10.77.0.1 --region us=10.77.0.2 --check http://www/ --name-server a=10.77.0.1 \
      --name-server b=10.77.0.2 --witness c --etcd http://127.0.0.1:1 --resolver 127.0.0.1:1";
 

@@ -136,7 +136,7 @@ fn only_members_can_be_disabled() {
 
 #[test]
 fn status_names_a_disabled_region_that_would_end_an_outage() {
-    let mut site = start();
+    let site = start();
     site.configure(&configuration("", "eu", ""));
     site.daemon.run(&["reload"]);
     let status = site.daemon.cli(&["status"]);

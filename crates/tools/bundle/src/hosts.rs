@@ -140,11 +140,13 @@ fn place_etcd(
     // cluster.
     let names = BTreeSet::from_iter(members.iter().map(|(at, ..)| hosts[*at].name.clone()));
     let may_found = names == BTreeSet::from_iter(inventory.etcd_founders.iter().cloned());
+    let cluster = format!("{}-{}", inventory.installation, inventory.etcd_generation);
     for (at, client, peer) in members {
         hosts[at].etcd = Some(EtcdPart {
             client,
             peer,
             may_found,
+            cluster: cluster.clone(),
         });
     }
     Ok(())

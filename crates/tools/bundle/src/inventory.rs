@@ -21,6 +21,9 @@ pub struct HostInventory {
     /// The sites that create Pointsman's own etcd; empty if an existing one is used.
     #[serde(default)]
     pub etcd_founders: Vec<String>,
+    /// A new number makes the founders create a new, empty etcd, after a lost quorum.
+    #[serde(default)]
+    pub etcd_generation: u32,
 }
 
 impl HostInventory {

@@ -100,6 +100,8 @@ pub struct EtcdPart {
     pub peer: HostPort,
     /// The members are still those that `init` has planned, so a new cluster may be created.
     pub may_found: bool,
+    /// The name of the cluster and of its data directory. Members of another cluster cannot join.
+    pub cluster: String,
 }
 
 impl EtcdPart {

@@ -18,7 +18,9 @@ pub struct ListedEtcdMember {
 pub struct JoinFacts<'a> {
     /// The host has a member's data directory.
     pub has_data: bool,
-    /// The host has had one before.
+    /// The member has been seen to serve with that data.
+    pub has_served_here: bool,
+    /// The host has had a data directory before.
     pub has_had_data: bool,
     /// See [`crate::EtcdPart::may_found`].
     pub may_found: bool,
@@ -61,6 +63,16 @@ impl Joining {
         };
 
         match members.iter().find(|member| member.is_here) {
+            // A new host took itself for a founder while it reached no member. The cluster knows
+            // its ID from the lost host, and its empty log does not fit.
+            Some(own)
+                if own.has_served
+                    && !own.is_healthy
+                    && !facts.has_served_here
+                    && facts.has_quorum =>
+            {
+                Self::Replace
+            }
             Some(_) if facts.has_data => Self::Resume,
             Some(own) if !own.has_served && !facts.has_had_data => Self::Start,
             // A member that is cut off may not have heard that this one was added.
@@ -91,7 +103,7 @@ fn healthy_others(members: &[ListedEtcdMember]) -> usize {
 
 /// Whether this version of etcd is fit for guards. Earlier ones can revoke a lease too soon.
 pub fn suits_guards(version: [u32; 3]) -> bool {
-    version >= [3, 5, 13] || (version >= [3, 4, 31] && version < [3, 5, 0])
+    version >= [3, 5, 13] || ([3, 4, 31]..[3, 5, 0]).contains(&version)
 }
 
 /// The version in the output of `etcd --version`.
@@ -141,12 +153,13 @@ mod tests {
     proptest! {
         #[test]
         fn a_cluster_is_created_once_and_a_member_never_returns_without_its_votes(
-            flags in any::<[bool; 7]>(),
+            flags in any::<[bool; 8]>(),
         ) {
-            let [has_data, has_had_data, may_found, has_quorum, answers, is_here, has_served] = flags;
+            let [has_data, has_had_data, may_found, has_quorum, answers, is_here, has_served, has_served_here] = flags;
             let listed = [ListedEtcdMember { is_here, has_served, votes: true, is_healthy: false }];
             let facts = JoinFacts {
                 has_data,
+                has_served_here,
                 has_had_data,
                 may_found,
                 members: answers.then_some(&listed[..]),
@@ -158,7 +171,7 @@ mod tests {
                 Joining::Start => prop_assert!(is_here && !has_served && !has_had_data),
                 Joining::Resume => prop_assert!(has_data),
                 Joining::Add => prop_assert!(facts.has_quorum && !is_here),
-                Joining::Replace => prop_assert!(facts.has_quorum && !has_data),
+                Joining::Replace => prop_assert!(facts.has_quorum && !(has_data && has_served_here)),
                 Joining::Wait => prop_assert!(!facts.has_quorum && !has_data),
             }
         }

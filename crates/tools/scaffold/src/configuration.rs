@@ -12,9 +12,8 @@ use crate::file_names::{
     AGENT_CERTIFICATE, API_CERTIFICATE, API_KEY, CA, CHANNEL_SECRET, CONSOLE_TOKEN, PASSWORD,
     REJOIN, REJOIN_PASSWORD, WORKFLOW,
 };
-use crate::files::ConsoleLogin;
 use crate::grants::REJOIN_USER;
-use crate::values::{Host, NameServer};
+use crate::values::{ConsoleLogin, Host, NameServer};
 use crate::yaml::{list, scalar};
 
 /// The name of the database in the configuration.

@@ -9,7 +9,8 @@ pub(crate) const SCENARIOS: &str = "scenarios.yaml";
 
 pub(crate) const DELEGATION: &str = "parent-records.txt";
 
-pub(crate) const PASSWORD: &str = "db.password";
+/// The password of the database user that checks and moves the database.
+pub const PASSWORD: &str = "db.password";
 
 pub(crate) const REJOIN: &str = "rejoin.yaml";
 

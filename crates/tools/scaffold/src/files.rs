@@ -9,6 +9,7 @@ use crate::file_names::{
     CONFIGURATION, CONSOLE_TOKEN, DELEGATION, INVENTORY, PASSWORD, PATRONI_PASSWORD, REJOIN,
     REJOIN_PASSWORD, SCENARIOS, SENTINEL_PASSWORD, WORKFLOW,
 };
+use crate::values::ConsoleLogin;
 use crate::{configuration, grants, inventory, workflow, zone};
 
 /// A file to create. It has no `Debug`, because it may hold a password.
@@ -73,16 +74,6 @@ pub(crate) fn secrets_of(files: &[File], reader: Reader) -> String {
             .map(|it| it.name.as_str()),
     )
     .join(" ")
-}
-
-/// A credential for the console.
-pub struct ConsoleLogin {
-    /// What the operator types.
-    pub token: String,
-    /// What the configuration has.
-    pub sha256: String,
-    /// The date on which it expires.
-    pub expires: String,
 }
 
 /// Makes new secrets.

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use pointsman_config::HostPort;
 use pointsman_workflow::quoted;
 
+use crate::acl::REDIS;
 use crate::database::{DatabaseServers, System};
 use crate::file_names::{PASSWORD, REJOIN_PASSWORD};
 
@@ -61,18 +62,6 @@ GRANT READ_ONLY ADMIN, CONNECTION ADMIN, REPLICATION SLAVE ADMIN, REPLICA MONITO
   ON *.* TO pointsman@'%';
 GRANT BINLOG ADMIN, BINLOG MONITOR ON *.* TO pointsman_heartbeat@'%';
 ";
-
-/// The permissions of [`USER`] at a Redis server.
-pub const REDIS: &str = "+info +function|list +function|load +replicaof +bgsave +config|get \
-     +config|set +config|rewrite +client|id +client|setname +client|list +client|kill \
-     +pubsub|numsub +acl|dryrun";
-
-/// The permissions of a region's Sentinels at its servers.
-pub const OF_SENTINELS: &str = "allchannels +multi +exec +slaveof +replicaof +ping +info +role \
-     +subscribe +publish +config|rewrite +client|setname +client|kill +script|kill";
-/// The permissions of [`USER`] at a Sentinel.
-pub const AT_SENTINELS: &str = "+sentinel|masters +sentinel|monitor +sentinel|set \
-     +sentinel|remove +sentinel|flushconfig +sentinel|config +acl|dryrun";
 
 pub(crate) fn file_name(system: System) -> &'static str {
     if system == System::Redis {

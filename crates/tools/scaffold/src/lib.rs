@@ -4,6 +4,7 @@
 //! The crate does no I/O. A [`Blueprint`] exists only for answers that fit together. Text from
 //! users is either parsed into a type with a harmless alphabet, or quoted where it is written.
 
+pub mod acl;
 mod answers;
 mod blueprint;
 mod configuration;
@@ -26,14 +27,14 @@ pub use blueprint::{ApplicationKind, Blueprint, DaemonRunner, DnsListen};
 pub use database::{DatabaseServers, Detected, Manager, System, Unsupported};
 pub use file_names::{
     AGENT_CERTIFICATE, AGENT_KEY, API_CERTIFICATE, API_KEY, BUNDLES, CA, CONFIGURATION,
-    CONSOLE_TOKEN, ETCD_CA, ETCD_CERTIFICATE, ETCD_KEY, INVENTORY, REJOIN_PASSWORD,
+    CONSOLE_TOKEN, ETCD_CA, ETCD_CERTIFICATE, ETCD_KEY, INVENTORY, PASSWORD, REJOIN_PASSWORD,
 };
-pub use files::{ConsoleLogin, File, SecretSource};
+pub use files::{File, SecretSource};
 pub use grants::REJOIN_USER;
 pub use patroni::{ListedMember, PatroniAccess, PatroniLayout};
 pub use sentinel::MonitorSettings;
 pub use steps::{BundleTarget, UserStep, rewind_under_patroni};
 pub use values::{
-    ChannelAnswer, DatabaseServer, Domain, FailbackTime, HttpUrl, Label, NameServer,
+    ChannelAnswer, ConsoleLogin, DatabaseServer, Domain, FailbackTime, HttpUrl, Label, NameServer,
     PrivateAddress, RegionAnswer, WitnessAnswer,
 };

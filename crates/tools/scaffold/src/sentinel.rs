@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use pointsman_config::HostPort;
 
+use crate::acl::{AT_SENTINELS, OF_SENTINELS};
 use crate::file_names::{PASSWORD, SENTINEL_PASSWORD};
-use crate::grants::{AT_SENTINELS, OF_SENTINELS};
 use crate::values::{DatabaseServer, Label};
 use crate::yaml::{list, scalar};
 

@@ -355,3 +355,13 @@ impl FromStr for FailbackTime {
         }
     }
 }
+
+/// A credential for the console.
+pub struct ConsoleLogin {
+    /// What the operator types.
+    pub token: String,
+    /// What the configuration has.
+    pub sha256: String,
+    /// The date on which it expires.
+    pub expires: String,
+}
