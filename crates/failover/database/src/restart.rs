@@ -42,6 +42,8 @@ struct LastWriter {
     server: usize,
     position: GtidSet,
     uptime: Uptime,
+    /// The newest round has seen it as the writer, and has read its uptime.
+    is_fresh: bool,
     /// When its newest restart was noticed; `None` if it has accepted writes since.
     restart_noticed_at: Option<Mono>,
 }
@@ -91,10 +93,15 @@ impl Restarts {
                 round_ended: ended,
             })
         };
-        let as_writer = |server: usize| {
+        let earlier = self.writer.take();
+        let as_writer = |server: usize, earlier: Option<LastWriter>| {
+            // A server that stops during a check has reported its role, but not its uptime.
+            let earlier = earlier.filter(|it| it.server == server && it.is_fresh);
+            let uptime = uptime_of(server);
             Some(LastWriter {
                 server,
-                uptime: uptime_of(server)?,
+                uptime: uptime.or(earlier.map(|it| it.uptime))?,
+                is_fresh: uptime.is_some(),
                 position: topology.facts(server)?.gtids.clone()?,
                 restart_noticed_at: None,
             })
@@ -102,12 +109,12 @@ impl Restarts {
 
         self.awaits_round = false;
         self.writer = match topology.unfenced_primaries()[..] {
-            [] => self.writer.take().and_then(|writer| {
+            [] => earlier.and_then(|writer| {
                 let role = topology.role(writer.server);
                 let uptime = uptime_of(writer.server);
                 writer.after_round_without_writer(role, uptime)
             }),
-            [server] => as_writer(server),
+            [server] => as_writer(server, earlier),
             _ => None,
         };
     }
@@ -129,6 +136,7 @@ impl LastWriter {
         role: NodeRole,
         uptime: Option<Uptime>,
     ) -> Option<Self> {
+        self.is_fresh = false;
         if !role.answers() {
             return Some(self);
         }
@@ -206,6 +214,11 @@ mod tests {
             ("w100 s, r3 s, r3 s", Some(2)),
             ("w100 s, r3 s, reopened, r3 s", Some(3)),
             ("w100 s, r3 s, x s", None),
+            // The server has stopped in the middle of a check.
+            ("w100 s, w s, r3 s", Some(2)),
+            ("w100 s, w s, r120 s", None),
+            ("w100 s, w s, w s, r3 s", None),
+            ("w100 s, x s, w s, r3 s", None),
             // An operator has made the server read-only.
             ("w100 s, r110 s", None),
             ("w100 s, r109 s", None),
