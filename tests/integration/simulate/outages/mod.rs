@@ -207,7 +207,7 @@ fn a_page_proposes_a_standby_that_only_other_sites_reach() {
     let mut it = Installation::new(ThreeSites, &[]);
     it.cut.insert((NYC, Database(US)));
     it.lose_both_regions();
-    it.within(60, |it| it.was_paged("To make us-east the writer"));
+    it.within(60, |it| it.was_paged("Make us-east the writer"));
 }
 
 #[test]
