@@ -122,8 +122,8 @@ lint-page:
 
 # Checks the formatting, the lints and the types of the Python scripts, and runs their unit tests.
 LINTERS = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/pointsman-tests/linters
-PYTHON_SOURCES = benches/fleet config/kafka-agent.py deploy/release tests/changed tests/cloudnative-pg tests/outages \
-    tests/test_long.py
+PYTHON_SOURCES = benches/fleet config/kafka-agent.py deploy/release tests/changed tests/cloudnative-pg tests/containers \
+    tests/outages tests/test_long.py
 lint-python:
 	test -x $(LINTERS)/bin/pip || /usr/bin/python3 -m venv $(LINTERS)
 	$(LINTERS)/bin/pip install -q ruff==0.17.8 mypy==2.5.0 confluent-kafka==2.16.2
@@ -137,7 +137,8 @@ lint-python:
 
 lint-shell:
 	command -v shellcheck >/dev/null || ./tests/install-tools.sh
-	shellcheck --severity=warning .ci/run .github/*.sh tests/*.sh tests/outages/*.sh config/anycast/*.sh config/managed/*.sh
+	shellcheck --severity=warning .ci/run .github/*.sh tests/*.sh tests/containers/*.sh tests/outages/*.sh \
+	    config/anycast/*.sh config/managed/*.sh
 
 # Checks GitHub's workflows, and with ShellCheck their scripts. Installing actionlint needs micromamba or Go.
 ACTIONLINT_VERSION = 1.7.12

@@ -57,8 +57,8 @@ spec:
             - {name: dns-udp, containerPort: 5353, protocol: UDP}
             - {name: dns-tcp, containerPort: 5353, protocol: TCP}
             - {name: http, containerPort: 8053}
-          readinessProbe:       # DNS is answered
-            httpGet: {path: /readyz, port: http}
+          readinessProbe:       # DNS is answered on this port
+            httpGet: {path: "/readyz?dns=5353", port: http}
             periodSeconds: 2
           livenessProbe:        # the daemon works; failed regions do not affect this probe
             httpGet: {path: /healthz, port: http}
@@ -84,7 +84,9 @@ spec:
         - name: run
           emptyDir: {medium: Memory, sizeLimit: 1Mi}
   volumeClaimTemplates:
-    - metadata: {name: state}
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: {name: state}
       spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: 1Gi}}

@@ -99,6 +99,7 @@ conda() {
 }
 conda "$cache/conda" mongodb valkey-server
 conda "$cache/conda-tools" kubernetes-server vault=1.21 nomad
+conda "$cache/conda-kubelet" kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm=3
 conda "$cache/conda-mysql-8.4" mysql-server=8.4 mysql-client=8.4
 conda "$cache/conda-mysql-9" mysql-server=9 mysql-client=9
 # PostgreSQL does not run as root, and its user cannot enter root's home directory.

@@ -100,7 +100,7 @@ if runs anycast api bus canary crashes database_patroni demo etcd etcd_status fa
     need etcd-server etcd
     need etcd-client etcdctl
 fi
-if runs api bus canary crashes database database_patroni database_ready database_risk database_several \
+if runs api bus canary crashes dashboard database database_patroni database_ready database_risk database_several \
     database_way_back demo failover failovers first_steps guard guard_rollback guides harness hints logins orders \
     patroni planned_moves postgres promotions questions ranges released_databases sites truth; then
     need $postgresql '/usr/lib/postgresql/1[5-7]/bin/postgres'
@@ -184,7 +184,7 @@ if runs acme; then
     need lego lego
     need python3-certbot-dns-rfc2136 certbot
 fi
-if runs checks first_steps hints page pools serving steering; then
+if runs checks dashboard first_steps hints page pools serving steering; then
     need nginx-light nginx
 fi
 if runs planned_moves serving steering streams; then
@@ -198,7 +198,7 @@ if runs page pools_shown; then
     # Chromium needs a session bus. The default one would bring the system bus, which cannot be disabled.
     need dbus-x11 'dbus-launch /usr/lib/systemd/user/dbus.socket'
 fi
-if runs load operations page prometheus_check steering; then
+if runs dashboard load operations page prometheus_check steering; then
     need prometheus promtool
 fi
 if runs alertmanager; then
@@ -245,6 +245,14 @@ if [ "$mode" = long ]; then
     need debhelper dh
     need debootstrap debootstrap
     need default-jdk-headless javac
+    # For tests/containers.
+    need busybox-static /usr/share/doc/busybox-static
+    need conntrack conntrack
+    need containerd containerd
+    need containernetworking-plugins /usr/lib/cni/bridge
+    need crun crun
+    need iptables iptables
+    need podman podman
 fi
 
 # Installs Python packages into ${XDG_CACHE_HOME:-~/.cache}/pointsman-tests/NAME, where the tests expect them.

@@ -7,7 +7,7 @@
 set -eu
 cd "$(dirname "$0")/.."
 
-parts='random clusters system newest databases'
+parts='random clusters system newest databases containers'
 # The ignored tests that are measurements or known failures, or that need PostgreSQL 18.
 not_long='test(schedule::) | test(soak::) | test(known_failures::) | test(a_logical_subscriber)'
 # The systems of which tests/install-tools-long.sh or Maven fetches a newer version than the usual one.
@@ -45,6 +45,9 @@ run_part() {
         else
             echo "ignored: needs PostgreSQL 18 (install micromamba)"
         fi
+        ;;
+    containers)
+        attempt tests/containers/run.sh
         ;;
     esac
 }

@@ -21,9 +21,9 @@ test -z "$POINTSMAN_TEST_TIMES"
 class LongTest(unittest.TestCase):
     def setUp(self) -> None:
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        (self.root / "tests").mkdir()
+        (self.root / "tests/containers").mkdir(parents=True)
         shutil.copy(REPOSITORY / "tests/long.sh", self.root / "tests")
-        for name in ["run.sh", "install-tools.sh", "install-tools-long.sh"]:
+        for name in ["run.sh", "containers/run.sh", "install-tools.sh", "install-tools-long.sh"]:
             (self.root / "tests" / name).write_text(STAND_IN)
             (self.root / "tests" / name).chmod(0o755)
 

@@ -64,6 +64,8 @@ jobs:
             make: test-long PART=newest PROPTEST_RNG_SEED=${{ needs.seed.outputs.seed }}
           - name: long-databases
             make: test-long PART=databases PROPTEST_RNG_SEED=${{ needs.seed.outputs.seed }}
+          - name: long-containers
+            make: test-long PART=containers
     # The tests install Debian 12's servers, and create network namespaces, mounts and control groups.
     container:
       image: rust:1.95-bookworm

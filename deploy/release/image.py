@@ -79,6 +79,8 @@ def image(program: bytes, system: SystemFiles, architecture: Architecture, versi
         **platform,
         "created": time.strftime("%Y-%m-%dT%H:%M:%SZ"),
         "rootfs": {"type": "layers", "diff_ids": [digest(layer)]},
+        # Podman cannot extend an image that has no entry for its layer.
+        "history": [{"created_by": "deploy/release/release.py"}],
         "config": {
             "User": f"{USER}:{USER}",
             "Entrypoint": ["/usr/bin/pointsman"],

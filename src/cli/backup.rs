@@ -75,7 +75,12 @@ pub(super) fn restore(common: &Common, file: &Path) -> Done {
     let current = Reader::open(config.state_directory())
         .and_then(|store| store.state())
         .unwrap_or_default();
-    let restoration = Restoration::prepare(&config, file).map_err(refused)?;
+    let source = if file == Path::new("-") {
+        Path::new("/dev/stdin")
+    } else {
+        file
+    };
+    let restoration = Restoration::prepare(&config, source).map_err(refused)?;
     let verified =
         Reader::open(restoration.directory()).and_then(|store| store.verify().and(store.state()));
     let restored = verified
@@ -92,7 +97,11 @@ pub(super) fn restore(common: &Common, file: &Path) -> Done {
     )];
     lines.extend(restoration.apply(Clock.now().wall).map_err(interrupted)?);
     lines.extend(lost_revocations(&current, &restored));
-    lines.push("start the daemon, and check `pointsman status`".to_owned());
+    lines.push(
+        "start the daemon, and check `pointsman status`. If the reload guard refuses the present \
+         files, the daemon serves the configuration of the backup"
+            .to_owned(),
+    );
     print_message(common.output, &lines.join("\n"));
     Ok(())
 }

@@ -102,6 +102,7 @@ pub(super) fn run(common: &Common, log: LogFormat, accepted: &[String]) -> Done 
         );
     }
 
+    sys::collect_orphans().map_err(|why| Exit::Missing(format!("cannot start a thread: {why}")))?;
     sys::raise_descriptor_limit(&setup.config);
     let (predecessor, passed) = match Predecessor::find().map_err(Exit::Missing)? {
         Some((predecessor, passed)) => (Some(predecessor), passed),

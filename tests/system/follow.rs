@@ -247,3 +247,27 @@ fn a_change_waits_for_an_upgrade_and_is_applied_if_that_fails() {
     fs::write(gate, "").unwrap();
     until("the change", PATIENCE, || answers(&daemon, "www", 2));
 }
+
+#[test]
+fn a_rotated_secret_that_only_a_reload_reads_starts_one() {
+    let mut daemon = Daemon::prepare("follow-secret");
+    let secrets = daemon.directory().join("secrets");
+    project(&secrets.join("key"), &[("value", &"A".repeat(44))], 0o440);
+    project(
+        &secrets.join("cookie"),
+        &[("value", &"0".repeat(32))],
+        0o440,
+    );
+    let config = config(1)
+        + "keys: {peer: {algorithm: hmac-sha256, secret: {file: secrets/key/value}}}\n\
+           dns: {resolvers: ['127.0.0.1:9'], cookies: {secrets: [{file: secrets/cookie/value}]}}\n";
+    swap(&daemon, &config);
+    daemon.start();
+
+    for (name, value) in [("key", "B".repeat(44)), ("cookie", "1".repeat(32))] {
+        let before = reloads(&daemon);
+        project(&secrets.join(name), &[("value", &value)], 0o440);
+        until(name, PATIENCE, || reloads(&daemon) > before);
+    }
+    assert!(daemon.status().refused_reloads.is_empty());
+}

@@ -217,6 +217,30 @@ fn the_usual_values_reach_their_objects() {
 }
 
 #[test]
+fn the_network_of_a_pod_follows_the_values() {
+    let helm = Helm::find();
+    let dns_config = json!({"options": [{"name": "ndots", "value": "1"}]});
+    let objects = helm.render(&json!({
+        "config": SITES.replace("0.0.0.0:5353", "192.0.2.53:53").replace(":5353", ":53"), "hostNetwork": true, "dnsConfig": dns_config,
+        "service": {"sites": [{"nodePort": 30053}]},
+    }));
+
+    let pod = &object(&objects, "StatefulSet", "dns")["spec"]["template"]["spec"];
+    assert!(pod["hostNetwork"] == true && pod["dnsPolicy"] == "ClusterFirstWithHostNet");
+    assert_eq!(pod["dnsConfig"], dns_config);
+    let container = &pod["containers"][0];
+    assert_eq!(container["name"], "pointsman-53");
+    assert_eq!(
+        container["readinessProbe"]["httpGet"]["path"],
+        "/readyz?dns=53&quic=8853&api=8443"
+    );
+
+    let ports = &object(&objects, "Service", "dns-dns-0")["spec"]["ports"];
+    let node_ports = [0, 1, 2].map(|at| ports[at]["nodePort"].as_u64());
+    assert_eq!(node_ports, [Some(30053), Some(30053), None]);
+}
+
+#[test]
 fn only_the_named_database_clusters_are_granted() {
     let helm = Helm::find();
     let clusters = [("a", "one"), ("b", "two"), ("a", "three")]
@@ -316,6 +340,7 @@ fn values_that_cannot_work_are_refused() {
 fn the_daemon_starts_from_the_config_map_and_follows_its_changes() {
     let helm = Helm::find();
     let mut daemon = Daemon::prepare("helm-pod");
+    let dns = ports::free().to_string();
     let http = ports::free();
     daemon.http = Some(([127, 0, 0, 1], http).into());
     let mount = |daemon: &Daemon, objects: &[Value]| {
@@ -327,7 +352,7 @@ fn the_daemon_starts_from_the_config_map_and_follows_its_changes() {
                 .as_str()
                 .unwrap()
                 .replace("0.0.0.0:8053", &format!("127.0.0.1:{http}"));
-            text.replace("0.0.0.0:5353", "127.0.0.1:0")
+            text.replace("0.0.0.0:5353", &format!("127.0.0.1:{dns}"))
         };
 
         let texts: Vec<_> = data.values().map(on_loopback).collect();
@@ -348,6 +373,7 @@ fn the_daemon_starts_from_the_config_map_and_follows_its_changes() {
         &object(&objects, "StatefulSet", "dns")["spec"]["template"]["spec"]["containers"][0];
     for probe in ["readinessProbe", "livenessProbe", "startupProbe"] {
         let path = container[probe]["httpGet"]["path"].as_str().unwrap();
+        let path = &path.replace("5353", &dns);
         assert_eq!(daemon.request("GET", path, "").unwrap().0, 200, "{probe}");
     }
 

@@ -23,6 +23,7 @@ mod conformance;
 mod containers;
 mod convert;
 mod crashes;
+mod dashboard;
 mod database;
 mod database_mysql;
 mod database_patroni;

@@ -16,10 +16,9 @@ mod scale;
 mod world;
 
 use std::process::Command;
-use std::time::Duration;
 
 use crate::common::daemon::Daemon;
-use crate::common::{Program, Scratch, find, ports, until};
+use crate::common::{find, ports};
 
 const TOKEN: &str = "token-of-the-page";
 
@@ -131,78 +130,4 @@ fn the_page_cannot_be_framed_and_bad_requests_are_refused() {
         beyond["view"]["rows"][0]["name"], "www",
         "a list that has shrunk shows its last page"
     );
-}
-
-/// Prometheus has a result for each expression of the dashboard.
-#[test]
-fn every_dashboard_expression_has_a_result() {
-    let prometheus = find("prometheus", "prometheus", &[]);
-    find("curl", "curl", &[]);
-    let mut daemon = start("dashboard");
-    let http = daemon.http.unwrap();
-    let port = ports::free();
-    let config = std::fs::read_to_string(daemon.config()).unwrap();
-    let group = format!(
-        "clusters: {{s: {{etcd: {{inside: {{eu-west: [\"http://127.0.0.1:{port}\"]}}}}}}}}\n\
-         regions:\n"
-    );
-    let config = config.replace("regions:\n", &group);
-    let config = config.replace(
-        "layers: {service: [",
-        &format!("layers: {{service: [{{tcp: {{address: \"{http}\"}}}}, "),
-    );
-    daemon.write(
-        "w.yaml",
-        "version: 1\nname: move\nstages:\n  dial: {agent: dial, spec: {service: www}}\n",
-    );
-    let config = config.replace("mode: answer", "mode: act") + "workflows: [{file: w.yaml}]\n";
-    let config = config.replace(
-        "eu-west:\n    location",
-        "us-east: {}\n  eu-west:\n    location",
-    );
-    daemon.write("pointsman.yaml", &(config + "dns: {count_answers: {}}\n"));
-    daemon.stop();
-    daemon.start();
-    daemon.addresses("www.gtm.example.com");
-
-    let scratch = Scratch::new("dashboard-prometheus");
-    let file = scratch.path().join("prometheus.yml");
-    let text = format!(
-        "global: {{scrape_interval: 1s}}\n\
-         scrape_configs: [{{job_name: it, static_configs: [{{targets: [\"{http}\"]}}]}}]\n"
-    );
-    std::fs::write(&file, text).unwrap();
-    let mut command = Command::new(prometheus);
-    command.arg(format!("--config.file={}", file.display()));
-    command.arg(format!(
-        "--storage.tsdb.path={}",
-        scratch.path().join("data").display()
-    ));
-    command.arg(format!("--web.listen-address=127.0.0.1:{port}"));
-    let _prometheus = Program::start(&mut command, "prometheus", &scratch.path().join("log"));
-    let dashboard: serde_json::Value =
-        serde_json::from_str(include_str!("../../config/grafana/pointsman.json")).unwrap();
-    let panels = dashboard["panels"].as_array().unwrap().iter();
-    let expressions = panels.flat_map(|panel| panel["targets"].as_array().unwrap());
-    let expressions: Vec<&str> = expressions
-        .map(|target| target["expr"].as_str().unwrap())
-        .collect();
-    assert!(expressions.len() >= 10);
-    for expression in expressions {
-        let query = format!("query={expression}");
-        let url = format!("http://127.0.0.1:{port}/api/v1/query");
-        until(
-            &format!("a result of {expression}"),
-            Duration::from_secs(60),
-            || {
-                let output = curl(&["--data-urlencode", &query, &url]);
-                serde_json::from_str::<serde_json::Value>(&output).is_ok_and(|output| {
-                    assert_ne!(output["status"], "error", "{output}");
-                    output["data"]["result"]
-                        .as_array()
-                        .is_some_and(|result| !result.is_empty())
-                })
-            },
-        );
-    }
 }

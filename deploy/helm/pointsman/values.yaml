@@ -48,7 +48,7 @@ service:                        # the DNS Service of each site
   ipFamilies: []                # IPv4 and IPv6, the primary one first; `listen` needs an address of each family
   labels: {}
   annotations: {}
-  sites: []                     # for each pod in order: {annotations: {…}, loadBalancerIP: 192.0.2.53}
+  sites: []                     # for each pod in order: {annotations: {…}, loadBalancerIP: 192.0.2.53, nodePort: 30053}
 
 persistence:                    # the state: orders, serials, DNSSEC keys and the workflow journal
   size: 1Gi
@@ -95,6 +95,9 @@ securityContext:                # of the daemon's container
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
+hostNetwork: false              # listens on the node's addresses; needs the `privileged` Pod Security Standard
+dnsPolicy: ""                   # default: the cluster's DNS, also with `hostNetwork`
+dnsConfig: {}                   # {options: [{name: ndots, value: "1"}]} spares checks the search domains
 priorityClassName: ""
 nodeSelector: {}
 tolerations: []
@@ -106,3 +109,6 @@ extraArgs: []                   # of `pointsman serve`
 extraEnv: []
 extraVolumes: []                # for included directories and geo databases
 extraVolumeMounts: []
+
+# The name of a pod, only for `helm template`: adds a pod that restores a backup to its volume.
+restore: ""

@@ -340,7 +340,7 @@ pub enum Command {
     /// Replaces the state of a stopped site with a backup. Sets the previous state aside, and keeps
     /// newer DNSSEC keys.
     Restore {
-        /// A file that `backup` wrote.
+        /// A file that `backup` wrote; `-` for standard input.
         file: PathBuf,
     },
     /// Applies the configuration on disk, as SIGHUP does. Prints the changes, or the errors.

@@ -7,8 +7,7 @@ use axum::extract::{Extension, Path, Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use pointsman_base::Prefix;
-use pointsman_control::{Listeners, telemetry};
-use pointsman_decide::Knowledge;
+use pointsman_control::telemetry;
 use pointsman_decide::anycast::Advice;
 use pointsman_io::Clock;
 use serde::Deserialize;
@@ -80,32 +79,6 @@ pub(super) async fn anycast(
         Advice::Withdraw => StatusCode::SERVICE_UNAVAILABLE,
     };
     (status, Json(announcement)).into_response()
-}
-
-pub(super) async fn readyz(State(shared): State<Shared>) -> Response {
-    if shared.handle.is_stopping() {
-        return (StatusCode::SERVICE_UNAVAILABLE, "stopping\n").into_response();
-    }
-
-    let blocker = shared
-        .handle
-        .query(|daemon, running| match daemon.storage().knowledge() {
-            _ if !running.serving => Some("not serving yet\n"),
-            _ if Listeners::is_dns_down(
-                &daemon.setup().config,
-                daemon.reported().listener_faults(),
-            ) =>
-            {
-                Some("no listener\n")
-            }
-            Some(Knowledge::None(_)) => Some("no shared state\n"),
-            _ => None,
-        });
-    match within(blocker).await {
-        Ok(None) => "serving\n".into_response(),
-        Ok(Some(why)) => (StatusCode::SERVICE_UNAVAILABLE, why).into_response(),
-        Err(problem) => problem.into_response(),
-    }
 }
 
 pub(super) async fn scrape(State(shared): State<Shared>) -> Result<impl IntoResponse, Problem> {

@@ -26,6 +26,7 @@ mod page;
 mod ports;
 mod preview;
 mod problem;
+mod readiness;
 mod reload;
 mod reporting;
 mod route;

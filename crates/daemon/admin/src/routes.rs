@@ -13,6 +13,7 @@ use serde_json::Value;
 use super::access::Permission::{self, Login, OfOrder, OwnToken, Public};
 use super::access::{self, Gate, Listener, sign_in};
 use super::problem::{in_documented_form, unknown_route};
+use super::readiness;
 use super::route::{Content, Route, get, post};
 use super::shared::Shared;
 use super::{
@@ -37,7 +38,7 @@ fn table() -> Vec<Route> {
     let own = vec![
         get("/", Public, api::index, "The status page in a browser; otherwise a list of paths").returns(TEXT),
         get("/healthz", Public, api::healthz, "200 while the control loop responds").returns(TEXT),
-        get("/readyz", Public, api::readyz, "200 while DNS is served, unless the site is stopping or has no shared state").returns(TEXT),
+        get("/readyz", Public, readiness::readyz, "200 while DNS is served, unless the site is stopping or has no shared state").query::<readiness::ExpectedPorts>().returns(TEXT),
         get("/v1/anycast", Public, api::anycast, "The advice for a BGP speaker; 503 means withdraw"),
         get("/v1/alone", Public, api::alone, "200 while the site cannot reach etcd, otherwise 409").returns(TEXT),
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use pointsman_base::FileStamp;
+use pointsman_base::{FileStamp, SecretRef};
 
 use super::file_stamps::{files_of, stamps};
 use super::files::Files;
@@ -18,6 +18,8 @@ pub struct ConfigFiles {
     directories: Vec<PathBuf>,
     /// Followed zones and geo files. A reload reads them too, but their changes need no reload.
     followed: Vec<PathBuf>,
+    /// The secrets that only a reload reads. All others are read at each use.
+    secrets: Vec<PathBuf>,
 }
 
 impl ConfigFiles {
@@ -30,6 +32,7 @@ impl ConfigFiles {
             files: vec![path.to_owned()],
             directories: on_disk.directories(),
             followed: Vec::new(),
+            secrets: Vec::new(),
         };
         if let Ok((config, _)) = parsed {
             found.files.extend(
@@ -50,6 +53,14 @@ impl ConfigFiles {
             found
                 .followed
                 .extend(config.geo.files().map(|file| file.path.clone()));
+
+            let keys = config.keys.iter().map(|key| &key.secret);
+            let cookies = config.dns_options.cookies.secrets.iter();
+            for secret in keys.chain(cookies.map(|(secret, _)| secret)) {
+                if let SecretRef::File(path) = secret {
+                    found.secrets.push(path.clone());
+                }
+            }
         }
 
         found
@@ -71,7 +82,7 @@ impl ConfigFiles {
     /// The stamps of the files whose changes need a reload. Symbolic links are followed, so all
     /// stamps change when a kubelet replaces the `..data` link of a `ConfigMap`.
     pub fn stamps(&self) -> Vec<Option<FileStamp>> {
-        stamps(&self.triggers())
+        stamps(&[self.triggers(), self.secrets.clone()].concat())
     }
 
     /// All files that a reload reads, except for keys and secrets.

@@ -10,6 +10,7 @@ mod analysis;
 mod api;
 pub mod backup;
 mod config_files;
+mod container;
 mod dangling_names;
 mod declared;
 mod delegations;
@@ -45,6 +46,7 @@ mod zones;
 
 pub use analysis::{Comparison, ConfigFile, load_copy_for_analysis, load_for_analysis};
 pub use config_files::ConfigFiles;
+pub use container::{collect_orphans, ends_container};
 pub use descriptors::raise_descriptor_limit;
 pub use environment::{name_site, only_observe};
 pub use file_stamps::{files_of, stamps};

@@ -12,14 +12,19 @@
 {{- $ports := list -}}
 {{- range $addresses -}}
 {{- $port := regexFind "[0-9]+$" (toString .) | int -}}
-{{- if or (not (regexMatch `^(0\.0\.0\.0|\[::\]):[0-9]+$` (toString .))) (lt $port 1024) -}}
+{{- $isEverywhere := regexMatch `^(0\.0\.0\.0|\[::\]):[0-9]+$` (toString .) -}}
+{{- if and (not $.Values.hostNetwork) (or (not $isEverywhere) (lt $port 1024)) -}}
 {{- fail (printf "config: listen.%s has %v; a pod needs 0.0.0.0 or [::] with a port from 1024 on" $key .) -}}
+{{- end -}}
+{{- if and (eq $key "http") (not $isEverywhere) -}}
+{{- fail (printf "config: listen.http has %v; the kubelet's probes need 0.0.0.0 or [::]" .) -}}
 {{- end -}}
 {{- $ports = append $ports $port | uniq -}}
 {{- end -}}
 {{- if gt (len $ports) 1 }}{{ fail (printf "config: listen.%s has several ports; use one" $key) }}{{ end -}}
 {{- if $ports }}
 - name: {{ index . 1 }}
+  key: {{ $key }}
   protocol: {{ index . 2 }}
   containerPort: {{ first $ports }}
   port: {{ index . 3 | default (first $ports) }}
@@ -70,6 +75,9 @@
 {{- $service := .Values.service -}}
 {{- if and $service.loadBalancerSourceRanges (ne $service.type "LoadBalancer") -}}
 {{- fail "service.loadBalancerSourceRanges needs service.type: LoadBalancer" -}}
+{{- end -}}
+{{- range $service.sites -}}
+{{- if and .nodePort (eq $service.type "ClusterIP") }}{{ fail "nodePort needs service.type: NodePort or LoadBalancer" }}{{ end -}}
 {{- end -}}
 {{- $isDual := hasSuffix "DualStack" ($service.ipFamilyPolicy | default "") -}}
 {{- range $family, $address := dict "IPv4" "0.0.0.0:" "IPv6" "[::]:" -}}

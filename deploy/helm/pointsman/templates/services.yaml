@@ -50,7 +50,13 @@ spec:
   ports:
     {{- range $ports }}
     {{- if .isDns }}
-    - {name: {{ .name }}, port: {{ .port }}, targetPort: {{ .name }}, protocol: {{ .protocol }}}
+    - name: {{ .name }}
+      port: {{ .port }}
+      targetPort: {{ .name }}
+      protocol: {{ .protocol }}
+      {{- if and $site.nodePort (eq .key "dns") }}
+      nodePort: {{ $site.nodePort }}
+      {{- end }}
     {{- end }}
     {{- end }}
 {{- end }}

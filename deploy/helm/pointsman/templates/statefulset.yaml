@@ -27,6 +27,13 @@ spec:
       serviceAccountName: {{ include "pointsman.serviceAccount" . }}
       automountServiceAccountToken: {{ include "pointsman.mountsToken" . }}
       enableServiceLinks: false
+      {{- if .Values.hostNetwork }}
+      hostNetwork: true
+      {{- end }}
+      dnsPolicy: {{ .Values.dnsPolicy | default (empty .Values.hostNetwork | ternary "ClusterFirst" "ClusterFirstWithHostNet") }}
+      {{- with .Values.dnsConfig }}
+      dnsConfig: {{- toYaml . | nindent 8 }}
+      {{- end }}
       terminationGracePeriodSeconds: {{ include "pointsman.gracePeriod" . }}
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets:
@@ -70,7 +77,7 @@ spec:
       initContainers: {{- toYaml . | nindent 8 }}
       {{- end }}
       containers:
-        - name: pointsman
+        - name: {{ include "pointsman.containerName" . }}
           image: {{ include "pointsman.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           {{- with .Values.extraArgs }}
@@ -89,8 +96,8 @@ spec:
             {{- range include "pointsman.ports" . | fromYamlArray }}
             - {name: {{ .name }}, containerPort: {{ .containerPort }}, protocol: {{ .protocol }}}
             {{- end }}
-          readinessProbe:       # DNS is answered
-            httpGet: {path: /readyz, port: http, scheme: {{ $scheme }}}
+          readinessProbe:       # DNS is answered on these ports, also during `dns.shutdown_delay`
+            httpGet: {path: {{ include "pointsman.readinessPath" . | quote }}, port: http, scheme: {{ $scheme }}}
             periodSeconds: 2
           livenessProbe:        # the daemon works; failed regions do not affect this probe
             httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
@@ -101,30 +108,13 @@ spec:
             failureThreshold: 300
           resources: {{- toYaml .Values.resources | nindent 12 }}
           securityContext: {{- include "pointsman.securityContext" . | nindent 12 }}
-          volumeMounts:
-            - {name: config, mountPath: /etc/pointsman, readOnly: true}
-            - {name: state, mountPath: /var/lib/pointsman}
-            - {name: run, mountPath: /run/pointsman}
-            {{- range $nth, $secret := .Values.secrets }}
-            - {name: secret-{{ $nth }}, mountPath: /etc/pointsman-secrets/{{ $secret }}, readOnly: true}
-            {{- end }}
-            {{- with .Values.extraVolumeMounts }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
-      volumes:
-        - name: config
-          configMap: {name: {{ $name }}}
-        - name: run
-          emptyDir: {medium: Memory, sizeLimit: 1Mi}
-        {{- range $nth, $secret := .Values.secrets }}
-        - name: secret-{{ $nth }}
-          secret: {secretName: {{ quote $secret }}, defaultMode: 288}     # 0440: readable through fsGroup
-        {{- end }}
-        {{- with .Values.extraVolumes }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+          volumeMounts: {{- include "pointsman.volumeMounts" . | nindent 12 }}
+      volumes: {{- include "pointsman.volumes" . | nindent 8 }}
   volumeClaimTemplates:
-    - metadata: {name: state}
+    # The API server adds the version and the kind, which Argo CD would report as a difference.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: {name: state}
       spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: {{ .Values.persistence.size }}}}

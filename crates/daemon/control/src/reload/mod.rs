@@ -281,6 +281,13 @@ impl Reloader {
     /// # Errors
     /// The daemon has ended.
     pub async fn upgrade(&self, wait: Duration) -> Result<Result<String, String>, DaemonStopped> {
+        if sys::ends_container() {
+            return Ok(Err(report_upgrade_failure(
+                "the daemon is the main process of a container, which would stop with it. Replace \
+                 the container instead",
+            )));
+        }
+
         self.save_signatures().await?;
         let saved = {
             let _guard = self.reload_lock.lock().await;

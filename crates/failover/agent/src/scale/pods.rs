@@ -68,6 +68,13 @@ pub(super) fn pending(pods: &Value) -> String {
     describe.collect::<Vec<_>>().join("; ")
 }
 
+/// Why the controller cannot create pods, for example because of a quota.
+pub(super) fn not_created(workload: &Value) -> Option<&str> {
+    let mut conditions = workload["status"]["conditions"].as_array()?.iter();
+    let failure = conditions.find(|it| it["type"] == "ReplicaFailure" && it["status"] == "True")?;
+    failure["message"].as_str()
+}
+
 /// Why a pod is not ready; `None` if it is.
 fn reason(pod: &Value) -> Option<String> {
     let condition = |kind: &str| {

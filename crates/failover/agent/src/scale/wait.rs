@@ -10,7 +10,7 @@ use super::edit::Edit;
 use super::goal::Goal;
 use super::namespace::{Namespace, Part, is_final};
 use super::note::Note;
-use super::pods::{Available, pending};
+use super::pods::{Available, not_created, pending};
 use crate::{CallResult, not_applied};
 
 /// The time between two checks of the pods.
@@ -105,6 +105,12 @@ async fn shortage(namespace: &Namespace<'_>, missing: &[(&Goal, u64)]) -> Outcom
 }
 
 async fn reasons(namespace: &Namespace<'_>, goal: &Goal) -> Option<String> {
+    if let Ok(workload) = namespace.read(&goal.workload).await
+        && let Some(why) = not_created(&workload)
+    {
+        return Some(why.to_owned());
+    }
+
     let scale = namespace
         .get(&namespace.path(&goal.workload, Part::Scale))
         .await
