@@ -180,7 +180,9 @@ fn every_panel_follows_a_failover() {
     dashboard.until(CHECKS, |shown| shown.keys().any(|it| it.contains("eu")));
     dashboard.until_value("Where clients are sent", "shop: us", 1.0);
     dashboard.until_value("Database protection", "shop-db", 0.0);
-    dashboard.until("Region health changes per hour", |shown| shown["eu"] > 0.0);
+    dashboard.until("Region health changes per hour", |shown| {
+        shown.get("eu").is_some_and(|count| *count > 0.0)
+    });
     dashboard.until("Answers by service and region", |shown| {
         daemon.addresses("shop.gtm.example.com");
         shown.get("shop: us").is_some_and(|rate| *rate > 0.0)

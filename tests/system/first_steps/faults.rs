@@ -227,7 +227,7 @@ fn doctor_names_each_fault_of_the_sites() {
     world.etcd.as_mut().unwrap().start_member(2);
     member.is_gone(&world);
 
-    let web = Fault("daemon", "region_health", "us is down");
+    let web = Fault("daemon", "region_health", "us has been unreachable");
     world.web[1].stop();
     let fix = web.is_named(&world);
     assert!(
