@@ -3,7 +3,7 @@
 use std::time::Duration;
 use std::{fs, io, thread};
 
-use rustix::process::{Pid, WaitOptions, getpid, getppid, waitpid};
+use rustix::process::{Pid, WaitOptions, getpid, waitpid};
 
 const COLLECT_EVERY: Duration = Duration::from_secs(1);
 /// The programs that `docker run --init` and common images use as process 1. They exit with their
@@ -18,10 +18,14 @@ const CONTAINER_INITS: [&str; 5] = [
 
 /// Whether the end of this process ends all others, and so also a successor.
 pub fn ends_container() -> bool {
-    let is_container_init = || {
-        fs::read_to_string("/proc/1/comm").is_ok_and(|name| CONTAINER_INITS.contains(&name.trim()))
-    };
-    getpid().is_init() || (getppid().is_some_and(Pid::is_init) && is_container_init())
+    let read = |path| fs::read_to_string(path).unwrap_or_default();
+    let has_container_init = CONTAINER_INITS.contains(&read("/proc/1/comm").trim());
+
+    // Later children are orphans, such as a daemon that a shell has left running.
+    let children = read("/proc/1/task/1/children");
+    let is_first_child = children.split(' ').next() == Some(&getpid().to_string());
+
+    getpid().is_init() || (has_container_init && is_first_child)
 }
 
 /// As process 1, the daemon inherits the children of every program that it kills. They would stay
