@@ -160,6 +160,7 @@ fn every_panel_follows_a_failover() {
     let mut pair = Pair::start();
     let daemon = start_site(&pair);
     let dashboard = Dashboard::start(&daemon);
+    assert!(dashboard.panels.len() >= 13);
 
     dashboard.until_value("Database protection", "shop-db", 1.0);
     dashboard.until_value("Regions", "eu", 0.0);
