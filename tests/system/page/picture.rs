@@ -57,6 +57,8 @@ fn it_follows_a_failover_of_a_database() {
     world.order(&["workflow", "approve"]);
     world.succeeds("ams");
     browser.wait_for(".incident h3", "Clients are not affected");
+    // The incident follows the dial, and a server's role follows its next check.
+    browser.wait_for(".server .state", "primary");
     assert_eq!(browser.texts(".server .state"), ["down", "primary"]);
     assert_eq!(
         browser.texts(".clients"),
