@@ -102,7 +102,7 @@ if runs anycast api bus canary crashes database_patroni demo etcd etcd_status fa
 fi
 if runs api bus canary crashes dashboard database database_patroni database_ready database_risk database_several \
     database_way_back demo failover failovers first_steps guard guard_rollback guides harness hints logins orders \
-    patroni planned_moves postgres promotions questions ranges released_databases sites truth; then
+    patroni planned_moves postgres promotions questions ranges released_databases sites switchover truth; then
     need $postgresql '/usr/lib/postgresql/1[5-7]/bin/postgres'
 fi
 if runs promotions; then
@@ -221,6 +221,9 @@ if runs schema; then
 fi
 if runs global_services; then
     need lua5.1 lua5.1
+fi
+if runs demo switchover; then
+    need bsdutils script
 fi
 if runs top; then
     need tmux tmux

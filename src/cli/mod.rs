@@ -27,7 +27,9 @@ mod init;
 mod install;
 mod keys;
 mod latency;
+mod list;
 mod manual;
+mod move_primary;
 mod next_steps;
 mod order;
 mod paste;
@@ -57,6 +59,7 @@ mod test;
 mod text;
 mod top;
 mod upgrade;
+mod watch;
 mod what_if;
 mod workflow;
 mod zone;
@@ -64,15 +67,14 @@ mod zone;
 use std::process::ExitCode;
 
 use args::{Arguments, Command};
-use clap::FromArgMatches as _;
 use exit::Exit;
+use move_primary::MoveKind;
 use pointsman_demo as demo;
 use pointsman_sys as sys;
 
 /// Runs the program.
 pub fn run() -> ExitCode {
-    let read = Arguments::from_arg_matches(&args::parser().get_matches());
-    let Arguments { common, command } = read.unwrap_or_else(|why| why.exit());
+    let Arguments { common, command } = args::read().unwrap_or_else(|why| why.exit());
     if let Some(site) = &common.site {
         sys::name_site(site.clone());
     }
@@ -106,14 +108,19 @@ pub fn run() -> ExitCode {
             names,
             problems,
             team,
-        } => status::run(
-            &common,
-            &status_filter::Filter {
+            watch,
+        } => {
+            let filter = status_filter::Filter {
                 names,
                 problems,
                 team,
-            },
-        ),
+            };
+            if watch {
+                watch::run(&common, &filter)
+            } else {
+                status::run(&common, &filter)
+            }
+        }
         Command::Top => top::run(&common),
         Command::Explain {
             name,
@@ -126,6 +133,17 @@ pub fn run() -> ExitCode {
             at: Some(at),
         } => explain_at::run(&common, &name, client, at),
         Command::History(arguments) => history::run(&common, arguments),
+        Command::Switchover(arguments) => {
+            move_primary::run(&common, MoveKind::Switchover, &arguments)
+        }
+        Command::Failover {
+            arguments,
+            accept_data_loss: accepts_data_loss,
+        } => move_primary::run(
+            &common,
+            MoveKind::Failover { accepts_data_loss },
+            &arguments,
+        ),
         Command::Region(region) => region::run(&common, region),
         Command::Address(address) => region::address(&common, address),
         Command::Dial {
@@ -207,6 +225,7 @@ pub fn run() -> ExitCode {
         Command::Diff(arguments) => diff::run(&common, &arguments),
         Command::Upgrade { wait } => upgrade::run(&common, wait),
         Command::Schema(arguments) => schema::run(&arguments),
+        Command::Version => manual::version(&common),
         Command::Completions { shell } => manual::completions(shell),
         Command::Manual { directory } => manual::manual(&common, &directory),
         Command::Demo { real, keep } => {

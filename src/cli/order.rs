@@ -7,6 +7,7 @@ use std::time::Duration;
 use pointsman_admin::OrderAnswer;
 use pointsman_base::Timestamp;
 use pointsman_decide::{EvenIf, Order, OrderKind, OrderRequest};
+use pointsman_diff::Preview;
 use pointsman_io::Clock;
 use pointsman_workflow::quoted;
 use serde_json::{Value, json};
@@ -89,7 +90,7 @@ pub(super) fn give_or_preview(
         return give(common, why, what);
     }
 
-    let preview = client::preview(common, &request(common, why, what))?;
+    let preview = preview(common, why, what)?;
     let refused =
         |why: &String| Exit::No(paste(common, &format!("the order would be refused: {why}")));
     match (common.output, preview.refusal.as_ref().map(refused)) {
@@ -103,6 +104,11 @@ pub(super) fn give_or_preview(
     }
 
     Ok(())
+}
+
+/// Asks what an order would change.
+pub(super) fn preview(common: &Common, why: Why, what: OrderKind) -> Result<Preview, Exit> {
+    client::preview(common, &request(common, why, what))
 }
 
 fn request(common: &Common, why: Why, what: OrderKind) -> OrderRequest {

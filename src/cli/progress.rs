@@ -34,6 +34,7 @@ fn activity(command: &Command) -> Option<&'static str> {
     Some(match command {
         Command::Serve { .. }
         | Command::Top
+        | Command::Status { watch: true, .. }
         | Command::Init(_)
         | Command::Install(_)
         | Command::Uninstall(_)
@@ -49,6 +50,7 @@ fn activity(command: &Command) -> Option<&'static str> {
         Command::WhatIf(_) | Command::Test(_) => "simulating",
         Command::Doctor(_) => "checking the installation",
         Command::Probe { .. } => "probing",
+        Command::Switchover(_) | Command::Failover { .. } => "moving the database",
         Command::Reload(_) => "the daemon is reloading",
         Command::Upgrade { .. } => "the daemon is upgrading",
         Command::Status { .. }

@@ -5,7 +5,7 @@ use pointsman_policy::{DrainTarget, OverrideKind};
 
 use super::args::{Address, Common, DrainWait, Region, RegionOverride};
 use super::exit::Done;
-use super::{drain_wait, evacuation, order};
+use super::{drain_wait, evacuation, list, order};
 
 pub(super) fn run(common: &Common, region: Region) -> Done {
     let mut waits = None;
@@ -17,6 +17,7 @@ pub(super) fn run(common: &Common, region: Region) -> Done {
         }
     );
     let (kind, target) = match region {
+        Region::List => return list::regions(common),
         Region::Drain {
             target,
             service: Some(service),

@@ -8,13 +8,14 @@ use serde_json::json;
 
 use super::args::{Common, Output, SiteCommand, Why};
 use super::exit::{Done, Exit};
-use super::{client, order, remote, text};
+use super::{client, list, order, remote, text};
 
 /// A daemon that takes longer to answer is withdrawn.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
 pub(super) fn run(common: &Common, command: SiteCommand) -> Done {
     match command {
+        SiteCommand::List => list::sites(common),
         SiteCommand::Anycast => anycast(common),
         SiteCommand::Drain {
             site,

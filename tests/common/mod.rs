@@ -51,6 +51,7 @@ pub mod servers;
 pub mod shared;
 pub mod shop;
 pub mod systemd;
+pub mod terminal;
 pub mod unbound;
 pub mod update;
 pub mod watch;

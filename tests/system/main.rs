@@ -94,6 +94,7 @@ mod sockets;
 mod starts;
 mod steering;
 mod streams;
+mod switchover;
 mod teams;
 mod top;
 mod traces;

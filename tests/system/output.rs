@@ -7,7 +7,7 @@ use std::time::Duration;
 use pointsman_decide::view::Status;
 use serde_json::{Value, json};
 
-use crate::common::daemon::{Daemon, complete};
+use crate::common::daemon::{Daemon, complete, paste};
 use crate::common::replicated::names;
 use crate::common::{ports, until};
 
@@ -258,4 +258,40 @@ fn results_and_errors_are_json_on_request() {
             "{command}"
         );
     }
+}
+
+#[test]
+fn the_commands_that_people_guess_work() {
+    let (_eu, eu) = target();
+    let (_us, us) = target();
+    let mut daemon = prepare("output-guesses", [eu, us], 1);
+    assert_eq!(daemon.run(&["validate"]).out, daemon.run(&["check"]).out);
+    assert_eq!(daemon.run(&["version"]).out, daemon.run(&["--version"]).out);
+
+    daemon.start();
+    let regions = daemon.run(&["region", "list"]).out;
+    assert!(names(&regions, "eu") && names(&regions, "us"), "{regions}");
+    assert!(regions.starts_with("REGION") && !names(&regions, "s0"));
+    assert_eq!(daemon.cli_json::<Vec<Value>>(&["region", "list"]).len(), 2);
+    let sites = daemon.run(&["site", "list"]).out;
+    assert!(sites.contains(&daemon.status().site), "{sites}");
+    assert!(names(&daemon.run(&["workflow", "status"]).out, "idle"));
+
+    let drain = daemon.cli(&["drain", "eu"]);
+    assert_eq!(drain.code, Some(2));
+    assert!(drain.err.contains("pointsman region drain"), "{drain}");
+}
+
+#[test]
+fn a_watched_status_repeats_until_nobody_reads_it() {
+    let (_eu, eu) = target();
+    let mut daemon = prepare("output-watch", [eu, ports::free()], 1);
+    daemon.start();
+    daemon.until_health("us", "unreachable");
+
+    let config = daemon.config();
+    let watched = paste(&format!(
+        "pointsman -c {config:?} status --watch | /bin/grep -m 2 '^REGION '"
+    ));
+    assert_eq!(watched.out.lines().count(), 2, "{watched}");
 }

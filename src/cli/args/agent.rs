@@ -67,7 +67,7 @@ pub enum AgentCommand {
     /// Removes a copy of old data that a rejoin has kept on this machine. `status` lists these
     /// copies, and says what exists only there. Refused while a server runs on the copy.
     Discard {
-        /// The copy, such as /var/lib/postgresql/pointsman/saved-rejoin-12-k3fq.1.
+        /// The copy, such as /var/lib/postgresql/15/main-pointsman/saved-rejoin-12-k3fq.1.
         directory: PathBuf,
     },
     /// Tests how an agent handles duplicate, late and reordered calls. The calls run the program

@@ -8,12 +8,14 @@ use super::{DryRun, Why};
 #[derive(Subcommand, Debug)]
 pub enum DatabaseCommand {
     /// Shows a row for each server: its role, state, upstream, lag and guard.
+    #[command(alias = "list")]
     Status {
         /// Shows only the database with this cluster name.
         cluster: Option<String>,
     },
     /// Moves a database and all its services out of a region, with one promotion. If the writer has
-    /// left already, the remaining services follow it.
+    /// left already, the remaining services follow it. `switchover` and `failover` also find that
+    /// region, and check the primary first.
     Move {
         /// The name of the cluster.
         cluster: String,

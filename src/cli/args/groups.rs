@@ -3,51 +3,79 @@
 use std::fmt::Write as _;
 
 use clap::Command;
+use clap::builder::Styles;
 
-/// Each task, with the names and summaries of its commands.
-const GROUPS: &[(&str, &[(&str, &str)])] = &[
+/// A task, with the names and summaries of its commands.
+type Group = (&'static str, &'static [(&'static str, &'static str)]);
+
+/// The dozen commands that most users need.
+const COMMON: &[Group] = &[
     (
         "First steps",
         &[
-            ("demo", "Demonstrates a failover on this machine"),
+            ("demo", "Shows a failover on this machine"),
             ("init", "Writes the files of a first installation"),
             ("install", "Sets up this host from its bundle"),
-            (
-                "check",
-                "Validates the files, and prints the failover times",
-            ),
-            ("serve", "Runs the daemon"),
-            ("doctor", "Checks an installation from end to end"),
-            ("channel", "Sends a test message"),
         ],
     ),
     (
-        "See what is happening",
+        "Find out whether it will work",
+        &[
+            ("check", "Checks the files, and prints the failover times"),
+            ("doctor", "Checks the installation from end to end"),
+            (
+                "workflow ready",
+                "Checks that the next outage will be survived",
+            ),
+        ],
+    ),
+    (
+        "Operate",
         &[
             (
                 "status",
-                "Shows regions, services and workflows, problems first",
+                "Shows regions, databases and services, problems first",
             ),
-            ("top", "Shows the status full-screen"),
             ("explain", "Shows why a name gets its answer"),
-            ("history", "Lists orders, flips, reloads and executions"),
+            (
+                "switchover",
+                "Moves a working primary to another region, with its services",
+            ),
+            (
+                "failover",
+                "Replaces a lost primary, and moves its services",
+            ),
+            ("region", "Lists the regions, or drains one for maintenance"),
+            ("reload", "Applies the files on disk"),
+        ],
+    ),
+];
+
+const OTHERS: &[Group] = &[
+    (
+        "Look closer",
+        &[
+            ("top", "Shows the status full-screen"),
+            (
+                "history",
+                "Lists orders, changes of health, reloads and workflow runs",
+            ),
             ("probe", "Runs a check once, phase by phase"),
+            (
+                "database",
+                "Shows a database's servers, with their roles and lag",
+            ),
         ],
     ),
     (
-        "Move traffic and fail over",
+        "Steer traffic and workflows",
         &[
-            ("region", "Drains, forces, holds or releases a region"),
             ("address", "Drains or releases one address of a pool"),
             ("dial", "Sets each region's share of a service"),
             ("workflow", "Starts, approves, shows and steers workflows"),
-            (
-                "database",
-                "Shows a database's servers, moves it, or confirms a standby",
-            ),
             ("evacuation", "Shows, pauses and cancels an evacuation"),
             ("automation", "Switches all workflows off and on"),
-            ("site", "Drains or releases an anycast site"),
+            ("site", "Lists the sites, or drains an anycast site"),
         ],
     ),
     (
@@ -58,12 +86,13 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("test", "Simulates the losses in a scenario file"),
             ("query", "Answers a DNS query from the files"),
             ("bundle", "Writes the hosts' bundles again"),
-            ("reload", "Applies the files on disk"),
         ],
     ),
     (
         "Maintain a site",
         &[
+            ("serve", "Runs the daemon"),
+            ("channel", "Sends a test message"),
             ("keys", "Manages DNSSEC keys"),
             ("zone", "Exports a zone, and undoes dynamic updates"),
             ("api", "Manages access to the API"),
@@ -71,14 +100,14 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("restore", "Restores a backup"),
             ("store", "Repairs the stored state"),
             ("upgrade", "Switches to a new binary without losing a query"),
-            ("uninstall", "Removes the services, and keeps all data"),
+            ("uninstall", "Removes the systemd units, and keeps all data"),
         ],
     ),
     (
         "Run on other machines",
         &[
             ("agent", "Runs workflow stages for the daemon"),
-            ("guard", "Stops a database writer that has lost its lease"),
+            ("guard", "Stops a primary that has lost its lease"),
         ],
     ),
     (
@@ -89,14 +118,17 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("latency", "Builds the map of measured latency"),
             ("schema", "Prints a JSON Schema for editors"),
             ("completions", "Prints a shell's completion script"),
+            ("version", "Prints the version"),
         ],
     ),
 ];
 
+/// The names of the top-level commands.
 fn names() -> impl Iterator<Item = &'static str> {
-    GROUPS
-        .iter()
-        .flat_map(|(_, commands)| commands.iter().map(|(name, _)| *name))
+    let commands = COMMON.iter().chain(OTHERS).flat_map(|(_, it)| *it);
+    commands
+        .map(|(name, _)| *name)
+        .filter(|name| !name.contains(' '))
 }
 
 /// Puts the commands into the order of their groups.
@@ -109,23 +141,31 @@ pub fn sort(root: Command) -> Command {
 /// Replaces clap's list of commands. That hides the commands, so the result is unfit for
 /// completions and man pages.
 pub fn list_in_help(root: Command) -> Command {
-    let header = *root.get_styles().get_header();
-    let literal = *root.get_styles().get_literal();
     let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
-    for (task, commands) in GROUPS {
-        let _ = writeln!(template, "\n{header}{task}:{header:#}");
-        for (name, summary) in *commands {
-            let _ = writeln!(template, "  {literal}{name:<12}{literal:#} {summary}");
-        }
-    }
+    template += &list(COMMON, root.get_styles());
+    template += "\n`pointsman help COMMAND` has the details and an example. The commands below are \
+                 needed less often.\n";
+    template += &list(OTHERS, root.get_styles());
+    template += "\n{all-args}{after-help}";
 
-    template +=
-        "\n`pointsman help COMMAND` has the details and an example.\n\n{all-args}{after-help}";
     let root = names().fold(root, |root, name| {
         root.mut_subcommand(name, |it| it.hide(true))
     });
     root.help_template(template)
         .override_usage("pointsman [OPTIONS] <COMMAND>")
+}
+
+fn list(groups: &[Group], styles: &Styles) -> String {
+    let header = styles.get_header();
+    let literal = styles.get_literal();
+    let mut text = String::new();
+    for (task, commands) in groups {
+        let _ = writeln!(text, "\n{header}{task}:{header:#}");
+        for (name, summary) in *commands {
+            let _ = writeln!(text, "  {literal}{name:<15}{literal:#} {summary}");
+        }
+    }
+    text
 }
 
 #[cfg(test)]
@@ -137,7 +177,7 @@ mod tests {
         let help = parser().render_help().to_string();
         assert!(
             !help.contains("Commands:"),
-            "add the command to GROUPS:\n{help}"
+            "add the command to a group:\n{help}"
         );
         assert_eq!(
             help.lines().find(|line| line.ends_with(':')),
@@ -148,7 +188,7 @@ mod tests {
             .filter(|inner| !inner.is_hide_set())
         {
             assert_eq!(
-                help.matches(&format!("\n  {} ", inner.get_name())).count(),
+                help.matches(&format!("\n  {}  ", inner.get_name())).count(),
                 1,
                 "{inner}"
             );

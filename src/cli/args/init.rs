@@ -65,7 +65,7 @@ pub struct InitArguments {
     /// PagerDuty.
     #[arg(long, value_name = "URL|KEY")]
     pub channel: Option<ChannelAnswer>,
-    /// Where the status page and the metrics are served, without a login; by default
+    /// Where the console and the metrics are served, without a login; by default
     /// 127.0.0.1:8053, or 0.0.0.0:8053 in a pod.
     #[arg(long, value_name = "IP:PORT")]
     pub http: Option<SocketAddr>,

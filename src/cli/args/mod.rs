@@ -9,13 +9,16 @@ mod doctor;
 mod drain;
 mod evacuation;
 mod examples;
+mod global;
 mod groups;
 mod guard;
+mod guesses;
 mod history;
 mod init;
 mod install;
 mod keys;
 mod latency;
+mod move_primary;
 mod offline;
 mod order;
 mod predict;
@@ -40,6 +43,7 @@ pub use init::{InitArguments, Template};
 pub use install::{BundleArguments, Consent, InstallArguments};
 pub use keys::{KeyFilesCommand, KeyRole, KeysCommand};
 pub use latency::{BuildArguments, LatencyCommand};
+pub use move_primary::MoveArguments;
 pub use order::{DryRun, EvenIf, OWNER_VARIABLE, Why};
 pub use predict::{TestArguments, WhatIfArguments};
 pub use remote::{Remote, Server, TOKEN_VARIABLE};
@@ -51,13 +55,14 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use pointsman_base::{Prefix, parse_span, show_span};
 use pointsman_control::UPGRADE_WAIT_MAX;
 use pointsman_report::history::When;
 use pointsman_sys::LogFormat;
 
-/// A health-sensing global traffic manager.
+/// An authoritative DNS server that steers clients between regions (GSLB), and fails over their
+/// databases.
 #[derive(Parser, Debug)]
 #[command(
     name = "pointsman",
@@ -80,13 +85,24 @@ pub fn command() -> clap::Command {
     )))
 }
 
+/// The definition for man pages, in which only the main page lists the global options.
+pub fn documented() -> clap::Command {
+    global::hide_in_subcommands(command())
+}
+
 /// The definition that reads the arguments. Its help lists the commands by task.
-pub fn parser() -> clap::Command {
-    groups::list_in_help(command())
+fn parser() -> clap::Command {
+    groups::list_in_help(documented())
+}
+
+/// Reads the program's arguments. The error is also how clap returns the help.
+pub fn read() -> Result<Arguments, clap::Error> {
+    let matches = parser().try_get_matches().map_err(guesses::add_tip)?;
+    Arguments::from_arg_matches(&matches)
 }
 
 /// The version, and what `build.rs` knows about the build.
-const LONG_VERSION: &str = concat!(
+pub const LONG_VERSION: &str = concat!(
     env!("CARGO_PKG_VERSION"),
     " (",
     env!("POINTSMAN_BUILD_ID"),
@@ -122,8 +138,9 @@ pub struct Common {
     /// The daemon's control socket; by default the one that the configuration names.
     #[arg(long, global = true, value_name = "SOCKET", env = CONTROL_VARIABLE)]
     pub control: Option<PathBuf>,
-    /// The output format.
+    /// The output format: `text` for people, or `json` for scripts.
     #[arg(short, long, global = true, default_value = "text")]
+    #[arg(hide_possible_values = true)]
     pub output: Output,
     #[command(flatten)]
     pub remote: Remote,
@@ -152,16 +169,15 @@ fn parse_upgrade_wait(text: &str) -> Result<Duration, String> {
 /// The output format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Output {
-    /// For people.
     Text,
-    /// For scripts.
     Json,
 }
 
 #[derive(Subcommand, Debug)]
 pub enum Command {
     /// Writes the files of a first installation, and prints the next steps. Asks for what the
-    /// options leave open. Changes nothing on your servers, and never overwrites a file.
+    /// options leave open. Changes nothing on your servers. The only file that it overwrites is the
+    /// package's unedited configuration.
     Init(Box<InitArguments>),
     /// Writes a bundle for each host again, after a change of the files that `init` has written.
     /// Needs no root, and contacts no host.
@@ -190,6 +206,7 @@ pub enum Command {
     },
     /// Validates the configuration, its zones and its workflows. Prints all errors, or else the
     /// guaranteed failover times.
+    #[command(visible_alias = "validate")]
     Check(CheckArguments),
     /// Prints a JSON Schema, with which editors complete and validate files. Needs no
     /// configuration.
@@ -243,6 +260,10 @@ pub enum Command {
         /// without its extension.
         #[arg(long)]
         team: Option<String>,
+        /// Shows the status every 2 s, until it is interrupted. In a terminal and without a filter,
+        /// this is `top`.
+        #[arg(short, long)]
+        watch: bool,
     },
     /// Shows the status full-screen, problems first, and refreshes it every 2 s. `/` filters, and
     /// `q` quits.
@@ -261,7 +282,25 @@ pub enum Command {
     },
     /// Lists orders, flips, reloads and executions with their owner and reason, the oldest first.
     History(HistoryArguments),
-    /// Sets or releases an override on a region: drain, force or hold.
+    /// Moves the working primary of a database to another region, with its services, and waits for
+    /// the result. Loses no commit. If the primary is down, use `failover`.
+    #[command(after_help = move_primary::EXIT_CODES)]
+    Switchover(MoveArguments),
+    /// Replaces the lost primary of a database with a standby in another region, moves its services
+    /// there, and waits for the result. Continues an automatic failover if one is running or waits
+    /// for approval. If the promotion needs an approval, shows its risks and asks. If the primary
+    /// works, use `switchover`.
+    #[command(after_help = move_primary::EXIT_CODES)]
+    Failover {
+        #[command(flatten)]
+        arguments: MoveArguments,
+        /// Accepts without asking that the last commits may be lost, and that the old primary
+        /// cannot be fenced, so that writes which still reach it are lost too. Accepts no other
+        /// risk.
+        #[arg(long)]
+        accept_data_loss: bool,
+    },
+    /// Lists the regions, and sets or releases an override on one: drain, force or hold.
     #[command(subcommand)]
     Region(Region),
     /// Drains or releases one address of a pool.
@@ -299,7 +338,8 @@ pub enum Command {
     /// still follow health.
     #[command(subcommand)]
     Automation(AutomationCommand),
-    /// Shows whether this site should be announced by BGP, and drains and releases sites.
+    /// Lists the sites, shows whether this one should be announced by BGP, and drains and releases
+    /// sites.
     #[command(subcommand)]
     Site(SiteCommand),
     /// Shows and steers what `region drain --move`, `region release --move` and `database move`
@@ -366,6 +406,8 @@ pub enum Command {
         /// The shell.
         shell: clap_complete::Shell,
     },
+    /// Prints the version, as `--version` does.
+    Version,
     /// Writes a man page for each command.
     #[command(hide = true)]
     Manual {
@@ -484,6 +526,9 @@ pub struct Query {
 
 #[derive(Subcommand, Debug)]
 pub enum Region {
+    /// Lists the regions, with their health and overrides.
+    #[command(alias = "status")]
+    List,
     /// Takes traffic off the region, even if it is healthy. Lists the writers and services that
     /// stay until a workflow moves them.
     #[command(after_help = drain::EXIT_CODES)]

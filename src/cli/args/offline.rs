@@ -1,5 +1,5 @@
-//! Keeps the remote options out of the help of commands that never use the API. Those commands
-//! still accept the options, because scripts pass them to every command.
+//! Keeps the remote options out of the completions of commands that never use the API. Those
+//! commands still accept the options, because scripts pass them to every command.
 
 use clap::{Arg, Command};
 
@@ -37,6 +37,7 @@ const OFFLINE: &[&str] = &[
     "serve",
     "test",
     "uninstall",
+    "version",
     "workflow lint",
 ];
 
@@ -62,12 +63,13 @@ fn shadow(command: Command, path: &str, options: &[Arg]) -> Command {
 mod tests {
     use clap::FromArgMatches as _;
 
-    use crate::cli::args::{Arguments, parser};
+    use crate::cli::args::{Arguments, command, parser};
 
     #[test]
     fn only_commands_that_use_the_api_list_its_options() {
         let lists = |path: &str| {
-            let help = parser().try_get_matches_from(format!("pointsman {path} --help").split(' '));
+            let help =
+                command().try_get_matches_from(format!("pointsman {path} --help").split(' '));
             help.unwrap_err().to_string().contains("--server-ca")
         };
         assert!(

@@ -22,6 +22,7 @@ are the same as without it. Usage errors, `completions`, `demo`, `top` and the l
 |---|---|
 | an order, a reload or an upgrade was accepted | `message`; also `execution` for `workflow run` and `workflow drill` |
 | the command has failed | `error`; also `diagnostics` if files have errors, and `tests` for `agent test` |
+| `switchover` or `failover` has succeeded | `message`, `database`, `region`, and the `execution` that promoted, or null |
 | `status`, `doctor`, `probe` or `workflow ready` finds a problem | their usual output |
 
 Each of the `diagnostics` has `severity` (`error` or `warning`), `file`, `line`, `column`, `message` and `help`. The
@@ -76,6 +77,9 @@ fn about(command: &Command) -> String {
 fn section(out: &mut String, command: &Command, path: &str) {
     let level = if path.contains(' ') { "###" } else { "##" };
     writeln!(out, "\n{level} {path}\n\n{}", about(command)).unwrap();
+    for alias in command.get_visible_aliases() {
+        writeln!(out, "\nIt can also be called `{alias}`.").unwrap();
+    }
     if !command.has_subcommands() {
         let usage = format!("```text\n{}\n```\n", command.clone().render_usage());
         for part in [usage, arguments(command, false), after_help(command)] {

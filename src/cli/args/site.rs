@@ -13,6 +13,9 @@ const ANYCAST_EXIT_CODES: &str = "Exit codes: 0 announce · 1 withdraw, also if 
 
 #[derive(Subcommand, Debug)]
 pub enum SiteCommand {
+    /// Lists the sites that share etcd, and shows which one is the leader.
+    #[command(alias = "status")]
+    List,
     /// Tells a BGP health checker whether to announce this site, announce it as a last resort, or
     /// withdraw it.
     #[command(after_help = ANYCAST_EXIT_CODES)]

@@ -16,6 +16,7 @@ pub enum WorkflowCommand {
         files: Vec<PathBuf>,
     },
     /// Lists workflows, what would start them, and their executions.
+    #[command(visible_alias = "status")]
     List {
         /// Lists only the workflows of the included file with this name, without its extension.
         #[arg(long)]

@@ -105,10 +105,7 @@ fn carry_out(
     why: Why,
     what: OrderKind,
 ) -> Result<(OrderAnswer, EvacuationView), Exit> {
-    // This site may show the previous one for a moment after the leader's reply.
-    let previous = newest(common, Some(region))?
-        .filter(|it| it.ended.is_some())
-        .map(|it| it.started);
+    let previous = last_ended(common, region)?;
     let answer = order::send(common, why, what)?;
     complain(&answer.message);
     let view = follow(common, region, previous)?;
@@ -129,8 +126,15 @@ fn carry_out(
     }
 }
 
+/// When the last evacuation of a region began, if it is over. This site may still show it for a
+/// moment after the leader has accepted the next one.
+pub(super) fn last_ended(common: &Common, region: &str) -> Result<Option<Timestamp>, Exit> {
+    let newest = newest(common, Some(region))?;
+    Ok(newest.filter(|it| it.ended.is_some()).map(|it| it.started))
+}
+
 /// Reports the progress on standard error, until the evacuation is over or needs an operator.
-fn follow(
+pub(super) fn follow(
     common: &Common,
     region: &str,
     previous: Option<Timestamp>,
@@ -187,7 +191,7 @@ fn show(common: &Common, region: Option<&str>, all: bool) -> Done {
     Ok(())
 }
 
-fn describe(view: &EvacuationView, all: bool) -> String {
+pub(super) fn describe(view: &EvacuationView, all: bool) -> String {
     let mut out = format!(
         "{}\nordered by {} at {:.0}: {}\n",
         view.progress, view.owner, view.started, view.reason
