@@ -118,13 +118,14 @@ fn row(arg: &Arg) -> String {
     );
     let mut default = String::new();
     if arg.get_action().takes_values() {
-        let values = arg
-            .get_possible_values()
-            .into_iter()
-            .map(|value| match value.get_help() {
-                Some(help) => format!("<br>`{}`: {help}.", value.get_name()),
-                None => format!("<br>`{}`", value.get_name()),
-            });
+        let mut values = arg.get_possible_values();
+        if arg.is_hide_possible_values_set() {
+            values.clear();
+        }
+        let values = values.into_iter().map(|value| match value.get_help() {
+            Some(help) => format!("<br>`{}`: {help}.", value.get_name()),
+            None => format!("<br>`{}`", value.get_name()),
+        });
         description.extend(values);
         default.extend(
             arg.get_default_values()

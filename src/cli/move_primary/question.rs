@@ -97,7 +97,11 @@ fn get_consent(
         MoveKind::Failover { accepts_data_loss } => accepts_data_loss,
     };
 
-    let question = format!("{} asks:\n  {}", view.id, question_text(decision));
+    let question = format!(
+        "{} waits for approval:\n  {}",
+        view.id,
+        question_text(decision)
+    );
     let is_data_loss = is_only_about_data_loss(decision);
     if accepts_data_loss && is_data_loss {
         complain(&format!("{question}\nApproved by --accept-data-loss."));
@@ -146,8 +150,8 @@ fn is_only_about_data_loss(decision: &Decision) -> bool {
 
 /// The question with each sentence on a line of its own, because it has one sentence for each risk.
 fn question_text(decision: &Decision) -> String {
-    decision
-        .describe()
+    let stage = decision.stage.as_deref().unwrap_or("the execution");
+    format!("{stage} is {}", decision.describe())
         .replace('\n', "\n  ")
         .replace(". ", ".\n  ")
 }
