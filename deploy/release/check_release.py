@@ -17,7 +17,7 @@ Command = list[str | Path]
 # The demo takes under a minute.
 DEMO_TIMEOUT = 300
 # The demo checks its own story. This line shows that it has reached the end.
-DEMO_RESULT = "There were never two writers at once."
+DEMO_RESULT = "There were never two primaries at once."
 # Provides what a container engine would: devices, /proc, and a network with only loopback.
 ENTER_IMAGE = """
 root=$1 && shift

@@ -228,12 +228,11 @@ pub fn run() -> ExitCode {
         Command::Version => manual::version(&common),
         Command::Completions { shell } => manual::completions(shell),
         Command::Manual { directory } => manual::manual(&common, &directory),
-        Command::Demo { real, keep } => {
-            demo::run(demo::DemoOptions { real, keep }).map_err(|why| match why {
+        Command::Demo { real, keep, log } => demo::run(demo::DemoOptions { real, keep, log })
+            .map_err(|why| match why {
                 demo::Failed::Missing(message) => Exit::Missing(message),
                 demo::Failed::Wrong(message) => Exit::No(message),
-            })
-        }
+            }),
     };
 
     let code = done.map_or_else(|exit| exit.report(&common), |()| ExitCode::SUCCESS);

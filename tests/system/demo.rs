@@ -2,13 +2,18 @@
 //! with real programs, and leave nothing behind, however it ends.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use rustix::process::Signal;
+use serde_json::Value;
 
-use crate::common::{Program, Scratch, find, until};
+use crate::common::daemon::{paste, tested};
+use crate::common::terminal::Terminal;
+use crate::common::{PATIENCE, Program, Scratch, find, until};
 
 /// The demo takes some 15 s, and twice that with real programs; the rest is for a busy machine.
 const STORY_MAX: Duration = Duration::from_secs(180);
@@ -26,7 +31,12 @@ struct Demo<'a> {
 }
 
 impl<'a> Demo<'a> {
+    /// Starts a demo that prints its log.
     fn start(scratch: &'a Scratch, name: &str, arguments: &[&str]) -> Self {
+        Self::start_with(scratch, name, &[arguments, &["--log"]].concat())
+    }
+
+    fn start_with(scratch: &'a Scratch, name: &str, arguments: &[&str]) -> Self {
         std::fs::create_dir_all(scratch.path().join("tmp")).unwrap();
         let log = scratch.path().join(format!("{name}.log"));
         let mut command = Command::new(env!("CARGO_BIN_EXE_pointsman"));
@@ -387,4 +397,189 @@ fn missing_programs_are_named() {
         words.contains("`demo`"),
         "the alternative is named: {words}"
     );
+}
+
+#[test]
+fn without_a_terminal_the_story_is_short_and_ends() {
+    let scratch = Scratch::new("demo-story");
+    let mut demo = Demo::start_with(&scratch, "demo", &[]);
+    demo.until_it_ends(STORY_MAX);
+    let text = demo.text();
+    assert!(demo.program.succeeded(), "{text}");
+
+    in_order(
+        &text,
+        &[
+            "Both regions are healthy",
+            "etcd servers in eu-west die",
+            "eu-west has failed",
+            "A failover starts",
+            "the standby in us-east is promoted",
+            "clients of petstore to us-east",
+            "etcd servers in eu-west come back",
+            "eu-west is healthy again",
+            "clients of storefront to eu-west",
+            "orders a switchover",
+            "the standby in eu-west is promoted",
+            "clients of petstore to eu-west",
+            // deploy/release/check_release.py looks for this sentence.
+            "There were never two primaries at once.",
+        ],
+    );
+
+    // On a busy machine, health and answers may change more often than the story needs.
+    let is_fixed = |line: &&str| !line.contains("Pointsman sees") && !line.contains("DNS now");
+    assert!(text.lines().filter(is_fixed).count() <= 15, "{text}");
+    assert!(text.lines().all(|line| line.len() <= COLUMNS), "{text}");
+    demo.left_nothing();
+}
+
+/// A demo in a terminal.
+struct Played {
+    terminal: Terminal,
+    scratch: Scratch,
+}
+
+impl Played {
+    fn start(name: &str, arguments: &str) -> Self {
+        let scratch = Scratch::new(name);
+        let files = scratch.path().join("tmp");
+        std::fs::create_dir(&files).unwrap();
+        let line = format!("TMPDIR={files:?} {:?} demo {arguments}", tested());
+        Self {
+            terminal: Terminal::run(scratch.path(), &line),
+            scratch,
+        }
+    }
+
+    fn until_it_is_our_turn(&mut self) {
+        self.terminal.expect("your turn");
+        self.terminal.expect(" status\n");
+    }
+
+    /// The rest of the first line that contains these words.
+    fn after(&self, words: &str) -> String {
+        let text = self.terminal.text();
+        let (_, rest) = text.split_once(words).unwrap();
+        rest.lines().next().unwrap().to_owned()
+    }
+
+    /// What the console draws.
+    fn picture(&self) -> Value {
+        let address = self.after("console: http://").replace('/', "");
+        let mut stream = TcpStream::connect(&address).unwrap();
+        let request = format!("GET /v1/page/overview HTTP/1.0\r\nHost: {address}\r\n\r\n");
+        stream.write_all(request.as_bytes()).unwrap();
+
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        let (_, body) = response.split_once("\r\n\r\n").unwrap();
+        serde_json::from_str::<Value>(body).unwrap()["view"]["picture"].take()
+    }
+
+    /// Waits until the console shows a region with all clients, and the other one with this health.
+    #[track_caller]
+    fn until_clients_are_in(&self, region: &str, other_health: &str) {
+        until("the console to follow", STORY_MAX, || {
+            let picture = self.picture();
+            let is_as_expected = |column: &Value| {
+                if column["name"] == region {
+                    column["percent"] == 100.0
+                } else {
+                    column["health"] == other_health
+                }
+            };
+            let columns = picture["regions"].as_array().unwrap();
+            columns.len() == 2 && columns.iter().all(is_as_expected)
+        });
+    }
+
+    /// Presses a key until it has its effect. The demo refuses some while a move is under way.
+    #[track_caller]
+    fn press_until(&mut self, key: &str, effect: &str) {
+        let seen = self.terminal.text().len();
+        until(effect, STORY_MAX, || {
+            let before = self.terminal.text().len();
+            self.terminal.press(key);
+            until("an answer to the key", PATIENCE, || {
+                let answer = self.terminal.text().split_off(before);
+                answer.contains("You ") || answer.contains("Try again")
+            });
+            self.terminal.text()[seen..].contains(effect)
+        });
+    }
+
+    #[track_caller]
+    fn end_with(&mut self, key: &str, code: i32) {
+        self.terminal.press(key);
+        self.terminal.expect_exit(code);
+
+        let files = self.scratch.path().join("tmp");
+        assert_eq!(std::fs::read_dir(&files).unwrap().count(), 0);
+        until("all programs to end", END_MAX, || {
+            processes_of(&files).is_empty()
+        });
+    }
+}
+
+#[test]
+fn keys_break_and_repair_the_regions_while_the_console_follows() {
+    let mut demo = Played::start("demo-keys", "");
+    demo.until_it_is_our_turn();
+    demo.until_clients_are_in("eu-west", "healthy");
+    let status = paste(&demo.after("Commands  "));
+    assert!(status.out.contains("petstore"), "{status}");
+
+    demo.terminal.press("1");
+    demo.terminal.expect("clients of petstore to us-east");
+    demo.until_clients_are_in("us-east", "unreachable");
+    demo.terminal.press("s");
+    demo.terminal.expect("Pointsman refuses");
+
+    demo.terminal.press("4");
+    demo.terminal.expect("No region works");
+    demo.terminal.press("1");
+    demo.until_clients_are_in("eu-west", "no_quorum");
+
+    // Every key, faster than the daemon can react.
+    demo.terminal.press("1122335566123456sc?x654321135s246r");
+    demo.terminal.expect("You repair everything");
+    demo.terminal.press("5");
+    demo.until_clients_are_in("us-east", "unreachable");
+    demo.terminal.press("r6");
+    demo.until_clients_are_in("eu-west", "unreachable");
+
+    demo.end_with("q", 0);
+}
+
+#[test]
+fn control_c_restores_the_terminal_during_and_after_the_story() {
+    let mut demo = Played::start("demo-early", "");
+    demo.terminal.expect("Both regions are healthy");
+    demo.end_with("\x03", 1);
+
+    let mut demo = Played::start("demo-late", "");
+    demo.until_it_is_our_turn();
+    demo.end_with("\x03", 0);
+}
+
+#[test]
+fn a_power_cut_moves_the_primary_with_real_programs() {
+    require_tools();
+    let mut demo = Played::start("demo-power", "--real");
+    demo.until_it_is_our_turn();
+
+    demo.press_until("5", "You cut the power in eu-west");
+    demo.terminal.press("6");
+    demo.terminal.expect("Only one PostgreSQL server is left");
+    demo.until_clients_are_in("us-east", "unreachable");
+
+    demo.terminal.press("r");
+    demo.terminal.expect("old primary in eu-west a standby");
+    until("the console to show the replication", STORY_MAX, || {
+        let servers = demo.picture()["databases"][0]["servers"].take();
+        servers[0]["state"] == "streaming" && servers[1]["state"] == "writing"
+    });
+
+    demo.end_with("q", 0);
 }

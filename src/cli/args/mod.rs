@@ -414,7 +414,8 @@ pub enum Command {
         /// The output directory.
         directory: PathBuf,
     },
-    /// Demonstrates a failover on this machine, in under a minute.
+    /// Demonstrates a failover on this machine, in under a minute. In a terminal it then stays up
+    /// with the console, and you break and repair things with single keys.
     Demo {
         /// Uses the installed etcd and PostgreSQL instead of simulated ones, and also shows how a
         /// crashed writer is fenced and rejoins.
@@ -423,6 +424,9 @@ pub enum Command {
         /// Keeps the configuration, the journal and the logs afterwards.
         #[arg(long)]
         keep: bool,
+        /// Prints the daemon's checks, decisions and workflow stages instead of the story.
+        #[arg(long)]
+        log: bool,
     },
 }
 

@@ -48,6 +48,8 @@ pub struct Seen {
     pub failed: u64,
     /// For each service, when its answer first was us-east.
     pub moved: BTreeMap<&'static str, Mono>,
+    /// The newest answer for each service: the region, and its address.
+    answers: BTreeMap<&'static str, (Region, Ipv4Addr)>,
     /// The client writes only to the region in the DNS answer for now.
     obeys_dns: bool,
 }
@@ -56,6 +58,16 @@ impl ClientLog {
     /// A copy of the record so far.
     pub fn seen(&self) -> Seen {
         self.lock().clone()
+    }
+
+    /// The newest answer for each service: the region, and its address.
+    pub fn answers(&self) -> BTreeMap<&'static str, (Region, Ipv4Addr)> {
+        self.lock().answers.clone()
+    }
+
+    /// The region in the newest answer for a service.
+    pub fn region_of(&self, service: &str) -> Option<Region> {
+        self.lock().answers.get(service).map(|(region, _)| *region)
     }
 
     /// Suspends or resumes the writes to the region that is not in the DNS answer.
@@ -99,37 +111,35 @@ pub async fn run(
         return;
     };
 
-    let mut last: BTreeMap<&str, String> = BTreeMap::new();
     let mut id = 0u16;
     let mut number = 0i64;
     loop {
         for service in SERVICES {
             id = id.wrapping_add(1);
-            let answer = query(&socket, server, id, service).await;
-            client_log.asked(answer.is_some());
-            let Some((address, ttl)) = answer else {
+            let records = query(&socket, server, id, service)
+                .await
+                .unwrap_or_default();
+            client_log.asked(!records.is_empty());
+
+            // While no region works, the answer has both in a random order. The client then stays
+            // where it is.
+            let current = client_log.region_of(service);
+            let is_current = |(address, _): &&(Ipv4Addr, u32)| Some(region_at(*address)) == current;
+            let Some(&(address, ttl)) = records.iter().find(is_current).or(records.first()) else {
                 continue;
             };
 
-            let sent_to = if address.starts_with("192.0.2.") {
-                Region::EuWest
-            } else {
-                Region::UsEast
-            };
-            if last
-                .insert(service, address.clone())
-                .is_none_or(|was| was != address)
-            {
+            let sent_to = region_at(address);
+            if current != Some(sent_to) {
                 let name = sent_to.name();
                 let description =
                     format!("{service}.gtm.example.com is {address} ({name}), TTL {ttl} s");
                 timeline.line(Who::Client, "client", &description);
+
+                let mut seen = client_log.lock();
+                seen.answers.insert(service, (sent_to, address));
                 if sent_to == Region::UsEast {
-                    client_log
-                        .lock()
-                        .moved
-                        .entry(service)
-                        .or_insert_with(|| Clock.mono());
+                    seen.moved.entry(service).or_insert_with(|| Clock.mono());
                 }
             }
 
@@ -149,25 +159,42 @@ pub async fn run(
     }
 }
 
+fn region_at(address: Ipv4Addr) -> Region {
+    match address.octets() {
+        [192, 0, 2, _] => Region::EuWest,
+        _ => Region::UsEast,
+    }
+}
+
+/// The addresses of a service, each with its TTL.
 async fn query(
     socket: &UdpSocket,
     server: SocketAddr,
     id: u16,
     service: &str,
-) -> Option<(String, u32)> {
+) -> Option<Vec<(Ipv4Addr, u32)>> {
     let name = Name::parse(&format!("{service}.gtm.example.com")).ok()?;
     socket
         .send_to(&ask(id, &name, RecordType::A, Some(1232)), server)
         .await
         .ok()?;
     let mut buffer = [0; 1232];
-    let (length, _) = timeout(QUERY_WAIT, socket.recv_from(&mut buffer))
-        .await
-        .ok()?
-        .ok()?;
+    let length = loop {
+        let received = timeout(QUERY_WAIT, socket.recv(&mut buffer)).await;
+        let length = received.ok()?.ok()?;
+
+        // A late answer to an earlier query is for the other service.
+        if buffer[..length].starts_with(&id.to_be_bytes()) {
+            break length;
+        }
+    };
     let message = Message::read(&buffer[..length]).ok()?;
     let [answer, ..] = &message.sections;
-    let record = answer.iter().find(|record| record.rtype == RecordType::A)?;
-    let address = Ipv4Addr::from(<[u8; 4]>::try_from(record.rdata.as_slice()).ok()?);
-    Some((address.to_string(), record.ttl))
+
+    let mut addresses = Vec::new();
+    for record in answer.iter().filter(|record| record.rtype == RecordType::A) {
+        let octets = <[u8; 4]>::try_from(record.rdata.as_slice()).ok()?;
+        addresses.push((Ipv4Addr::from(octets), record.ttl));
+    }
+    Some(addresses)
 }

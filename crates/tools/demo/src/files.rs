@@ -4,6 +4,13 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+/// The workflow that moves the database and its service.
+pub const FAILOVER: &str = "petstore-failover";
+/// Its stage that promotes the standby.
+pub const PROMOTE_STAGE: &str = "promote-database";
+/// The workflow that makes an old primary a standby.
+pub const REJOIN: &str = "petstore-rejoin";
+
 /// The addresses that the configuration names.
 #[derive(Debug)]
 pub struct Places {
@@ -11,6 +18,10 @@ pub struct Places {
     pub etcd: [Vec<String>; 2],
     /// Addresses of the web servers in each region.
     pub shops: [SocketAddr; 2],
+    /// Addresses of the hooks that add capacity in each region.
+    pub capacity_hooks: [SocketAddr; 2],
+    /// The console's address, if a user takes over after the story.
+    pub console: Option<SocketAddr>,
     /// The database and how the workflow switches it.
     pub database: Database,
 }
@@ -37,7 +48,7 @@ $TTL 300
 ns1  IN A   192.0.2.53
 ";
 
-const REJOIN: &str = "\
+const REJOIN_FILE: &str = "\
 version: 1
 name: petstore-rejoin
 description: Make a replaced writer a standby of the new one.
@@ -45,7 +56,7 @@ stages:
   rejoin:
     agent: database
     runs_on: \"db-${activate}\"
-    spec: {cluster: petstore-db, role: standby}
+    spec: {cluster: petstore-db, role: standby, lost_commits: save}
 ";
 
 /// Writes the files into a directory, and returns the path of the configuration.
@@ -57,7 +68,10 @@ pub fn write(directory: &Path, places: &Places) -> std::io::Result<PathBuf> {
         workflow(places),
     )?;
     if matches!(places.database, Database::Postgres { .. }) {
-        std::fs::write(directory.join("workflows/petstore-rejoin.yaml"), REJOIN)?;
+        std::fs::write(
+            directory.join("workflows/petstore-rejoin.yaml"),
+            REJOIN_FILE,
+        )?;
     }
 
     let config = directory.join("pointsman.yaml");
@@ -74,6 +88,19 @@ fn configuration(places: &Places) -> String {
             .join(", ")
     };
     let [eu_shop, us_shop] = places.shops;
+    let [eu_hook, us_hook] = places.capacity_hooks;
+
+    // The user can break either region, and should not have to wait an hour for the next failover.
+    let trigger = |region: &str| {
+        format!("{{region: {region}, turns: [no_quorum, unreachable], for: 1s, cooldown: 0s}}")
+    };
+    let mut triggers = trigger("eu-west");
+    let mut http = String::new();
+    if let Some(console) = places.console {
+        triggers += &format!(", {}", trigger("us-east"));
+        http = format!("http: \"{console}\", ");
+    }
+
     let database = match &places.database {
         Database::Pair(_) => String::new(),
         Database::Postgres {
@@ -120,7 +147,7 @@ agents:
         "version: 1
 mode: act
 site: {{name: demo}}
-listen: {{dns: [\"127.0.0.1:0\"], control: control.sock}}
+listen: {{dns: [\"127.0.0.1:0\"], {http}control: control.sock}}
 zones:
   - {{name: gtm.example.com, file: gtm.example.com.zone}}
 defaults:
@@ -135,13 +162,13 @@ clusters:
 {database}\
 regions:
   eu-west:
-    capacity_hook: {{url: \"http://{eu_shop}/capacity\"}}
+    capacity_hook: {{url: \"http://{eu_hook}/capacity\"}}
     layers:
       reach:   [{{tcp: {{address: \"{eu_shop}\"}}}}]
       service: [{{http: {{url: \"http://{eu_shop}/healthz\", status: [200]}}}}]
       quorum:  [sessions]
   us-east:
-    capacity_hook: {{url: \"http://{us_shop}/capacity\"}}
+    capacity_hook: {{url: \"http://{us_hook}/capacity\"}}
     layers:
       reach:   [{{tcp: {{address: \"{us_shop}\"}}}}]
       service: [{{http: {{url: \"http://{us_shop}/healthz\", status: [200]}}}}]
@@ -164,7 +191,7 @@ services:
       us-east: {{a: [198.51.100.20]}}
     ttl: {{min: 1s, max: 5s}}
 workflows:
-  - {{file: workflows/petstore-failover.yaml, when: {{region: eu-west, turns: [no_quorum, unreachable], for: 1s}}}}
+  - {{file: workflows/petstore-failover.yaml, when: [{triggers}]}}
 {rejoin}\
 store: {{embedded: {{path: state}}}}
 ",
@@ -239,6 +266,8 @@ mod tests {
             let places = Places {
                 etcd: [urls(2379), urls(3379)],
                 shops: [shop(9001), shop(9002)],
+                capacity_hooks: [shop(9003), shop(9004)],
+                console: Some(shop(9005)),
                 database,
             };
             let config = write(&directory, &places).unwrap();

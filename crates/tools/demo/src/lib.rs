@@ -2,22 +2,31 @@
 //! traffic stays on the loopback interface. The daemon is the real one. What it watches is
 //! simulated in this process, and the demo says so; with `--real` it is etcd and PostgreSQL, and
 //! each replaced writer rejoins.
+//! In a terminal it then stays up with the console, and the user breaks things with single keys.
 //! Nothing is left behind, however the demo ends.
 
 mod client;
+mod console;
 mod directory;
 mod files;
+mod keyboard;
 mod listener;
+mod narrator;
+mod operator;
+mod playground;
 mod ports;
 mod real;
 mod region;
+mod session;
 mod shop;
 mod standin;
 mod stop;
 mod story;
+mod summary;
 mod timeline;
 mod world;
 
+use keyboard::Keyboard;
 use stop::Stop;
 
 /// Options of the demo.
@@ -27,6 +36,8 @@ pub struct DemoOptions {
     pub real: bool,
     /// Keep the files: configuration, journal and logs.
     pub keep: bool,
+    /// Print the daemon's events instead of the story.
+    pub log: bool,
 }
 
 /// Why the demo failed.
@@ -57,7 +68,10 @@ pub fn run(options: DemoOptions) -> Result<(), Failed> {
     runtime
         .block_on(async {
             let stop = Stop::listen().map_err(|why| format!("cannot listen for signals: {why}"))?;
-            story::run(tools.as_ref(), options.keep, stop).await
+
+            // From here on a signal cannot end the process before the terminal is restored.
+            let mut keyboard = Keyboard::open();
+            session::run(tools.as_ref(), options, stop, keyboard.as_mut()).await
         })
         .map_err(Failed::Wrong)
 }

@@ -1,4 +1,4 @@
-//! Receives the daemon's trace events, and prints those that belong to the story.
+//! Receives the daemon's trace events, and logs those that concern the failover.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};

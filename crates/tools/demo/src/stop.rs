@@ -36,13 +36,21 @@ impl Stop {
     ) -> Result<T, String> {
         tokio::select! {
             done = work => done,
-            _ = self.interrupt.recv() => stopped(),
-            _ = self.terminate.recv() => stopped(),
-            _ = self.hangup.recv() => stopped(),
+            () = self.signalled() => stopped(),
+        }
+    }
+
+    /// Waits until a signal arrives.
+    pub async fn signalled(&mut self) {
+        tokio::select! {
+            _ = self.interrupt.recv() => {}
+            _ = self.terminate.recv() => {}
+            _ = self.hangup.recv() => {}
         }
     }
 }
 
-fn stopped<T>() -> Result<T, String> {
+/// The result of a story that the user has ended early.
+pub fn stopped<T>() -> Result<T, String> {
     Err("interrupted; everything that the demo had started is ended".to_owned())
 }

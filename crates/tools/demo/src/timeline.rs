@@ -1,4 +1,5 @@
-//! Prints the demo's events line by line, as they happen.
+//! Prints the demo line by line: either as a story in plain words, or as a log of the daemon's
+//! events.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::time::Duration;
@@ -11,12 +12,16 @@ use pointsman_io::Clock;
 const COLUMNS: usize = 100;
 /// Column at which the text of a line begins. Further lines are indented a little more.
 const INDENT: usize = 19;
+/// The same for the lines of the story.
+const STORY_INDENT: usize = 9;
 
 /// Prints lines with the time since the demo began.
 #[derive(Clone, Copy, Debug)]
 pub struct Timeline {
     began: Mono,
     colour: bool,
+    /// Whether the log is printed instead of the story.
+    is_log: bool,
 }
 
 /// Subject of a line, which decides its colour.
@@ -32,11 +37,12 @@ pub enum Who {
 }
 
 impl Timeline {
-    pub fn begin() -> Self {
+    pub fn begin(is_log: bool) -> Self {
         let colour = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
         Self {
             began: Clock.mono(),
             colour,
+            is_log,
         }
     }
 
@@ -44,19 +50,54 @@ impl Timeline {
         Clock.mono().since(self.began)
     }
 
-    /// Prints a line without a time.
+    /// Prints a line without a time, in the story and in the log.
     pub fn say(&self, text: &str) {
         // Errors are ignored: if the reader stops early (`| head`), the demo continues.
         let _ = writeln!(std::io::stdout(), "{text}");
     }
 
-    /// Prints what the demo does to the regions or the database.
+    /// Prints a line of the story without a time.
+    pub fn narrate(&self, text: &str) {
+        if !self.is_log {
+            self.say(text);
+        }
+    }
+
+    /// Prints a line of the story with its time.
+    pub fn tell(&self, who: Who, text: &str) {
+        if !self.is_log {
+            let head = format!("{:6.1}s  ", self.elapsed().as_secs_f64());
+            self.print(who, head, STORY_INDENT, text);
+        }
+    }
+
+    /// Prints the answer to a key, in the story and in the log.
+    pub fn answer(&self, text: &str) {
+        self.tell(Who::World, text);
+        self.act(text);
+    }
+
+    /// Prints a line of the log without a time.
+    pub fn log(&self, text: &str) {
+        if self.is_log {
+            self.say(text);
+        }
+    }
+
+    /// Logs what the demo does to the regions or the database.
     pub fn act(&self, text: &str) {
         self.line(Who::World, "─────", text);
     }
 
-    /// Prints a line with its time.
+    /// Prints a line of the log with its time.
     pub fn line(&self, who: Who, what: &str, text: &str) {
+        if self.is_log {
+            let head = format!("{:6.1}s  {what:<9} ", self.elapsed().as_secs_f64());
+            self.print(who, head, INDENT, text);
+        }
+    }
+
+    fn print(&self, who: Who, head: String, indent: usize, text: &str) {
         let code = match who {
             Who::World => "1",
             Who::Sample => "2",
@@ -67,11 +108,9 @@ impl Timeline {
             Who::Client => "36",
         };
 
-        let head = format!("{:6.1}s  {what:<9} ", self.elapsed().as_secs_f64());
-
         // Written in one piece, so that lines of other tasks cannot come in between.
         let text =
-            head + &wrap(text, COLUMNS - INDENT).join(&format!("\n{}", " ".repeat(INDENT + 2)));
+            head + &wrap(text, COLUMNS - indent).join(&format!("\n{}", " ".repeat(indent + 2)));
         if self.colour && !code.is_empty() {
             self.say(&format!("\x1b[{code}m{text}\x1b[0m"));
         } else {
@@ -79,7 +118,7 @@ impl Timeline {
         }
     }
 
-    /// Prints an event if it is part of the story.
+    /// Logs an event if it concerns the failover.
     pub fn event(&self, event: &Event) {
         match event {
             Event::Verdict {

@@ -1,6 +1,7 @@
 //! The regions that the daemon watches and acts on. Each has a web server, a store of three members
 //! and one node of a database. Stores and database are simulated or real.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::directory::Directory;
@@ -127,10 +128,7 @@ impl World {
     /// One of the parts does not start.
     pub async fn start(tools: Option<&Tools>, directory: &Arc<Directory>) -> Result<Self, String> {
         let io = |why: std::io::Error| why.to_string();
-        let shops = [
-            Shop::start().await.map_err(io)?,
-            Shop::start().await.map_err(io)?,
-        ];
+        let shops = [Shop::start().await?, Shop::start().await?];
         let [west, east] = REGIONS.map(Region::name);
         let Some(tools) = tools else {
             let stores =
@@ -157,10 +155,12 @@ impl World {
     }
 
     /// Addresses of all parts, for the configuration.
-    pub fn places(&self) -> Places {
+    pub fn places(&self, console: Option<SocketAddr>) -> Places {
         Places {
             etcd: [self.stores[0].endpoints(), self.stores[1].endpoints()],
             shops: [self.shops[0].address(), self.shops[1].address()],
+            capacity_hooks: self.shops.each_ref().map(Shop::capacity_hook),
+            console,
             database: self.database.place(),
         }
     }

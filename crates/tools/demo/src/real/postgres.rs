@@ -229,14 +229,38 @@ impl Servers {
     pub async fn serve_start_requests(&self) -> String {
         loop {
             for region in REGIONS {
-                if fs::remove_file(self.start_request(region)).is_ok()
-                    && let Err(why) = self.revive(region).await
-                {
+                if let Err(why) = self.serve_start_request(region).await {
                     return why;
                 }
             }
             tokio::time::sleep(POLL_EVERY).await;
         }
+    }
+
+    /// Starts a server if its agent has requested that.
+    ///
+    /// # Errors
+    /// The server does not start.
+    pub async fn serve_start_request(&self, region: Region) -> Result<(), String> {
+        if fs::remove_file(self.start_request(region)).is_ok() {
+            self.revive(region).await?;
+        }
+        Ok(())
+    }
+
+    /// Ends a server at once, whatever its standby has received.
+    pub async fn cut_power(&self, region: Region) {
+        self.programs.lock().await[region as usize] = None;
+    }
+
+    /// Starts a server after [`Self::cut_power`].
+    ///
+    /// # Errors
+    /// The server does not start.
+    pub async fn restore_power(&self, region: Region) -> Result<(), String> {
+        // A request from the time without power would start the server a second time.
+        let _ = fs::remove_file(self.start_request(region));
+        self.revive(region).await
     }
 
     /// How often a server of this pair was promoted, by the number of its timeline.

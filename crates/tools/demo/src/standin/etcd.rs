@@ -39,7 +39,7 @@ pub struct Etcd {
 #[derive(Debug)]
 struct Member {
     address: SocketAddr,
-    server: Option<JoinHandle<()>>,
+    server: JoinHandle<()>,
 }
 
 /// State of the cluster: living members, leader, and position of the log.
@@ -120,7 +120,7 @@ impl Etcd {
             let listener = TcpListener::bind(address)
                 .await
                 .map_err(|why| format!("{address}: {why}"))?;
-            let server = Some(etcd.serve(member, listener));
+            let server = etcd.serve(member, listener);
             etcd.members.push(Member { address, server });
         }
 
@@ -137,9 +137,7 @@ impl Etcd {
 
     /// Kills a member: its port refuses connections from now on.
     pub fn kill(&mut self, member: usize) {
-        if let Some(server) = self.members[member].server.take() {
-            server.abort();
-        }
+        self.members[member].server.abort();
         lock(&self.model).alive[member] = false;
         lock(&self.model).catch_up();
     }
@@ -149,11 +147,18 @@ impl Etcd {
     /// # Errors
     /// Another process has taken the port meanwhile.
     pub async fn revive(&mut self, member: usize) -> std::io::Result<()> {
-        if self.members[member].server.is_none() {
-            let listener = TcpListener::bind(self.members[member].address).await?;
-            lock(&self.model).alive[member] = true;
-            self.members[member].server = Some(self.serve(member, listener));
+        if lock(&self.model).alive[member] {
+            return Ok(());
         }
+
+        // The port is free only once the aborted task has ended.
+        while !self.members[member].server.is_finished() {
+            tokio::task::yield_now().await;
+        }
+
+        let listener = TcpListener::bind(self.members[member].address).await?;
+        lock(&self.model).alive[member] = true;
+        self.members[member].server = self.serve(member, listener);
         Ok(())
     }
 
