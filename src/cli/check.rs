@@ -374,8 +374,8 @@ fn sites(setup: &Setup) -> String {
             show_span(retain)
         ),
         None => {
-            "  Pointsman does not compact etcd: start etcd with `--auto-compaction-retention`, or \
-             set `store.etcd.compaction`, or its history will fill its quota\n"
+            "  Pointsman does not compact etcd. An etcd from `pointsman install` compacts itself; any \
+             other needs `--auto-compaction-retention` or `store.etcd.compaction`\n"
                 .to_owned()
         }
     });

@@ -513,7 +513,7 @@ async fn nobody_is_promoted_while_the_old_writers_lease_lasts() {
     assert_eq!(etcd.ctl(0, &["del", &lease]).1.trim(), "1");
     applied(
         agents.perform(&call(PROMOTE, op)).await,
-        "its guard has stopped it",
+        "its guard keeps it stopped",
     );
 }
 

@@ -229,7 +229,7 @@ async fn a_missing_lease_proves_nothing_until_a_full_lease_has_passed() {
         .unwrap();
     applied(
         agents.perform(&call(PROMOTE, op)).await,
-        "its guard has stopped it",
+        "its guard keeps it stopped",
     );
     assert!(
         now() - rolled_back > lease,

@@ -26,7 +26,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::args::{AgentCommand, Common};
 use super::exit::{Done, Exit};
-use super::text::{colour, complain};
+use super::text::{colour, complain, print};
 
 pub(super) fn run(common: &Common, command: AgentCommand) -> Done {
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -78,7 +78,9 @@ pub(super) fn run(common: &Common, command: AgentCommand) -> Done {
             restarts::request(&socket, &action).map_err(Exit::No)
         }
         AgentCommand::Discard { directory } => {
-            pointsman_agent::discard(&directory).map_err(|why| Exit::No(why.to_string()))
+            pointsman_agent::discard(&directory).map_err(|why| Exit::No(why.to_string()))?;
+            print(&format!("Removed {}.\n", directory.display()));
+            Ok(())
         }
         AgentCommand::Test {
             url,

@@ -107,7 +107,7 @@ fn a_drain_that_would_overload_a_region_needs_its_flag() {
     let refusal = site.order(drain(&site, 'a')).unwrap_err();
     assert_has(
         &refusal,
-        "without a there would be b at 105 of 100: up to 5 too much",
+        "without a, the load would put b at 105 of 100: up to 5 too much",
     );
     assert_has(&refusal, "--even-if-overloaded");
     assert_eq!(site.answered(), "abc");

@@ -323,7 +323,7 @@ impl<'a, P: Platform> Report<'a, P> {
                     "does not answer"
                 };
                 text.push(format!(
-                    "{name} {fault} ({why}), and its guard has stopped it"
+                    "{name} {fault} ({why}), and its guard keeps it stopped"
                 ));
             } else if op.cloud().is_some()
                 && snapshot

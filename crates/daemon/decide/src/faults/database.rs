@@ -227,9 +227,13 @@ impl<'a> DatabaseFault<'a> {
     /// What Pointsman has done about a server that is not the primary, or will do.
     pub fn action(&self) -> Option<String> {
         let situation = self.planner.situation;
-        let holder = situation.engine.holder(self.name());
 
         match self.kind {
+            DatabaseFaultKind::ServerDown | DatabaseFaultKind::OldPrimaryBack
+                if self.is_being_rejoined() =>
+            {
+                Some("Pointsman is making it a standby. No action is needed.".to_owned())
+            }
             DatabaseFaultKind::ServerDown if self.is_unfenced(self.servers[0]) => {
                 let primary = situation.database(self.id())?.writer_region()?;
                 let rejoin = if self.has_rejoin_trigger() {
@@ -243,13 +247,19 @@ impl<'a> DatabaseFault<'a> {
                     self.host()
                 ))
             }
-            DatabaseFaultKind::OldPrimaryBack
-                if holder.is_some_and(|holder| holder.is_for_return && holder.runs) =>
-            {
-                Some("Pointsman is making it a standby. No action is needed.".to_owned())
-            }
             _ => None,
         }
+    }
+
+    /// Whether a workflow is rejoining the servers of this region, for which it stops them.
+    fn is_being_rejoined(&self) -> bool {
+        let Situation { setup, engine, .. } = self.planner.situation;
+        let region: &str = setup.config.regions.name(self.region);
+        let holder = engine.holder(self.name());
+        let rejoin = holder.filter(|holder| holder.is_for_return && holder.runs);
+        rejoin
+            .and_then(|rejoin| engine.plan(rejoin.id))
+            .is_some_and(|plan| plan.activate == region)
     }
 
     fn has_rejoin_trigger(&self) -> bool {
@@ -266,7 +276,7 @@ impl<'a> DatabaseFault<'a> {
 
     fn risk_of_remedy(&self) -> Option<&'static str> {
         if self.kind == DatabaseFaultKind::OldPrimaryBack {
-            return Some("This destroys the commits that only it has. Save them first.");
+            return Some("This destroys any commits that only it has. Save them first.");
         }
 
         let server = self.servers[0];
@@ -302,6 +312,7 @@ impl<'a> DatabaseFault<'a> {
 
         match self.kind {
             DatabaseFaultKind::Misdirected => None,
+            DatabaseFaultKind::ServerDown if self.is_being_rejoined() => None,
             DatabaseFaultKind::Crashing => Some(format!(
                 "Find the cause of the crashes in the database's log on {host}."
             )),

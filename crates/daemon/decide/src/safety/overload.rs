@@ -43,7 +43,7 @@ impl Situation<'_> {
             let lost = listed(&forecast.lost);
             let to = forecast.describe_destinations();
             return Some(overload_blocker(format!(
-                "without {lost} there would be {to}: {}",
+                "without {lost}, the load would put {to}: {}",
                 forecast.verdict()
             )));
         }

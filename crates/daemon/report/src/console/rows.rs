@@ -174,6 +174,8 @@ pub struct SiteRow {
     state: &'static str,
     here: bool,
     leads: bool,
+    /// It only votes, and answers no queries.
+    witness: bool,
 }
 
 impl SiteRow {
@@ -187,6 +189,7 @@ impl SiteRow {
             state,
             here: view.here,
             leads: view.leads,
+            witness: view.is_witness && !view.serving,
         }
     }
 }

@@ -139,6 +139,10 @@ fn data_loss(
         {
             (Some(false), "missed: more was lost than allowed")
         }
+        StageState::Applied if estimated.is_some() && counted.is_some() => (
+            None,
+            "not proven: the lost commits were counted, but their size and age are only estimates",
+        ),
         StageState::Applied if estimated.is_some() => (
             None,
             "not proven: the known loss is within the objective, but is a lower bound",

@@ -118,7 +118,14 @@ type ExecutionRow = {
   stages: number;
   stages_done: number;
 };
-type SiteRow = { name: string; severity: Severity | null; state: string; here: boolean; leads: boolean };
+type SiteRow = {
+  name: string;
+  severity: Severity | null;
+  state: string;
+  here: boolean;
+  leads: boolean;
+  witness: boolean;
+};
 type Check = {
   name: string;
   layer: string;

@@ -53,12 +53,15 @@ function siteRow(sites) {
     const name = state({ tone: site.severity ?? "good", caption: site.name });
     return html("li", {}, name, " ", quiet(notes.filter(Boolean).join(", ")));
   };
-  const items = sites.length > 0 ? sites.map(item) : html("li", {}, "this site");
+  const nameServers = sites.filter((site) => !site.witness);
+  const witnesses = sites.filter((site) => site.witness);
   return html(
     "ul",
     { class: "sites", "aria-label": "Sites" },
     html("li", { class: "quiet" }, "DNS answers from"),
-    items,
+    sites.length > 0 ? nameServers.map(item) : html("li", {}, "this site"),
+    witnesses.length > 0 && html("li", { class: "quiet" }, witnesses.length > 1 ? "Witnesses" : "Witness"),
+    witnesses.map(item),
   );
 }
 
