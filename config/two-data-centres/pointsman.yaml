@@ -14,7 +14,7 @@ store:
 
 listen:
   dns: ["0.0.0.0:53"]           # if a local resolver uses port 53, list this machine's addresses
-  http: "127.0.0.1:8053"        # status page and metrics, without a login
+  http: "127.0.0.1:8053"        # console and metrics, without a login
 dns: {missing_name: fail}       # a check fails if only its region's name has no address
 zones: [{name: gtm.example.com, file: gtm.example.com.zone}]
 

@@ -40,7 +40,13 @@ def keys_in_etcd(lab: Lab) -> set[str]:
 
 
 def until_guarded(lab: Lab) -> None:
-    until("the guarded writer", lambda: {"guard", "lease"} <= keys_in_etcd(lab) and accepts_connections(lab))
+    """In a trial without guards, waits only for the writer."""
+
+    def is_ready() -> bool:
+        has_lease = not lab.guards or {"guard", "lease"} <= keys_in_etcd(lab)
+        return has_lease and accepts_connections(lab)
+
+    until("the guarded writer", is_ready)
 
 
 def until_reported(lab: Lab, command: str, text: str) -> None:
@@ -115,7 +121,7 @@ def released_units(lab: Lab, _: random.Random) -> None:
 def released_units_replaced(lab: Lab, _: random.Random) -> None:
     host, before = lab.hosts[WRITER], server_process(lab)
     with without_automation(lab):
-        host.shell(f"rm {DROP_INS}/override.conf; {manual.code_block(host, 'guard-a-database', 'disable --now')}")
+        host.shell(f"rm {DROP_INS}/override.conf; {manual.code_block(host, 'upgrade', 'disable --now')}")
         install_guard(lab, host)
     expect("the writer to keep running", server_process(lab) == before)
 

@@ -1,7 +1,7 @@
 //! Moves the services that the promoting workflow has left behind, such as those of other teams
 //! that share the database.
 
-use pointsman_decide::OrderKind;
+use pointsman_decide::{OrderKind, nothing_to_move};
 use pointsman_diff::Preview;
 use pointsman_io::Clock;
 use pointsman_workflow::quoted;
@@ -10,10 +10,6 @@ use super::{PATIENCE, POLL_EVERY, Request, follow, survey};
 use crate::cli::exit::Exit;
 use crate::cli::text::complain;
 use crate::cli::{evacuation, order};
-
-/// How the daemon begins its refusal of a `database move` that has nothing to do. The refusal has
-/// the same kind as that of a move that is blocked.
-const NOTHING_TO_MOVE: &str = "no workflow has anything of ";
 
 /// Moves the database's services from a region to that of the primary. Returns whether there were
 /// any.
@@ -65,9 +61,10 @@ pub(super) fn remain_in(request: &Request<'_>, from: &str, to: &str) -> Result<b
         return Ok(false);
     }
 
-    let changes = match preview(request, OrderKind::move_database(&request.database, from))? {
+    let database = &request.database;
+    let changes = match preview(request, OrderKind::move_database(database, from))? {
         Ok(preview) => preview.answers,
-        Err(refusal) if refusal.contains(NOTHING_TO_MOVE) => return Ok(false),
+        Err(refusal) if refusal.contains(&nothing_to_move(database, from)) => return Ok(false),
         Err(refusal) => return Err(request.refusal(&refusal)),
     };
 

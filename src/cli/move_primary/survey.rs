@@ -142,12 +142,9 @@ fn database_status(request: &Request<'_>) -> Result<DatabaseStatus, Exit> {
 }
 
 fn find_home(request: &Request<'_>, servers: &[ServerStatus]) -> Result<Option<Home>, Exit> {
-    // This is the name of a primary in `MoveOut::what`.
-    let primary = format!("the writer of {}", request.database);
-
     for region in regions_of(servers) {
         let mut ways = ways_out(request, region)?.into_iter();
-        if let Some(way_out) = ways.find(|it| it.what.contains(&primary)) {
+        if let Some(way_out) = ways.find(|it| it.has_writer_of(&request.database)) {
             let region = region.to_owned();
             return Ok(Some(Home { region, way_out }));
         }

@@ -71,6 +71,7 @@ pub use status::recording;
 pub use storage::Storage;
 pub use traffic::anycast;
 pub use triggers::TriggerBlocker;
+pub use workflows::evacuations::plan::nothing_to_move;
 pub use workflows::left_in_region::MoveOut;
 pub use workflows::planner::Planner;
 pub use workflows::readiness::{Prospect, ReadinessBasis};

@@ -38,7 +38,7 @@ pub struct InitAnswers {
     pub etcd: Etcd,
     /// `None`: the resolvers of the system.
     pub resolver: Option<SocketAddr>,
-    /// The address of the status page and the metrics; `None`: the default.
+    /// The address of the console and the metrics; `None`: the default.
     pub http: Option<SocketAddr>,
     /// Where notifications go.
     pub channel: Option<ChannelAnswer>,

@@ -179,7 +179,7 @@ fn dns(plan: &Blueprint) -> String {
     };
 
     let mut out = format!(
-        "listen:\n  dns: {addresses}\n  http: {:<23} # status page and metrics, without a login\n",
+        "listen:\n  dns: {addresses}\n  http: {:<23} # console and metrics, without a login\n",
         plan.answers.http.map_or_else(|| scalar(http), scalar)
     );
     if plan.has_api() {

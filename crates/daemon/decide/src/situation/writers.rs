@@ -10,6 +10,11 @@ use pointsman_workflow::{Departures, NodeRole, Promotion, Workflow};
 
 use crate::situation::Situation;
 
+/// How a list of services and writers names the writer of a database.
+pub(crate) fn name_of_writer(database: &str) -> String {
+    format!("the writer of {database}")
+}
+
 /// The departures of all services and writers.
 fn all_departures<'a>(
     setup: &'a Setup,
@@ -142,8 +147,7 @@ impl Situation<'_> {
             .filter(|service| self.traffic.is_dialled_to(config, **service, region));
         let dialled = dialled.map(|service| config.services.name(*service).to_string());
         let writers = clusters.iter().filter(|cluster| writes(cluster));
-        let writers =
-            writers.map(|cluster| format!("the writer of {}", config.clusters.name(*cluster)));
+        let writers = writers.map(|cluster| name_of_writer(config.clusters.name(*cluster)));
         Some(dialled.chain(writers).collect())
     }
 

@@ -17,6 +17,7 @@ use super::planner::run_order;
 use crate::safety::refusal::BlockerKind;
 use crate::safety::workflow_start::Initiator;
 use crate::situation::Situation;
+use crate::situation::writers::name_of_writer;
 
 /// Services and writers that stay in a region, and the order that moves them out.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -31,6 +32,11 @@ pub struct MoveOut {
 }
 
 impl MoveOut {
+    /// Whether the writer of a database is among what stays.
+    pub fn has_writer_of(&self, database: &str) -> bool {
+        self.what.contains(&name_of_writer(database))
+    }
+
     fn new(names: Vec<String>, order: Result<OrderKind, String>) -> Self {
         match order {
             Ok(order) => Self {
@@ -156,7 +162,8 @@ impl Situation<'_> {
     }
 
     /// All workflows: first those whose configured target is `home`, then those that a loss of the
-    /// region would start, and then the others.
+    /// region would start, and then the others. One that only fences or rejoins comes last, because
+    /// it would leave its database without a writer.
     fn workflows_by_preference(
         &self,
         region: RegionId,
@@ -165,13 +172,15 @@ impl Situation<'_> {
         let all_settings = &self.setup.config.workflows;
         let mut workflows: Vec<_> = self.setup.workflows.iter().zip(all_settings).collect();
 
-        workflows.sort_by_key(|(_, settings)| {
+        workflows.sort_by_key(|(workflow, settings)| {
+            let moves_something =
+                !workflow.promoted().is_empty() || !workflow.services().is_empty();
             let leads_home = home.is_some() && settings.activate == home;
             let leaves_region = settings
                 .when
                 .iter()
                 .any(|trigger| trigger.region == region && trigger.leaves());
-            Reverse((leads_home, leaves_region))
+            Reverse((moves_something, leads_home, leaves_region))
         });
         workflows.into_iter().map(|(workflow, _)| workflow)
     }
@@ -222,7 +231,7 @@ impl Situation<'_> {
             names.push(config.services.name(service).to_string());
         }
         for &cluster in &staying.clusters {
-            names.push(format!("the writer of {}", config.clusters.name(cluster)));
+            names.push(name_of_writer(config.clusters.name(cluster)));
         }
 
         names

@@ -211,12 +211,12 @@ impl Blueprint {
             )];
         }
 
-        let leave = |region| format!("workflow run failover --from {region}");
-        let moves = format!("fail over. This really moves the writer to {to}");
+        let switch_to = |region| format!("switchover --to {region}");
+        let moves = format!("switch over. This really moves the primary to {to}");
         if !self.rejoins() {
             return vec![order(
-                format!("{moves}; the old writer must rejoin before you can move back."),
-                leave(from),
+                format!("{moves}; the old primary must rejoin before you can move back."),
+                switch_to(to),
             )];
         }
 
@@ -227,13 +227,13 @@ impl Blueprint {
         vec![
             order(
                 format!("{moves}, and {from} then rejoins as a standby."),
-                leave(from),
+                switch_to(to),
             ),
             order(
                 format!(
-                    "fail back once `pointsman status` shows the database as protected.{otherwise}"
+                    "switch back once `pointsman status` shows the database as protected.{otherwise}"
                 ),
-                leave(to),
+                switch_to(from),
             ),
         ]
     }

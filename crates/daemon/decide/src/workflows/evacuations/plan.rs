@@ -14,6 +14,12 @@ use crate::Situation;
 /// An evacuation and its report are one value of the store, and etcd takes 1.5 MiB in a request.
 const OCTETS_MAX: usize = 600 << 10;
 
+/// The refusal of a `database move` that has nothing to do. The API gives it the same kind as that
+/// of a move that is blocked, so a client can recognise it only by this text.
+pub fn nothing_to_move(database: &str, region: &str) -> String {
+    format!("no workflow has anything of `{database}` to move out of {region}")
+}
+
 impl Evacuations {
     /// The evacuation that an order would begin. Changes nothing.
     pub(crate) fn plan(
@@ -58,9 +64,7 @@ impl Evacuations {
             Goal::Database(name) => {
                 let steps = situation.steps_to_move_database(name, id, now)?;
                 if steps.is_empty() {
-                    return Err(Refused::conflict(format!(
-                        "no workflow has anything of `{name}` to move out of {region}"
-                    )));
+                    return Err(Refused::conflict(nothing_to_move(name, &region)));
                 }
                 steps
             }
