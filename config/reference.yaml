@@ -84,6 +84,10 @@ listen:                         # required; addresses to listen on
 #       services: [storefront]  # the services that its orders may affect; default: all
 #       regions: [eu-west, us-east]            # the regions that its orders may affect; default: all
 #       workflows: [failover]   # the workflows that it may run and steer; default: all
+#     payments:
+#       allow: [read, drain, release, run, approve]
+#       team: payments          # instead of `services` and `workflows`: the services, workflows,
+#                               # databases and channels in the included file payments.yaml; default: none
 #   credentials:                # by name
 #     alice-laptop:
 #       person: alice           # the holder, whom the journal records; either this or `program`

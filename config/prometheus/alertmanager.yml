@@ -10,6 +10,10 @@ route:
       group_by: [severity]
       group_wait: 30s
       group_interval: 2m
+      # To send a team the alerts about its own services, workflows, databases and channels:
+      # routes:
+      #   - matchers: ['team="payments"']
+      #     receiver: payments
 
 # A cause hides its consequences. Nothing hides a question, lost commits or a second writer.
 inhibit_rules:

@@ -5,6 +5,26 @@
 groups:
   - name: pointsman
     rules:
+      # An alert about something in a team's included file gets the label `team` from these rules. The `or` in such an
+      # alert keeps it for what belongs to no team. While sites disagree about the team, the alert has none, because a join
+      # with two teams would fail the whole rule.
+      - record: pointsman:name_team:info
+        expr: >-
+          max by (kind, name, team) (pointsman_team_info)
+          and on (kind, name) count by (kind, name) (max by (kind, name, team) (pointsman_team_info)) == 1
+      - record: pointsman:service_team:info
+        expr: label_replace(pointsman:name_team:info{kind="service"}, "service", "$1", "name", "(.*)")
+      - record: pointsman:check_team:info
+        expr: label_replace(pointsman:name_team:info{kind="check"}, "check", "$1", "name", "(.*)")
+      - record: pointsman:workflow_team:info
+        expr: label_replace(pointsman:name_team:info{kind="workflow"}, "workflow", "$1", "name", "(.*)")
+      - record: pointsman:cluster_team:info
+        expr: label_replace(pointsman:name_team:info{kind="cluster"}, "cluster", "$1", "name", "(.*)")
+      - record: pointsman:group_team:info
+        expr: label_replace(pointsman:name_team:info{kind="group"}, "group", "$1", "name", "(.*)")
+      - record: pointsman:channel_team:info
+        expr: label_replace(pointsman:name_team:info{kind="channel"}, "channel", "$1", "name", "(.*)")
+
       - alert: PointsmanRegionNotHealthy
         # A site that has lost the shared store cannot know that it is outvoted, so the third term counts for it.
         # A drained region without clients is being maintained.
@@ -46,7 +66,9 @@ groups:
           description: "A cluster has lost redundancy, or replication is behind. Run `pointsman status`."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanregiondegraded"
       - alert: PointsmanQuorumMarginGone
-        expr: min by (group) (pointsman_quorum_margin) <= 0
+        expr: (min by (group) (pointsman_quorum_margin) <= 0)
+          * on (group) group_left (team) pointsman:group_team:info
+          or on (group) (min by (group) (pointsman_quorum_margin) <= 0)
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -54,7 +76,9 @@ groups:
           description: "The next failure of a server stops writes, if they have not stopped already. Run `pointsman status`."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanquorummargingone"
       - alert: PointsmanPartsLost
-        expr: max by (group) (pointsman_cluster_parts{state="lost"}) > 0
+        expr: (max by (group) (pointsman_cluster_parts{state="lost"}) > 0)
+          * on (group) group_left (team) pointsman:group_team:info
+          or on (group) (max by (group) (pointsman_cluster_parts{state="lost"}) > 0)
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -62,14 +86,18 @@ groups:
           description: "Above `parts_lost_max`, the whole cluster counts as lost. Run `pointsman status`."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanpartslost"
       - alert: PointsmanSplitBrain
-        expr: max by (group) (pointsman_cluster_standing{state="split_brain"}) == 1
+        expr: (max by (group) (pointsman_cluster_standing{state="split_brain"}) == 1)
+          * on (group) group_left (team) pointsman:group_team:info
+          or on (group) (max by (group) (pointsman_cluster_standing{state="split_brain"}) == 1)
         labels: {severity: critical}
         annotations:
           summary: "Writes to {{ $labels.group }} can be lost: it has two leaders or writers"
           description: "Pointsman changes no database role automatically in this state. Fence one side manually."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmansplitbrain"
       - alert: PointsmanClusterParted
-        expr: max by (group) (pointsman_cluster_sides) > 1
+        expr: (max by (group) (pointsman_cluster_sides) > 1)
+          * on (group) group_left (team) pointsman:group_team:info
+          or on (group) (max by (group) (pointsman_cluster_sides) > 1)
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -77,7 +105,9 @@ groups:
           description: "Each side that meets its consistency level keeps accepting writes. No failover starts."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanclusterparted"
       - alert: PointsmanUnknownTooLong
-        expr: max by (check) (pointsman_check_unknown_intervals) > 10
+        expr: (max by (check) (pointsman_check_unknown_intervals) > 10)
+          * on (check) group_left (team) pointsman:check_team:info
+          or on (check) (max by (check) (pointsman_check_unknown_intervals) > 10)
         labels: {severity: warning}
         annotations:
           summary: "Check {{ $labels.check }} has had no usable result for ten intervals"
@@ -210,7 +240,9 @@ groups:
           description: "Compact and defragment etcd. Before etcd 3.6, the quota is assumed to be the default of 2 GiB."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanstorefillingup"
       - alert: PointsmanFailoverStalled
-        expr: max by (workflow, region) (pointsman_failover_stalled) == 1
+        expr: (max by (workflow, region) (pointsman_failover_stalled) == 1)
+          * on (workflow) group_left (team) pointsman:workflow_team:info
+          or on (workflow) (max by (workflow, region) (pointsman_failover_stalled) == 1)
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -226,18 +258,34 @@ groups:
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanblind"
       - alert: PointsmanServiceNotHealthy
         expr: >-
-          max by (service, region, state) (pointsman_service_place_health{state=~"no_quorum|unreachable"}) == 1
-          unless on (region) (
-            pointsman_region_duty{state="drained"} == 1 unless on (region) pointsman_service_share > 0
+          (
+            max by (service, region, state) (pointsman_service_place_health{state=~"no_quorum|unreachable"}) == 1
+            unless on (region) (
+              pointsman_region_duty{state="drained"} == 1 unless on (region) pointsman_service_share > 0
+            )
+            unless on (service, region) (
+              pointsman_service_place_drained == 1 unless on (service, region) pointsman_service_share > 0
+            )
+          ) * on (service) group_left (team) pointsman:service_team:info
+          or on (service) (
+            max by (service, region, state) (pointsman_service_place_health{state=~"no_quorum|unreachable"}) == 1
+            unless on (region) (
+              pointsman_region_duty{state="drained"} == 1 unless on (region) pointsman_service_share > 0
+            )
+            unless on (service, region) (
+              pointsman_service_place_drained == 1 unless on (service, region) pointsman_service_share > 0
+            )
           )
         labels: {severity: critical}
         annotations:
           summary: "Service {{ $labels.service }} is {{ $labels.state }} in {{ $labels.region }} according to its own checks"
-          description: "A service switched by health leaves the region. A service switched by a workflow stays there until you move it."
+          description: "A service switched by health leaves the region. A service switched by a workflow stays there until that workflow runs."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanservicenothealthy"
       - alert: PointsmanServiceWithoutRegion
         # An application can fail in all regions for as long as its database fails over.
-        expr: max by (service) (pointsman_service_fit_regions) == 0
+        expr: (max by (service) (pointsman_service_fit_regions) == 0)
+          * on (service) group_left (team) pointsman:service_team:info
+          or on (service) (max by (service) (pointsman_service_fit_regions) == 0)
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -277,7 +325,9 @@ groups:
           description: "If the addresses change, clients get the old ones. Check `dns.resolvers` or /etc/resolv.conf."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanaliasstale"
       - alert: PointsmanMonitorFails
-        expr: max by (check) (pointsman_check_verdict{verdict="fail"} * on (job, instance, check) pointsman_check_monitoring_only) == 1
+        expr: (max by (check) (pointsman_check_verdict{verdict="fail"} * on (job, instance, check) pointsman_check_monitoring_only) == 1)
+          * on (check) group_left (team) pointsman:check_team:info
+          or on (check) (max by (check) (pointsman_check_verdict{verdict="fail"} * on (job, instance, check) pointsman_check_monitoring_only) == 1)
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -301,28 +351,36 @@ groups:
           description: "Pointsman keeps retrying. The region is quarantined unless it has the new writer. Run `pointsman workflow list`."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanobligationsopen"
       - alert: PointsmanDatabaseNoWriter
-        expr: max by (cluster) (pointsman_database_alert{kind="no_writer"}) == 1
+        expr: (max by (cluster) (pointsman_database_alert{kind="no_writer"}) == 1)
+          * on (cluster) group_left (team) pointsman:cluster_team:info
+          or on (cluster) (max by (cluster) (pointsman_database_alert{kind="no_writer"}) == 1)
         labels: {severity: critical}
         annotations:
           summary: "Applications cannot write to {{ $labels.cluster }}: no server accepts writes"
           description: "Run `pointsman status` for the cause and the command that fixes it."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasenowriter"
       - alert: PointsmanDatabaseSeveralWriters
-        expr: max by (cluster) (pointsman_database_alert{kind="several_writers"}) == 1
+        expr: (max by (cluster) (pointsman_database_alert{kind="several_writers"}) == 1)
+          * on (cluster) group_left (team) pointsman:cluster_team:info
+          or on (cluster) (max by (cluster) (pointsman_database_alert{kind="several_writers"}) == 1)
         labels: {severity: critical}
         annotations:
           summary: "Writes to {{ $labels.cluster }} can be lost: more than one server accepts them"
           description: "Run `pointsman status` for the cause and the command that fixes it."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabaseseveralwriters"
       - alert: PointsmanDatabaseReplacedWriter
-        expr: max by (cluster) (pointsman_database_alert{kind="replaced_writer"}) == 1
+        expr: (max by (cluster) (pointsman_database_alert{kind="replaced_writer"}) == 1)
+          * on (cluster) group_left (team) pointsman:cluster_team:info
+          or on (cluster) (max by (cluster) (pointsman_database_alert{kind="replaced_writer"}) == 1)
         labels: {severity: critical}
         annotations:
           summary: "Writes to {{ $labels.cluster }} can be lost: a former writer accepts them"
           description: "Run `pointsman status` for the cause and the command that fixes it."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasereplacedwriter"
       - alert: PointsmanDatabaseUnprotected
-        expr: min by (cluster) (pointsman_database_protected) == 0
+        expr: (min by (cluster) (pointsman_database_protected) == 0)
+          * on (cluster) group_left (team) pointsman:cluster_team:info
+          or on (cluster) (min by (cluster) (pointsman_database_protected) == 0)
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -330,70 +388,90 @@ groups:
           description: "No standby in another region is up to date. Run `pointsman status` for the cause and its duration."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabaseunprotected"
       - alert: PointsmanDatabaseStandbysStranded
-        expr: max by (cluster) (pointsman_database_alert{kind="stranded_standbys"}) == 1
+        expr: (max by (cluster) (pointsman_database_alert{kind="stranded_standbys"}) == 1)
+          * on (cluster) group_left (team) pointsman:cluster_team:info
+          or on (cluster) (max by (cluster) (pointsman_database_alert{kind="stranded_standbys"}) == 1)
         labels: {severity: warning}
         annotations:
           summary: "Standbys of {{ $labels.cluster }} return old data: they do not follow the writer"
           description: "Run `pointsman status` for the servers."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasestandbysstranded"
       - alert: PointsmanDatabaseStandbysDiverged
-        expr: max by (cluster) (pointsman_database_alert{kind="diverged_standbys"}) == 1
+        expr: (max by (cluster) (pointsman_database_alert{kind="diverged_standbys"}) == 1)
+          * on (cluster) group_left (team) pointsman:cluster_team:info
+          or on (cluster) (max by (cluster) (pointsman_database_alert{kind="diverged_standbys"}) == 1)
         labels: {severity: critical}
         annotations:
           summary: "Standbys of {{ $labels.cluster }} may have other data than the writer, and a failover needs an approval"
           description: "Run `pointsman status` for the command that rebuilds them."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasestandbysdiverged"
       - alert: PointsmanDatabaseSlotsIdle
-        expr: max by (cluster) (pointsman_database_alert{kind="idle_slots"}) == 1
+        expr: (max by (cluster) (pointsman_database_alert{kind="idle_slots"}) == 1)
+          * on (cluster) group_left (team) pointsman:cluster_team:info
+          or on (cluster) (max by (cluster) (pointsman_database_alert{kind="idle_slots"}) == 1)
         labels: {severity: warning}
         annotations:
           summary: "Disks of {{ $labels.cluster }} can fill up: a standby has unused replication slots"
           description: "Run `pointsman status` for the statements that drop them."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabaseslotsidle"
       - alert: PointsmanDatabaseWriterCrashing
-        expr: max by (cluster) (pointsman_database_alert{kind="crashing_writer"}) == 1
+        expr: (max by (cluster) (pointsman_database_alert{kind="crashing_writer"}) == 1)
+          * on (cluster) group_left (team) pointsman:cluster_team:info
+          or on (cluster) (max by (cluster) (pointsman_database_alert{kind="crashing_writer"}) == 1)
         labels: {severity: critical}
         annotations:
           summary: "Writes to {{ $labels.cluster }} fail repeatedly: its writer keeps crashing"
           description: "Run `pointsman status` for the command that moves the writer."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasewritercrashing"
       - alert: PointsmanDatabaseFailedOver
-        expr: time() - max by (cluster) (pointsman_database_failover_timestamp_seconds > 0) < 900
+        expr: (time() - max by (cluster) (pointsman_database_failover_timestamp_seconds > 0) < 900)
+          * on (cluster) group_left (team) pointsman:cluster_team:info
+          or on (cluster) (time() - max by (cluster) (pointsman_database_failover_timestamp_seconds > 0) < 900)
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }} has failed over to another region"
           description: "Run `pointsman status` for the state of the old primary, and `pointsman workflow report` for the outage."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasefailedover"
       - alert: PointsmanDatabaseCommitsLost
-        expr: time() - max by (cluster) (pointsman_database_loss_timestamp_seconds > 0) < 3600
+        expr: (time() - max by (cluster) (pointsman_database_loss_timestamp_seconds > 0) < 3600)
+          * on (cluster) group_left (team) pointsman:cluster_team:info
+          or on (cluster) (time() - max by (cluster) (pointsman_database_loss_timestamp_seconds > 0) < 3600)
         labels: {severity: critical}
         annotations:
           summary: "A failover of {{ $labels.cluster }} has lost commits"
           description: "Run `pointsman workflow report` for the count and the saved data."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasecommitslost"
       - alert: PointsmanDatabaseDurabilityLowered
-        expr: max by (cluster) (pointsman_database_alert{kind="lowered_durability"}) == 1
+        expr: (max by (cluster) (pointsman_database_alert{kind="lowered_durability"}) == 1)
+          * on (cluster) group_left (team) pointsman:cluster_team:info
+          or on (cluster) (max by (cluster) (pointsman_database_alert{kind="lowered_durability"}) == 1)
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }} commits without a synchronous standby"
           description: "Bring a standby back, and run `pointsman status` for any further step."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmandatabasedurabilitylowered"
       - alert: PointsmanClientsMisdirected
-        expr: max by (cluster) (pointsman_database_alert{kind="misdirected_clients"}) == 1
+        expr: (max by (cluster) (pointsman_database_alert{kind="misdirected_clients"}) == 1)
+          * on (cluster) group_left (team) pointsman:cluster_team:info
+          or on (cluster) (max by (cluster) (pointsman_database_alert{kind="misdirected_clients"}) == 1)
         labels: {severity: critical}
         annotations:
           summary: "Clients cannot write to {{ $labels.cluster }}: DNS points to a region without the writer"
           description: "Run `pointsman status` for the cause and the command that fixes it."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanclientsmisdirected"
       - alert: PointsmanWorkflowPaused
-        expr: max by (workflow) (pointsman_executions{state="paused"}) > 0
+        expr: (max by (workflow) (pointsman_executions{state="paused"}) > 0)
+          * on (workflow) group_left (team) pointsman:workflow_team:info
+          or on (workflow) (max by (workflow) (pointsman_executions{state="paused"}) > 0)
         labels: {severity: critical}
         annotations:
           summary: "Workflow {{ $labels.workflow }} is paused and needs an operator"
           description: "Run `pointsman workflow show {{ $labels.workflow }}` for the reason and the possible commands."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanworkflowpaused"
       - alert: PointsmanWorkflowBlocked
-        expr: max by (workflow) (pointsman_trigger{state="blocked"}) == 1
+        expr: (max by (workflow) (pointsman_trigger{state="blocked"}) == 1)
+          * on (workflow) group_left (team) pointsman:workflow_team:info
+          or on (workflow) (max by (workflow) (pointsman_trigger{state="blocked"}) == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -401,7 +479,9 @@ groups:
           description: "Run `pointsman status` for the reason."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanworkflowblocked"
       - alert: PointsmanWorkflowNotReady
-        expr: min by (workflow) (pointsman_workflow_ready) == 0
+        expr: (min by (workflow) (pointsman_workflow_ready) == 0)
+          * on (workflow) group_left (team) pointsman:workflow_team:info
+          or on (workflow) (min by (workflow) (pointsman_workflow_ready) == 0)
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -409,7 +489,9 @@ groups:
           description: "Run `pointsman workflow ready {{ $labels.workflow }}` for the problems and their fixes."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanworkflownotready"
       - alert: PointsmanNoRecovery
-        expr: max by (workflow) (pointsman_workflow_rehearsal{result="fails"}) == 1
+        expr: (max by (workflow) (pointsman_workflow_rehearsal{result="fails"}) == 1)
+          * on (workflow) group_left (team) pointsman:workflow_team:info
+          or on (workflow) (max by (workflow) (pointsman_workflow_rehearsal{result="fails"}) == 1)
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -417,7 +499,9 @@ groups:
           description: "Run `pointsman workflow ready {{ $labels.workflow }}` for the cause."
           runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmannorecovery"
       - alert: PointsmanChannelFailing
-        expr: min by (channel) (pointsman_channel_up) == 0
+        expr: (min by (channel) (pointsman_channel_up) == 0)
+          * on (channel) group_left (team) pointsman:channel_team:info
+          or on (channel) (min by (channel) (pointsman_channel_up) == 0)
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -143,12 +143,17 @@ fn whoami(common: &Common) -> Done {
     for (name, role) in &holder.roles {
         let actions: Vec<_> = role.allow.iter().map(|action| action.as_str()).collect();
         lines.push(format!("role {name}: {}", actions.join(", ")));
+        if let Some(team) = &role.team {
+            lines.push(format!("  only the team {team}"));
+        }
         for (kind, scope) in [
             ("services", &role.services),
             ("regions", &role.regions),
             ("workflows", &role.workflows),
         ] {
-            if let Scope::Only(names) = scope {
+            if *scope == Scope::NONE {
+                lines.push(format!("  no {kind}"));
+            } else if let Scope::Only(names) = scope {
                 lines.push(format!(
                     "  only {kind}: {}",
                     Vec::from_iter(names.iter().cloned()).join(", ")

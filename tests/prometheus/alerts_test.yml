@@ -512,7 +512,7 @@ tests:
           - exp_labels: {severity: critical, service: shop, region: eu-west, state: unreachable}
             exp_annotations:
               summary: "Service shop is unreachable in eu-west according to its own checks"
-              description: "A service switched by health leaves the region. A service switched by a workflow stays there until you move it."
+              description: "A service switched by health leaves the region. A service switched by a workflow stays there until that workflow runs."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanservicenothealthy"
 
   - name: a failing monitoring-only check warns, a deciding check does not
@@ -1051,3 +1051,50 @@ tests:
               description: "Every region of the service fails or is out of service. Run `pointsman status`."
               runbook_url: "file:///usr/share/doc/pointsman/docs/operations/runbooks.md#pointsmanservicewithoutregion"
       - {eval_time: 6m, alertname: PointsmanServiceWithoutRegion, exp_alerts: []}
+
+  - name: an alert has the team of its subject, and fires without one if there is none or the sites disagree
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_cluster_standing{group="orders/eu-west",state="split_brain"}', values: '1x10'}
+      - {series: 'pointsman_cluster_standing{group="locks",state="split_brain"}', values: '1x10'}
+      - {series: 'pointsman_cluster_standing{group="moved",state="split_brain"}', values: '1x10'}
+      - {series: 'pointsman_team_info{team="payments",kind="group",name="orders/eu-west"}', values: '1x10'}
+      - {series: 'pointsman_team_info{team="search",kind="service",name="locks"}', values: '1x10'}
+      - {series: 'pointsman_team_info{instance="ams1",team="payments",kind="group",name="moved"}', values: '1x10'}
+      - {series: 'pointsman_team_info{instance="fra1",team="search",kind="group",name="moved"}', values: '1x10'}
+    promql_expr_test:
+      - expr: count by (group, team) (ALERTS{alertname="PointsmanSplitBrain"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{group="orders/eu-west",team="payments"}', value: 1}
+          - {labels: '{group="locks"}', value: 1}
+          - {labels: '{group="moved"}', value: 1}
+
+  - name: alerts about a service, a check, a workflow, a database and a channel have their team
+    interval: 1m
+    input_series:
+      - {series: 'pointsman_service_fit_regions{service="a"}', values: '0x30'}
+      - {series: 'pointsman_check_unknown_intervals{check="a/eu-west/service/http"}', values: '11x30'}
+      - {series: 'pointsman_executions{workflow="b",state="paused"}', values: '1x30'}
+      - {series: 'pointsman_database_alert{cluster="c",kind="no_writer"}', values: '1x30'}
+      - {series: 'pointsman_channel_up{channel="d"}', values: '0x30'}
+      - {series: 'pointsman_team_info{team="payments",kind="service",name="a"}', values: '1x30'}
+      - {series: 'pointsman_team_info{team="payments",kind="check",name="a/eu-west/service/http"}', values: '1x30'}
+      - {series: 'pointsman_team_info{team="payments",kind="workflow",name="b"}', values: '1x30'}
+      - {series: 'pointsman_team_info{team="payments",kind="cluster",name="c"}', values: '1x30'}
+      - {series: 'pointsman_team_info{team="payments",kind="channel",name="d"}', values: '1x30'}
+    promql_expr_test:
+      - expr: count by (team) (ALERTS)
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{team="payments"}', value: 5}
+
+  - name: a service that fails where it is drained pages only while clients are still sent there
+    interval: 15s
+    input_series:
+      - {series: 'pointsman_service_place_health{service="shop",region="eu-west",state="unreachable"}', values: '1x8'}
+      - {series: 'pointsman_service_place_drained{service="shop",region="eu-west"}', values: '1x8'}
+      - {series: 'pointsman_service_share{service="shop",region="eu-west"}', values: '0 0 0 0 1 1 1 1'}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="PointsmanServiceNotHealthy"})', eval_time: 30s, exp_samples: []}
+      - {expr: 'count(ALERTS{alertname="PointsmanServiceNotHealthy"})', eval_time: 90s, exp_samples: [{labels: '{}', value: 1}]}

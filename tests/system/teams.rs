@@ -282,3 +282,161 @@ fn mistakes_in_a_teams_file_are_reported_at_their_place() {
         );
     }
 }
+
+#[test]
+fn a_team_hears_which_of_its_services_an_evacuation_has_moved() {
+    let mut teams = Teams::prepare("teams-told");
+    let red = teams.site.daemon.read("conf.d/red.yaml");
+    let website = "services:\n  rose: {names: rose.gtm.example.com, policy: {failover: [eu, us]}, \
+                   answers: {eu: 192.0.2.1, us: 192.0.2.2}}\n";
+    teams
+        .site
+        .write("conf.d/red.yaml", &red.replace("services:\n", website));
+    teams.site.start();
+    teams.order(EVACUATE);
+
+    let ends = || {
+        Vec::from_iter(
+            teams
+                .messages("red")
+                .into_iter()
+                .filter(|it| it.contains("have moved")),
+        )
+    };
+    until("the team's message", PATIENCE, || !ends().is_empty());
+    assert!(
+        ends().len() == 1
+            && ends()[0].contains("red0, red1")
+            && ends()[0].contains("evacuation of eu"),
+        "{:#?}",
+        ends()
+    );
+    assert!(
+        ends()[0].contains("Clients of rose have left eu"),
+        "{:#?}",
+        ends()
+    );
+    let red = teams.messages("red");
+    assert!(red.len() <= 2 && !red.concat().contains("blue"), "{red:#?}");
+
+    until("the general message", PATIENCE, || {
+        teams.messages("main").concat().contains("16 of 16 moved")
+    });
+    assert!(!teams.messages("main").concat().contains("red0"));
+}
+
+#[test]
+fn the_metrics_name_the_team_of_each_service_workflow_and_channel() {
+    let teams = Teams::start("teams-metrics");
+    let metrics = teams.site.daemon.metrics();
+    for series in [
+        r#"{team="red",kind="service",name="red3"} 1"#,
+        r#"{team="blue",kind="workflow",name="blue0"} 1"#,
+        r#"{team="blue",kind="channel",name="blue"} 1"#,
+    ] {
+        assert!(
+            metrics.contains(&format!("pointsman_team_info{series}")),
+            "{series}"
+        );
+    }
+    assert!(!metrics.contains(r#"kind="channel",name="main""#));
+}
+
+#[test]
+fn an_entry_that_has_inherited_the_parameters_of_another_gets_a_warning() {
+    let teams = Teams::prepare("teams-repeated");
+    let check = || teams.printed("check");
+    assert!(!check().contains("dials too"), "{}", check());
+
+    let red = teams.site.daemon.read("conf.d/red.yaml");
+    teams.site.write(
+        "conf.d/red.yaml",
+        &red.replace("service: red0", "service: red1"),
+    );
+    let checked = check();
+    assert!(
+        checked.contains("warning: this entry dials `red1`")
+            && checked.contains("does not dial `red0`"),
+        "{checked}"
+    );
+    assert_eq!(checked.matches("dials too").count(), 1, "{checked}");
+}
+
+#[test]
+fn an_error_in_a_shared_workflow_file_is_reported_once() {
+    let teams = Teams::prepare("teams-shared-error");
+    let valid = teams.site.daemon.read("move.yaml");
+    let errors = || {
+        let checked = teams.printed("check");
+        let lines = checked.lines().filter(|line| line.contains("error: "));
+        Vec::from_iter(lines.map(str::to_owned))
+    };
+
+    teams
+        .site
+        .write("move.yaml", &valid.replace("agent: dial", "agent: dail"));
+    assert!(
+        errors().len() == 1 && errors()[0].contains("dail"),
+        "{:#?}",
+        errors()
+    );
+
+    teams
+        .site
+        .write("move.yaml", &valid.replace("${service}", "${service}-x"));
+    assert!(
+        errors().len() == 1 && errors()[0].contains("all other entries"),
+        "{:#?}",
+        errors()
+    );
+
+    // The value of one entry is wrong, which shows only in the shared file.
+    teams.site.write("move.yaml", &valid);
+    let red = teams.site.daemon.read("conf.d/red.yaml");
+    teams.site.write(
+        "conf.d/red.yaml",
+        &red.replace("service: red3", "service: rot3"),
+    );
+    assert!(
+        errors().len() == 1 && errors()[0].contains("rot3") && errors()[0].contains("`red3` at"),
+        "{:#?}",
+        errors()
+    );
+}
+
+#[test]
+fn the_status_of_an_outage_of_all_services_fits_one_screen() {
+    const SERVICES: usize = 100;
+    let mut teams = Teams::prepare("teams-screen");
+    let eu = teams.site.address("eu");
+    let mut text = "services:\n".to_owned();
+    for n in 0..SERVICES {
+        text += &format!(
+            "  green{n}: {{names: green{n}.gtm.example.com, policy: {{failover: [eu, us]}}, \
+             switched_by: workflow, answers: {{eu: 192.0.2.1, us: 192.0.2.2}}, \
+             layers: {{eu: {{service: [http: 'http://{eu}/healthz']}}}}}}\n"
+        );
+    }
+    teams.site.write("conf.d/green.yaml", &text);
+    teams
+        .site
+        .daemon
+        .edit("interval: 10s", "interval: 2s, timeout: 1900ms, fall: 2");
+    teams.site.start();
+
+    teams.site.fail("eu");
+    until("the outage of all services", PATIENCE, || {
+        teams
+            .printed("status --problems")
+            .matches("/eu/service/http")
+            .count()
+            >= SERVICES
+    });
+    let status = teams.site.daemon.cli(&["status"]).out;
+    assert!(
+        status.lines().count() <= 50
+            && status.contains("unreachable")
+            && status.contains("with a problem: checks"),
+        "{status}"
+    );
+}

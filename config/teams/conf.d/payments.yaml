@@ -31,7 +31,18 @@ workflows:
     file: ../workflows/failover.yaml
     scope: own
     when:
-      - {region: fra, turns: [no_quorum, unreachable], for: 10s}
-      - {region: ams, turns: [no_quorum, unreachable], for: 10s}
-    parameters: {service: billing, database: orders}
-  - {<<: *failover, name: cart, parameters: {service: cart, database: orders}, after: [billing]}
+      - region: fra
+        turns: [no_quorum, unreachable]
+        for: 10s
+      - region: ams
+        turns: [no_quorum, unreachable]
+        for: 10s
+    parameters:
+      service: billing
+      database: orders
+  - <<: *failover
+    name: cart
+    parameters:
+      service: cart
+      database: orders
+    after: [billing]

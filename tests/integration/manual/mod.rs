@@ -331,9 +331,10 @@ fn configurations_load() {
             }
 
             // `the_example_for_teams_loads` loads the whole file.
-            if let Some(part) = example.strip_prefix("# conf.d/payments.yaml\n") {
+            if let Some(rest) = example.strip_prefix("# conf.d/") {
+                let (file, part) = rest.split_once('\n').unwrap();
                 assert!(
-                    include_str!("../../../config/teams/conf.d/payments.yaml").contains(part),
+                    read(format!("config/teams/conf.d/{file}")).contains(part),
                     "{page}"
                 );
                 continue;

@@ -192,7 +192,8 @@ fn the_list_of_alerts_is_current() {
         .as_array()
         .unwrap()
         .iter()
-        .flat_map(|group| group["rules"].as_array().unwrap());
+        .flat_map(|group| group["rules"].as_array().unwrap())
+        .filter(|rule| rule["record"].is_null());
     let placeholder = Regex::new(r"\{\{ *\$(?:labels\.)?(\w+)[^}]*\}\}").unwrap();
     let rows = BTreeSet::from_iter(rules.map(|rule| {
         let name = rule["alert"].as_str().unwrap();

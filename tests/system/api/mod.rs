@@ -10,4 +10,5 @@ mod revocation;
 mod roles;
 mod sign_in;
 pub mod site;
+mod team_roles;
 mod teams;

@@ -99,32 +99,36 @@ pub(super) struct AskedChannel {
     channel: Option<String>,
 }
 
-/// Sends a test message. The answer has the error of each channel, or null.
+/// Sends a test message. The answer has the error of each channel, or null. Without a name, it goes
+/// to all channels that the caller may test.
 pub(super) async fn test_channels(
     State(handle): State<Handle>,
+    Extension(caller): Extension<Caller>,
     Query(AskedChannel { channel }): Query<AskedChannel>,
-) -> Result<impl IntoResponse, Problem> {
+) -> axum::response::Result<impl IntoResponse> {
     let config = handle.config();
-    if let Some(name) = channel
-        .as_ref()
-        .filter(|name| !config.channels.contains_key(*name))
-    {
-        return Err(Problem::NotFound(no_such(
-            "channel",
-            name,
-            &Vec::from_iter(config.channels.keys()),
-        )));
+    let may_test =
+        |name: &str| caller.may(Action::Automation, &RequestReach::of_channel(&config, name));
+
+    let mut names = Vec::from_iter(config.channels.keys().cloned());
+    match channel {
+        Some(name) if names.contains(&name) => {
+            may_test(&name)?;
+            names = vec![name];
+        }
+        Some(name) => return Err(Problem::NotFound(no_such("channel", &name, &names)).into()),
+        None => {
+            names.retain(|name| may_test(name).is_ok());
+            if names.is_empty() {
+                caller.may(Action::Automation, &RequestReach::EVERYTHING)?;
+            }
+        }
     }
 
-    let results = handle
-        .test_channels(channel.as_deref())
-        .await
-        .map_err(|_| Problem::Gone)?;
-    Ok(Json(BTreeMap::from_iter(
-        results
-            .into_iter()
-            .map(|(channel, result)| (channel, result.err())),
-    )))
+    let results = handle.test_channels(&names).await;
+    let results = results.map_err(|_| Problem::Gone)?.into_iter();
+    let errors = results.map(|(channel, result)| (channel, result.err()));
+    Ok(Json(BTreeMap::from_iter(errors)))
 }
 
 #[derive(Deserialize)]

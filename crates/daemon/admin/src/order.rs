@@ -198,10 +198,32 @@ async fn authorise_shortening(
     caller: &Caller,
     request: &OrderRequest,
 ) -> Result<(), Response> {
-    let OrderKind::Override { region, .. } = &request.order.what else {
-        return Ok(());
+    let (release, subject) = match request.order.what.clone() {
+        OrderKind::Override { region, .. } => (
+            OrderKind::Release {
+                region: region.clone(),
+            },
+            region,
+        ),
+        OrderKind::DrainPart { target, .. } => {
+            let subject = target.to_string();
+            (OrderKind::ReleasePart { target }, subject)
+        }
+        _ => return Ok(()),
     };
-    let Err(denied) = caller.may(Action::Release, &RequestReach::of_region(region)) else {
+
+    if caller
+        .may(Action::Release, &RequestReach::EVERYTHING)
+        .is_ok()
+    {
+        return Ok(());
+    }
+
+    let query =
+        handle.query(move |daemon, running| daemon.planner().reach_of(&release, running.now));
+    let reach = within(query).await.map_err(IntoResponse::into_response)?;
+    let reach = reach.unwrap_or(RequestReach::EVERYTHING);
+    let Err(denied) = caller.may(Action::Release, &reach) else {
         return Ok(());
     };
 
@@ -211,7 +233,7 @@ async fn authorise_shortening(
     match within(query).await.map_err(IntoResponse::into_response)? {
         Some(current) => {
             let need = format!(
-                "the order would shorten the override of {region} ({current}), which needs \
+                "the order would shorten the override of {subject} ({current}), which needs \
                  `release`"
             );
             Err(denied.after(&need).into_response())

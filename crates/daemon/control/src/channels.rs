@@ -90,11 +90,11 @@ pub(super) async fn test_connections(agents: &Agents, config: &Config) -> Channe
 }
 
 impl Handle {
-    /// Sends a test message to one channel, or with `None` to all.
+    /// Sends a test message to the channels with these names.
     ///
     /// # Errors
     /// The daemon has ended.
-    pub async fn test_channels(&self, only: Option<&str>) -> Result<ChannelResults, DaemonStopped> {
+    pub async fn test_channels(&self, names: &[String]) -> Result<ChannelResults, DaemonStopped> {
         let config = self.config();
         let agents = &Agents::new(Net::new()).with_proxy_of(&config);
         let text = format!(
@@ -104,7 +104,7 @@ impl Handle {
 
         let mut tests = Vec::new();
         for (name, channel) in config.channels.iter() {
-            if only.is_some_and(|only| only != *name) {
+            if !names.contains(name) {
                 continue;
             }
 

@@ -9,6 +9,7 @@ mod load;
 mod pools;
 mod scrape;
 mod steering;
+mod teams;
 
 use metrics::{describe_counter, describe_gauge, describe_histogram};
 
@@ -31,6 +32,7 @@ pub(super) fn describe() {
     load::describe();
     pools::describe();
     steering::describe();
+    teams::describe();
 
     describe_process();
     describe_health();
@@ -114,6 +116,11 @@ fn describe_health() {
     describe_gauge!(
         "pointsman_region_outvoted",
         "1 while this site sees a region failing and most sites see it serving."
+    );
+    describe_gauge!(
+        "pointsman_service_place_drained",
+        "1 if a region in which a service has its own checks is drained or disabled for that \
+         service, else 0."
     );
     describe_gauge!(
         "pointsman_service_place_health",

@@ -198,56 +198,23 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
     status
 }
 
-fn teams(
-    Setup {
-        config,
-        workflows,
-        fleet,
-        ..
-    }: &Setup,
-) -> BTreeMap<String, view::TeamView> {
-    let mut teams: BTreeMap<String, view::TeamView> = BTreeMap::new();
-    for (id, team) in config
-        .services
-        .iter()
-        .filter_map(|(id, it)| Some((id, config.team_of(&it.place)?)))
-    {
-        teams
-            .entry(team.to_owned())
-            .or_default()
-            .services
-            .insert(config.services.name(id).to_string());
+fn teams(setup: &Setup) -> BTreeMap<String, view::TeamView> {
+    let mut views = BTreeMap::new();
+    for (name, team) in setup.teams.iter() {
+        let members = team.workflows.iter().filter_map(|it| setup.fleet.get(it));
+        let promoted = members
+            .flat_map(|member| &member.promoted)
+            .map(|id| setup.config.clusters.name(*id).to_string());
+
+        let view = view::TeamView {
+            services: team.services.clone(),
+            workflows: team.workflows.clone(),
+            clusters: team.clusters.iter().cloned().chain(promoted).collect(),
+        };
+        views.insert(name.clone(), view);
     }
 
-    for (id, team) in config
-        .clusters
-        .iter()
-        .filter_map(|(id, it)| Some((id, config.team_of(&it.place)?)))
-    {
-        teams
-            .entry(team.to_owned())
-            .or_default()
-            .clusters
-            .insert(config.clusters.name(id).to_string());
-    }
-
-    for (at, team) in config
-        .workflows
-        .iter()
-        .enumerate()
-        .filter_map(|(at, it)| Some((at, config.team_of(&it.place)?)))
-    {
-        let team = teams.entry(team.to_owned()).or_default();
-        team.workflows.insert(workflows[at].name.clone());
-        team.clusters.extend(
-            fleet[at]
-                .promoted
-                .iter()
-                .map(|id| config.clusters.name(*id).to_string()),
-        );
-    }
-
-    teams
+    views
 }
 
 fn service_view(

@@ -41,6 +41,7 @@ mod socket_activation;
 mod start;
 mod systemd;
 mod tsig;
+mod workflow_errors;
 mod zone_files;
 mod zones;
 

@@ -27,6 +27,7 @@ use super::keys::{check_dropped, load_keys, prepare_keys, zones_without_keys};
 use super::read::{ZONE_BYTES_MAX, read};
 use super::secrets::cookie_secrets;
 use super::tsig::{load_transfer_keys, suspend_unusable_keys};
+use super::workflow_errors::WorkflowErrors;
 use super::zone_files::{parse_zone, read_zone};
 use super::zones::{Refused, all_of, load_image};
 use crate::previous_zone::Older;
@@ -443,6 +444,7 @@ pub(super) fn load_workflows(
     let mut workflows: Vec<Workflow> = Vec::new();
     let mut names = BTreeSet::new();
     let mut incomplete = Vec::new();
+    let mut errors = WorkflowErrors::default();
     for (position, workflow_entry) in config.workflows.iter().enumerate() {
         let read = files
             .named(&workflow_entry.file, &workflow_entry.place)
@@ -461,18 +463,7 @@ pub(super) fn load_workflows(
 
                 workflows.push(workflow);
             }
-            Err(more) if more.fatal() => {
-                diagnostics.extend(more);
-                if let Some(name) = &workflow_entry.name {
-                    diagnostics.error(
-                        &workflow_entry.place,
-                        format!(
-                            "{} is not valid for the entry `{name}`",
-                            workflow_entry.file.display()
-                        ),
-                    );
-                }
-            }
+            Err(more) if more.fatal() => errors.add(workflow_entry, &more),
             // Not an error, because earlier releases started with such a file.
             Err(more) => {
                 diagnostics.extend(more);
@@ -489,6 +480,8 @@ pub(super) fn load_workflows(
             }
         }
     }
+
+    errors.report(&config.workflows, diagnostics);
 
     // A workflow whose file has errors has no name yet.
     if workflows.len() == config.workflows.len() {

@@ -79,7 +79,8 @@ impl StepState {
 }
 
 impl EvacuationStep {
-    fn target(&self) -> String {
+    /// The target region of a workflow, or the shares of a dial.
+    pub fn target(&self) -> String {
         let dial = self.shares.as_ref().map(|it| {
             Vec::from_iter(it.iter().map(|(region, share)| format!("{region}={share}"))).join(" ")
         });

@@ -99,11 +99,12 @@ impl<'c> Resources<'c> {
 
         let Some(config) = self.plugins.get(plugin) else {
             let message = format!("the plugin `{plugin}` is not configured");
-            return invalid(
-                place,
-                message,
-                format!("add it under `plugins`, with its resource `{name}`"),
-            );
+            let help = if name.is_empty() {
+                "add it under `plugins`".to_owned()
+            } else {
+                format!("add it under `plugins`, with its resource `{name}`")
+            };
+            return invalid(place, message, help);
         };
 
         let config = config.map()?;

@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pointsman_config::{
-    Api, ApiRole, Config, LiteralSecret, SerialPolicy, ZoneFile, literal_secrets,
-};
+use pointsman_config::{Api, Config, LiteralSecret, SerialPolicy, ZoneFile, literal_secrets};
 use pointsman_decide::Setup;
 
 /// Why a rollback from `new` to `old` would do harm; empty if it would not. `changed_zones`: those
@@ -212,16 +210,11 @@ fn lost_permissions(
 ) -> Vec<String> {
     let mut lost = Vec::new();
     for role in before.iter().filter_map(|name| old.roles.get(name)) {
-        let covers = |other: &&ApiRole| {
-            other.services.covers(&role.services)
-                && other.regions.covers(&role.regions)
-                && other.workflows.covers(&role.workflows)
-        };
         let is_kept = |action| {
             after
                 .iter()
                 .filter_map(|name| new.roles.get(name))
-                .filter(covers)
+                .filter(|other| other.covers(role))
                 .any(|other| other.has(action))
         };
 

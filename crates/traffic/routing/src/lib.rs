@@ -11,6 +11,7 @@ mod parameters;
 mod refusals;
 mod setup;
 pub mod spill;
+mod teams;
 mod traffic;
 
 pub use countdown::Countdowns;
@@ -21,6 +22,7 @@ pub use refusals::ConnectionFailures;
 pub use setup::returns::return_triggers;
 pub use setup::zone_changes::digest;
 pub use setup::{Declared, Setup, Sources, Unguarded, in_place_of_refused};
+pub use teams::{Team, Teams};
 pub use traffic::{
     AssignmentCondition, MovedServices, Outlook, Outside, PlaceCondition, RegionCondition,
     ServiceCondition, ServiceMemory, Shortcoming, Shortcomings, StoredAbsence, Traffic,

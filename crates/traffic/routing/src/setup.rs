@@ -25,6 +25,7 @@ use pointsman_wire::Name;
 use pointsman_workflow::Workflow;
 
 use crate::Fleet;
+use crate::teams::{Teams, complete_roles, find_teams};
 
 /// A configuration with its zones and workflows. It is immutable; a reload makes a new one.
 #[derive(Clone, Debug)]
@@ -42,6 +43,8 @@ pub struct Setup {
     pub workflows: Vec<Workflow>,
     /// How the workflows relate to each other.
     pub fleet: Arc<Fleet>,
+    /// What each included file declares.
+    pub teams: Arc<Teams>,
     /// TSIG keys for messages about zones; empty before [`Setup::armed`].
     pub tsig: Arc<TsigKeys>,
     /// How each zone's records have changed since the setup before, in the order of the
@@ -162,14 +165,8 @@ impl Setup {
 
     /// Where the webhook token of a workflow is kept; `None` if webhooks may not start it.
     pub fn token_to_start(&self, workflow: &str) -> Option<SecretRef> {
-        let position = self.workflow_position(workflow)?;
+        let position = self.fleet.position(workflow)?;
         self.config.workflows[position].token.clone()
-    }
-
-    fn workflow_position(&self, name: &str) -> Option<usize> {
-        self.workflows
-            .iter()
-            .position(|workflow| workflow.name == name)
     }
 
     /// Checks the values that another program gives to the parameters of a workflow.
@@ -178,7 +175,8 @@ impl Setup {
     /// Why one of them is refused.
     pub fn admit(&self, workflow: &str, given: &BTreeMap<String, String>) -> Result<(), String> {
         let position = self
-            .workflow_position(workflow)
+            .fleet
+            .position(workflow)
             .ok_or("there is no such workflow")?;
         let entry = &self.config.workflows[position];
         self.workflows[position].admit(given, entry, &self.config)
@@ -198,11 +196,14 @@ impl Setup {
         let audiences = config.services.values().map(Audience::unlocated).collect();
         let names = service_names(&config);
         let fleet = Arc::new(Fleet::new(&mut config, &workflows));
+        let teams = Arc::new(find_teams(&config, &workflows));
+        complete_roles(&mut config, &teams);
 
         Arc::new(Self {
             config,
             image,
             fleet,
+            teams,
             dns_runtime: Arc::default(),
             workflows,
             keys,

@@ -169,12 +169,19 @@ impl Binder<'_> {
             self.region(name);
         }
 
-        let role = ApiRole {
+        let mut role = ApiRole {
             allow: spec.allow.iter().map(|action| action.value).collect(),
+            team: spec.team.as_ref().map(|team| team.value.clone()),
             services: self.scope(spec.services.as_ref()),
             regions: self.scope(spec.regions.as_ref()),
             workflows: self.scope(spec.workflows.as_ref()),
         };
+        if let Some(team) = &spec.team {
+            self.check_team_of_role(team, spec);
+            role.services = Scope::NONE;
+            role.workflows = Scope::NONE;
+        }
+
         for action in &spec.allow {
             if let Some(conflict) = role.conflict(action.value) {
                 self.diagnostics
@@ -187,6 +194,26 @@ impl Binder<'_> {
         }
 
         role
+    }
+
+    fn check_team_of_role(&mut self, team: &Placed<String>, spec: &spec::ApiRole) {
+        for names in spec.services.iter().chain(&spec.workflows) {
+            self.diagnostics
+                .error(
+                    &names.place,
+                    "a role with `team` covers that team's services and workflows, and lists none",
+                )
+                .help("remove the list, or move it to another role; a credential can have several");
+        }
+
+        // This is no error, so that a team that removes its file does not block every reload.
+        let teams = BTreeSet::from_iter(self.included.teams().into_values());
+        if !teams.contains(&team.value) {
+            let unknown = no_such("team", &team.value, &Vec::from_iter(teams));
+            self.diagnostics
+                .warn(&team.place, format!("this role covers nothing: {unknown}"))
+                .help("a team is named after its included file: `payments` has `payments.yaml`");
+        }
     }
 
     fn scope(&mut self, names: Option<&spec::Names>) -> Scope {

@@ -33,6 +33,16 @@ impl Binder<'_> {
         bound
     }
 
+    /// See [`Config::channel_teams`](crate::Config::channel_teams).
+    pub(super) fn channel_teams(&self, channels: &[Placed<String>]) -> BTreeMap<String, String> {
+        let teams = self.included.teams();
+        let with_team = |channel: &Placed<String>| {
+            let team = teams.get(channel.place.source().name())?;
+            Some((channel.value.clone(), team.clone()))
+        };
+        channels.iter().filter_map(with_team).collect()
+    }
+
     fn webhook_channel(&mut self, webhook: &spec::ChannelWebhook) -> Option<Channel> {
         let body = webhook.body.as_ref().map(|body| self.body_template(body));
         let hook = self.hook(&spec::Webhook {

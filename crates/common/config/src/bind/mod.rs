@@ -406,6 +406,7 @@ impl<'a> Binder<'a> {
             workflows,
             scopes: Default::default(),
             teams: self.included.teams(),
+            channel_teams: self.channel_teams(&declared_channels),
             general_channels: self.default_channels(&declared_channels, None),
             agents,
             aliases,

@@ -94,6 +94,10 @@ pub enum ApiProof {
 pub struct ApiRole {
     /// The permitted actions.
     pub allow: BTreeSet<Action>,
+    /// The team whose services, workflows, databases and channels it covers. `services` and
+    /// `workflows` are then empty until the workflow files are read, and the team's own afterwards.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub team: Option<String>,
     /// The services that they may affect.
     pub services: Scope,
     /// The regions that they may affect.
@@ -163,7 +167,7 @@ pub enum Action {
     Resolve,
     /// Test whether a workflow could run.
     TestReadiness,
-    /// Switch automation off or on.
+    /// Switch automation off or on, and test channels.
     Automation,
     /// Drain or release a site.
     DrainSite,
@@ -216,19 +220,38 @@ impl ApiRole {
         self.allow.contains(&action) && self.conflict(action).is_none()
     }
 
+    /// Whether the role covers everything.
+    pub fn is_unlimited(&self) -> bool {
+        [&self.services, &self.regions, &self.workflows] == [&Scope::All; 3]
+    }
+
+    /// Whether the role covers all that another one covers. A team's role follows the team's file,
+    /// so it has lost nothing if a service leaves that file.
+    pub fn covers(&self, other: &Self) -> bool {
+        let covers_things = if other.team.is_some() {
+            self.team == other.team || self.is_unlimited()
+        } else {
+            self.services.covers(&other.services) && self.workflows.covers(&other.workflows)
+        };
+        covers_things && self.regions.covers(&other.regions)
+    }
+
     /// Why the role's limits cannot apply to an action; `None` if they can.
     pub fn conflict(&self, action: Action) -> Option<&'static str> {
         let [services, regions, workflows] =
             [&self.services, &self.regions, &self.workflows].map(|scope| *scope != Scope::All);
         match action {
             Action::Read | Action::OverrideGuards => None,
-            Action::Dial => (workflows && !services && !regions).then_some(
-                "is not limited by `workflows`, so its role needs `services` or `regions` too",
+            // The role can test its team's channels. The switch affects everything, and is denied.
+            Action::Automation if self.team.is_some() => None,
+            Action::Dial | Action::Drain | Action::Release => (workflows && !services && !regions)
+                .then_some(
+                    "is not limited by `workflows`, so its role needs `services` or `regions` too",
+                ),
+            Action::Force if services => Some(
+                "affects every service in a region, so its role cannot have `team` or `services`",
             ),
-            Action::Drain | Action::Force | Action::Release if services => {
-                Some("affects every service in a region, so its role cannot have `services`")
-            }
-            Action::Drain | Action::Force | Action::Release => (workflows && !regions)
+            Action::Force => (workflows && !regions)
                 .then_some("is not limited by `workflows`, so its role needs `regions` too"),
             Action::Run
             | Action::Drill
@@ -248,7 +271,7 @@ impl ApiRole {
             | Action::Revoke
             | Action::Reload
             | Action::Upgrade => (services || regions || workflows).then_some(
-                "affects everything, so its role cannot have `services`, `regions` or \
+                "affects everything, so its role cannot have `team`, `services`, `regions` or \
                  `workflows`",
             ),
         }

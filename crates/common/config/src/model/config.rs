@@ -92,6 +92,8 @@ pub struct Config {
     pub aliases: BTreeMap<String, Alias>,
     /// Where notifications go, by the channel's name.
     pub channels: BTreeMap<String, Channel>,
+    /// The team of each channel in an included file, by the channel's name.
+    pub channel_teams: BTreeMap<String, String>,
     /// The channels for messages that concern no single workflow.
     pub general_channels: BTreeSet<String>,
     /// The channels that hear of changes of health.

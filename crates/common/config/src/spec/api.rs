@@ -48,6 +48,8 @@ pub struct ApiHttp {
 pub struct ApiRole {
     pub allow: Vec<Placed<Action>>,
     #[serde(default, deserialize_with = "limit")]
+    pub team: Option<Placed<String>>,
+    #[serde(default, deserialize_with = "limit")]
     pub services: Option<Names>,
     #[serde(default, deserialize_with = "limit")]
     pub regions: Option<Names>,
@@ -69,6 +71,6 @@ pub struct ApiCredential {
 pub type Names = Placed<Vec<Placed<String>>>;
 
 /// A key without a value must not count as left out, because that would remove the limit.
-fn limit<'de, D: Deserializer<'de>>(names: D) -> Result<Option<Names>, D::Error> {
-    Names::deserialize(names).map(Some)
+fn limit<'de, D: Deserializer<'de>, T: Deserialize<'de>>(value: D) -> Result<Option<T>, D::Error> {
+    T::deserialize(value).map(Some)
 }

@@ -119,7 +119,7 @@ fn answers() -> Map<String, Value> {
             "Role",
             json!({
                 "allow": {"type": "array", "items": actions},
-                "services": scope, "regions": scope, "workflows": scope,
+                "team": text, "services": scope, "regions": scope, "workflows": scope,
             }),
         ),
         (

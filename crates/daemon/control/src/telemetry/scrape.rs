@@ -48,6 +48,7 @@ pub fn refresh(daemon: &Daemon, running: &Running) {
     refresh_protection(daemon);
     refresh_readiness(daemon);
     refresh_channels(daemon, config);
+    super::teams::refresh(daemon);
 
     refresh_zones(daemon);
     refresh_notify_counters(running);
@@ -171,8 +172,13 @@ fn refresh_regions(daemon: &Daemon, config: &Config) {
 /// Sets the health that regions have according to the services' own checks.
 fn refresh_places(daemon: &Daemon, config: &Config) {
     for ((service, region), state) in &daemon.health_tracker().places {
+        let drain = daemon.traffic().service_drain(config, *service, *region);
+        let is_drained = drain.is_some() || config.disabled.contains(&(*service, *region));
         let service = &**config.services.name(*service);
         let region = &**config.regions.name(*region);
+        let labels = [("service", service), ("region", region)];
+        set_flag("pointsman_service_place_drained", &labels, is_drained);
+
         for health in Health::ALL {
             let labels = [
                 ("service", service),

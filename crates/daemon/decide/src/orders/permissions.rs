@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use pointsman_base::{ClusterId, Now, listed};
-use pointsman_config::{Action, ApiRole, Scope};
+use pointsman_config::{Action, ApiRole, Config, Scope};
 use pointsman_order::{OrderKind, OrderRequest};
 use pointsman_policy::{DrainTarget, Override};
 use pointsman_routing::{DatabaseServices, places_of};
@@ -27,8 +27,42 @@ pub struct RequestReach {
     /// The parameters with which the caller replaces a service or a database that the workflow's
     /// entry sets.
     replaced: Vec<String>,
-    /// A database that the caller's parameters add, and that no service uses.
-    unowned_database: Option<String>,
+    /// The things that no list of a role can name.
+    unlisted: Vec<Unlisted>,
+}
+
+/// A database or a channel. Only a role of its team covers it, or a role without limits.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Unlisted {
+    /// Such as "the channel chat".
+    description: String,
+    /// `None` if it is in the main file.
+    team: Option<String>,
+}
+
+impl Unlisted {
+    fn database(config: &Config, cluster: ClusterId) -> Self {
+        Self {
+            description: format!("the database {}", config.clusters.name(cluster)),
+            team: config
+                .team_of(&config.clusters[cluster].place)
+                .map(str::to_owned),
+        }
+    }
+
+    fn is_covered_by(&self, role: &ApiRole) -> bool {
+        role.is_unlimited() || (self.team.is_some() && self.team == role.team)
+    }
+}
+
+impl fmt::Display for Unlisted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}, which needs a role ", self.description)?;
+        if let Some(team) = &self.team {
+            write!(f, "of the team {team}, or one ")?;
+        }
+        f.write_str("without limits")
+    }
 }
 
 impl RequestReach {
@@ -42,7 +76,7 @@ impl RequestReach {
             regions,
             workflows,
             replaced: Vec::new(),
-            unowned_database: None,
+            unlisted: Vec::new(),
         }
     }
 
@@ -61,6 +95,18 @@ impl RequestReach {
         };
         reach.regions.add(name);
         reach
+    }
+
+    /// A channel.
+    pub fn of_channel(config: &Config, name: &str) -> Self {
+        let channel = Unlisted {
+            description: format!("the channel {name}"),
+            team: config.channel_teams.get(name).cloned(),
+        };
+        Self {
+            unlisted: vec![channel],
+            ..Self::NOTHING
+        }
     }
 
     /// Whether one of the roles allows the action for all of this reach.
@@ -95,6 +141,7 @@ impl RequestReach {
         role.services.covers(&self.services)
             && role.regions.covers(&self.regions)
             && role.workflows.covers(&self.workflows)
+            && self.unlisted.iter().all(|it| it.is_covered_by(role))
     }
 }
 
@@ -116,24 +163,18 @@ impl fmt::Display for RequestReach {
                 }
             }
         }
+        parts.extend(self.unlisted.iter().map(Unlisted::to_string));
         f.write_str(&parts.join("; "))?;
 
-        if let Some(database) = &self.unowned_database {
-            write!(
-                f,
-                ". No service uses the database {database}, so only a role without limits may \
-                 select it"
-            )
-        } else if !self.replaced.is_empty() {
-            let names = listed(&self.replaced);
-            write!(
-                f,
-                ". The workflow's entry sets {names}; to replace that, a role must list the \
-                 services"
-            )
-        } else {
-            Ok(())
+        if self.replaced.is_empty() {
+            return Ok(());
         }
+
+        let names = listed(&self.replaced);
+        write!(
+            f,
+            ". The workflow's entry sets {names}; to replace that, a role must list the services"
+        )
     }
 }
 
@@ -176,13 +217,15 @@ impl Planner<'_> {
                 of: Subject::Obligation(id),
                 ..
             } => self.situation.reach_of_obligation(id, now),
+            OrderKind::ConfirmStandby { cluster, .. } => {
+                Ok(self.situation.reach_of_database(cluster))
+            }
             OrderKind::AutomationOff { .. }
             | OrderKind::AutomationOn
             | OrderKind::DrainSite { .. }
             | OrderKind::ReleaseSite { .. }
             | OrderKind::Adopt
             | OrderKind::AdoptCopy { .. }
-            | OrderKind::ConfirmStandby { .. }
             | OrderKind::Evacuate { .. }
             | OrderKind::SteerEvacuation { .. }
             | OrderKind::Revoke(_)
@@ -251,19 +294,24 @@ impl<'a> Situation<'a> {
         request: &OrderRequest,
         now: Now,
     ) -> Option<&'a Override> {
-        let OrderKind::Override {
-            region,
-            kind,
-            expires,
-            ..
-        } = &request.order.what
-        else {
-            return None;
+        let (current, expires) = match &request.order.what {
+            OrderKind::Override {
+                region,
+                kind,
+                expires,
+                ..
+            } => {
+                let region = self.setup.config.regions.id(region)?;
+                let current = self.traffic.override_of(region);
+                (current.filter(|current| current.kind == *kind)?, expires)
+            }
+            OrderKind::DrainPart {
+                target, expires, ..
+            } => (self.traffic.drains().get(target)?, expires),
+            _ => return None,
         };
 
-        let region = self.setup.config.regions.id(region)?;
-        let current = self.traffic.override_of(region)?;
-        let is_shortened = current.kind == *kind && *expires < current.expires.at;
+        let is_shortened = *expires < current.expires.at;
         if !is_shortened || reply_cache.would_repeat(*self, request, now) == Ok(true) {
             return None;
         }
@@ -285,6 +333,19 @@ impl<'a> Situation<'a> {
             return RequestReach::EVERYTHING;
         }
         reach
+    }
+
+    fn reach_of_database(&self, name: &str) -> RequestReach {
+        let config = &self.setup.config;
+        let Some(cluster) = config.clusters.id(name) else {
+            return RequestReach::EVERYTHING;
+        };
+
+        RequestReach {
+            regions: Scope::All,
+            unlisted: vec![Unlisted::database(config, cluster)],
+            ..RequestReach::NOTHING
+        }
     }
 
     fn reach_of_obligation(&self, id: &ObligationId, now: Now) -> Result<RequestReach, String> {
@@ -330,11 +391,8 @@ impl<'a> Situation<'a> {
                 }
             }
             DatabaseServices::Unknown => {
-                let unowned_database = Some(config.clusters.name(cluster).to_string());
-                *reach = RequestReach {
-                    unowned_database,
-                    ..RequestReach::EVERYTHING
-                };
+                reach.regions = Scope::All;
+                reach.unlisted.push(Unlisted::database(config, cluster));
             }
         }
     }

@@ -210,6 +210,7 @@ impl<'a> Inventory<'a> {
             blank_keys: _,
             scopes: _,
             teams: _,
+            channel_teams: _,
             general_channels: _,
         } = self.config;
         let config = self.config;
@@ -383,13 +384,14 @@ impl<'a> Inventory<'a> {
             name,
             ApiRole {
                 allow,
+                team,
                 services,
                 regions,
                 workflows,
             },
         ) in roles
         {
-            let fields = vec![
+            let mut fields = vec![
                 shown(
                     "allow",
                     allow
@@ -398,10 +400,17 @@ impl<'a> Inventory<'a> {
                         .collect::<Vec<_>>()
                         .join(" "),
                 ),
-                shown("services", names(services)),
+                shown("team", team.as_deref().unwrap_or("none")),
                 shown("regions", names(regions)),
-                shown("workflows", names(workflows)),
             ];
+
+            // A new service of a team is no change of its role.
+            let listed = |scope| match team {
+                Some(_) => "those of the team".to_owned(),
+                None => names(scope),
+            };
+            fields.push(shown("services", listed(services)));
+            fields.push(shown("workflows", listed(workflows)));
             self.add(Section::Setting, &format!("api.roles.{name}"), fields);
         }
 
