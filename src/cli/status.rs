@@ -8,8 +8,10 @@ use super::args::{Common, Output};
 use super::exit::{Done, Exit};
 use super::paste::pasted;
 use super::status_filter::{Filter, keep_team};
-use super::status_tables::{shared_store, tables};
+use super::status_problems::Length;
+use super::status_tables::{overview, shared_store, tables, widespread_problems};
 use super::text::{Paint, paint, print, print_json};
+use super::workflow::{HEADLINES_MAX, under_way};
 use super::{client, status_problems, text};
 
 pub(super) fn run(common: &Common, filter: &Filter) -> Done {
@@ -67,7 +69,17 @@ fn show_status(
         },
         status.at.strftime("%Y-%m-%dT%H:%M:%SZ"),
     );
-    let problems = status_problems::summary(status, executions, obligations, filter.problems);
+
+    // In an outage of many services, the tables would push the incident off the screen.
+    let widespread = widespread_problems(status).filter(|_| !filter.is_set());
+    let length = if widespread.is_some() {
+        Length::OneScreen
+    } else if filter.problems {
+        Length::WithDetails
+    } else {
+        Length::Usual
+    };
+    let problems = status_problems::summary(status, executions, obligations, length);
 
     // An incident has said what its executions mean for clients.
     let is_told = |view: &ExecutionView| {
@@ -75,7 +87,12 @@ fn show_status(
         !filter.problems && incidents.any(|it| it.executions.contains(&view.id.0))
     };
     let untold = Vec::from_iter(executions.iter().filter(|view| !is_told(view)).cloned());
-    let under_way = super::workflow::under_way(&untold);
+    let headlines_max = if length == Length::OneScreen {
+        3
+    } else {
+        HEADLINES_MAX
+    };
+    let under_way = under_way(&untold, headlines_max);
     out.push_str(if problems.is_empty() && under_way.is_empty() {
         "no problems\n"
     } else {
@@ -83,6 +100,14 @@ fn show_status(
     });
     out.push_str(&paint(&under_way, Paint::Warn, colour));
     out.push_str(&shared_store(status));
+    if let Some(counts) = widespread {
+        return format!(
+            "{out}{}\nwith a problem: {counts}\n`pointsman status --problems` lists them all, \
+             `status NAME` or `status --team NAME` some\n",
+            overview(status)
+        );
+    }
+
     let tables = tables(listed, filter.is_set());
     if tables.is_empty() && !filter.names.is_empty() {
         out.push_str(&format!(

@@ -10,14 +10,31 @@ use pointsman_workflow::{ExecutionView, ObligationView};
 use super::status_tables::severity_paint;
 use super::text::{self, paint};
 
+/// With [`Length::OneScreen`], further incidents are only counted once they have this many lines.
+const INCIDENT_LINES_MAX: usize = 22;
+/// With [`Length::OneScreen`], the most lines about other problems.
+const OTHER_LINES_MAX: usize = 6;
+
+/// How much the summary says.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Length {
+    /// The most urgent incidents and problems.
+    OneScreen,
+    Usual,
+    /// Also the problems that an incident explains.
+    WithDetails,
+}
+
 /// Each incident, and one line for each other problem, or for each kind of which there can be many.
-/// Empty if there is no problem. `with_details`: also lists the problems that an incident explains.
+/// Empty if there is no problem.
 pub(super) fn summary(
     status: &Status,
     executions: &[ExecutionView],
     obligations: &[ObligationView],
-    with_details: bool,
+    length: Length,
 ) -> String {
+    let with_details = length == Length::WithDetails;
+    let is_limited = length == Length::OneScreen;
     let regions = Regions::new(&status.regions);
     let services: Vec<_> = status
         .services
@@ -27,16 +44,36 @@ pub(super) fn summary(
     let found = problems(status, &services, executions, obligations);
     let items = grouped(status, &services, found);
 
-    let (incidents, others): (Vec<_>, Vec<_>) =
+    let (mut incidents, mut others): (Vec<_>, Vec<_>) =
         items.iter().cloned().partition(|it| it.incident.is_some());
+    if is_limited {
+        // What is cut off must not be a question.
+        incidents.sort_by_key(|it| !it.needs_operator);
+        others.sort_by_key(|it| !it.needs_operator);
+    }
+
     let mut out = String::new();
-    for item in &incidents {
-        out += &incident(item, with_details);
+    for (shown, item) in incidents.iter().enumerate() {
+        let text = incident(item, with_details);
+        let is_full = out.lines().count() + text.lines().count() > INCIDENT_LINES_MAX;
+        if is_limited && shown > 0 && is_full {
+            out += &format!("\n… and {} more incidents\n", incidents.len() - shown);
+            break;
+        }
+        out += &text;
     }
     if !incidents.is_empty() {
         out.push('\n');
     }
-    out += &by_kind(&others);
+
+    let other_lines = by_kind(&others);
+    let count = other_lines.lines().count();
+    if is_limited && count > OTHER_LINES_MAX {
+        out.extend(other_lines.split_inclusive('\n').take(OTHER_LINES_MAX));
+        out += &format!("… and {} more lines\n", count - OTHER_LINES_MAX);
+    } else {
+        out += &other_lines;
+    }
 
     let tally = Tally::of(&items);
     if tally != Tally::default() {

@@ -19,6 +19,8 @@ use super::text::{Paint, Table, ago, painted};
 
 /// Without a filter, more entries without a problem than this are only counted.
 const HEALTHY_MAX: usize = 12;
+/// Without a filter, more entries of one kind with a problem than this would fill the screen.
+const PROBLEMS_MAX: usize = 20;
 /// Without a filter, the most rows about pools and drains.
 pub(super) const ROWS_MAX: usize = 50;
 
@@ -28,6 +30,39 @@ pub(super) fn tables(status: &Status, in_full: bool) -> String {
         .iter()
         .flat_map(|(_, table)| ["\n".to_owned(), table.to_string()])
         .collect()
+}
+
+/// How many checks, services, workflows and other entries have a problem, such as "checks 2000,
+/// workflows 160". `None` unless some table would have more than [`PROBLEMS_MAX`] of them.
+pub(super) fn widespread_problems(status: &Status) -> Option<String> {
+    fn count<'a, T: Entry + 'a>(entries: impl IntoIterator<Item = &'a T>) -> usize {
+        entries.into_iter().filter(|it| it.has_problem()).count()
+    }
+
+    let counts = [
+        ("checks", count(all_checks(status))),
+        ("pools", count(&status.pools)),
+        ("clusters and databases", count(&status.groups)),
+        ("services", count(&judged_services(status))),
+        ("alias targets", count(&status.aliases)),
+        ("workflows", count(&status.workflows)),
+    ];
+    if counts.iter().all(|(_, count)| *count <= PROBLEMS_MAX) {
+        return None;
+    }
+
+    let affected = counts.iter().filter(|(_, count)| *count > 0);
+    let parts = Vec::from_iter(affected.map(|(plural, count)| format!("{plural} {count}")));
+    Some(parts.join(", "))
+}
+
+/// Only the tables that stay short whatever has failed.
+pub(super) fn overview(status: &Status) -> String {
+    let mut out = format!("\n{}", regions(status));
+    if !status.sites.is_empty() {
+        out += &format!("\n{}", sites(status));
+    }
+    out
 }
 
 /// All tables that have rows, each with its title.
@@ -338,12 +373,14 @@ impl Entry for Judged<'_> {
     }
 }
 
-fn services(status: &Status, in_full: bool) -> Table {
+fn judged_services(status: &Status) -> Vec<Judged<'_>> {
     let regions = Regions::new(&status.regions);
-    let services = status.services.iter();
-    let services: Vec<_> = services
-        .map(|service| Judged(service, Routing::of(service, &regions).severity()))
-        .collect();
+    let judge = |service| Judged(service, Routing::of(service, &regions).severity());
+    status.services.iter().map(judge).collect()
+}
+
+fn services(status: &Status, in_full: bool) -> Table {
+    let services = judged_services(status);
     let (services, left_out) = shortened(&services, "services", in_full);
     let rows: Vec<_> = services
         .iter()

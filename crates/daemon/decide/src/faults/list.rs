@@ -1,8 +1,9 @@
 //! The incidents that `status`, `doctor` and the console show.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use pointsman_base::{Health, Now, RegionId};
+use pointsman_base::{Health, Now, RegionId, Timestamp};
 use pointsman_cluster::Standing;
 use pointsman_routing::return_triggers;
 use pointsman_workflow::{Cause, ExecutionView, Moved, quoted};
@@ -17,6 +18,10 @@ use crate::workflows::planner::Planner;
 
 /// The most commands of one kind that an incident offers.
 const COMMANDS_MAX: usize = 3;
+
+/// A fault that has started no trigger after this long is not going to. With the default timers, a
+/// silent writer takes about half of that.
+const CONFIRMED_WITHIN: Duration = Duration::from_secs(30);
 
 /// Builds the incidents of one status.
 struct Lister<'a> {
@@ -281,7 +286,12 @@ impl Lister<'_> {
 
         let has_response = !actions.is_empty() || !waiting.is_empty();
         if !has_response && fault.affects_clients() && !incident.workflows.is_empty() {
-            actions.push("No failover starts without an operator.".to_owned());
+            let outlook = if self.awaits_confirmation(fault, &own) {
+                "A failover starts automatically if the outage lasts and is confirmed."
+            } else {
+                "No failover starts without an operator."
+            };
+            actions.push(outlook.to_owned());
         }
 
         // The clients of a database have a sentence of their own.
@@ -295,6 +305,19 @@ impl Lister<'_> {
             .text
             .actions
             .extend(situation.describe_answers(&moved));
+    }
+
+    /// Whether the fault is new, and one of these workflows has a trigger for the loss of its
+    /// region. A silent writer shows as a fault before the region's health has changed.
+    fn awaits_confirmation(&self, fault: &Fault<'_>, workflows: &BTreeSet<&String>) -> bool {
+        let setup = self.planner.situation.setup;
+        let is_new = |began: Timestamp| self.now.wall < began + CONFIRMED_WITHIN;
+
+        let positions = workflows.iter().filter_map(|it| setup.fleet.position(it));
+        let mut triggers = positions.flat_map(|at| &setup.config.workflows[at].when);
+        self.status.automation.enabled
+            && fault.began().is_some_and(is_new)
+            && triggers.any(|trigger| trigger.is_for_loss() && trigger.region == fault.region)
     }
 
     /// The commands for clients that nothing moves out of a region, not even an approval of the
