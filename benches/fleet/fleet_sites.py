@@ -1,15 +1,21 @@
 """Three sites and their etcd, with the services of twenty teams."""
 
+import contextlib
 import json
 import os
 import socket
 import subprocess
+import threading
+import time
+import urllib.request
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
 from fleet_hosts import REGIONS, WEB_PORT, Database
 
 TEAMS = 20
+TOKEN = "only-for-this-benchmark"
 SITES = range(3)
 ETCD = "http://127.0.0.1:2379"
 URL = f"http://127.0.0.1:{WEB_PORT}"
@@ -27,8 +33,11 @@ class Sites:
         self.root, self.binary, self.services = root, binary, range(services)
         self.uses = {n: databases[n % len(databases)] for n in range(services // 10) if databases}
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        self.reports, self.reporting = dict.fromkeys(SITES, "pass"), threading.Lock()
+        self.opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         (root / "teams").mkdir()
         (root / "zone").write_text("$TTL 60\n@ SOA ns h 1 3600 600 1209600 30\n@ NS ns\nns A 127.0.0.1\n")
+        (root / "token").write_text(TOKEN)
         self.write_workflows()
         self.write_main(databases)
         for team in range(TEAMS):
@@ -50,7 +59,11 @@ class Sites:
     def write_main(self, databases: list[Database]) -> None:
         def site(n: int) -> object:
             return {
-                "listen": {"dns": [f"127.0.0.1:{5300 + n}"], "control": f"site{n}.sock"},
+                "listen": {
+                    "dns": [f"127.0.0.1:{5300 + n}"],
+                    "http": f"127.0.0.1:{5400 + n}",
+                    "control": f"site{n}.sock",
+                },
                 "store": {"etcd": {"endpoints": [ETCD]}, "embedded": {"path": f"state{n}"}},
             }
 
@@ -66,6 +79,7 @@ class Sites:
             "zones": [{"name": "test", "file": "zone"}],
             "regions": {name: {"layers": layers(at, "edge", 5)} for at, name in enumerate(REGIONS)},
             "clusters": {it.name: cluster(it) for it in databases},
+            "services": {"www": self.website()},
             "channels": {"chat": {"slack": {"url": f"{URL}/chat"}}},
             "workflows": [{"file": "ask.yaml"}],
             "include": "teams",
@@ -81,6 +95,34 @@ class Sites:
             "answers": {name: f"127.0.{at + 1}.1" for at, name in enumerate(REGIONS)},
             "layers": {name: layers(at, f"s{n}", 60) for at, name in enumerate(REGIONS)},
         }
+
+    def website(self) -> object:
+        """A service that follows a pushed report, so that the benchmark knows when it flips."""
+        push = {"name": "www", "token": {"file": "token"}, "ttl": "15s", "rise": 1, "fall": 1}
+        return {
+            "names": "www.test",
+            "policy": {"failover": REGIONS},
+            "answers": {name: f"127.0.{at + 1}.1" for at, name in enumerate(REGIONS)},
+            "layers": {REGIONS[0]: {"service": [{"push": push}]}},
+        }
+
+    def report(self, site: int, status: str) -> None:
+        """Reports the status of the website to a site, now and from now on."""
+        with self.reporting:
+            self.reports[site] = status
+            self.push(site)
+
+    def keep_reporting(self) -> None:
+        while True:
+            for site in SITES:
+                with self.reporting, contextlib.suppress(OSError):
+                    self.push(site)
+            time.sleep(5)
+
+    def push(self, site: int) -> None:
+        url, body = f"http://127.0.0.1:{5400 + site}/v1/push/www", json.dumps({"status": self.reports[site]})
+        request = urllib.request.Request(url, body.encode(), {"authorization": f"Bearer {TOKEN}"})
+        self.opener.open(request, timeout=10).close()
 
     def entry(self, n: int) -> object:
         half = len(self.services) // 2
@@ -117,6 +159,9 @@ class Sites:
     def read(self, line: str, site: int = 0) -> dict[str, Any]:
         return dict(json.loads(self.run(f"{line} -o json", site) or "{}"))
 
+    def is_serving(self, site: int) -> bool:
+        return bool(self.read("status", site).get("serving"))
+
     def leader(self) -> int | None:
         return next((n for n, it in enumerate(self.read("status").get("sites", [])) if it["leads"]), None)
 
@@ -124,8 +169,11 @@ class Sites:
         stats = (Path(f"/proc/{self.processes[n].pid}/stat").read_text().split() for n in SITES)
         return sum(int(it[13]) + int(it[14]) for it in stats) / os.sysconf("SC_CLK_TCK")
 
-    def moved(self, site: int) -> set[int]:
-        """The services that a site's DNS sends to the second region."""
+    def count_events(self, event: str) -> int:
+        return sum((self.root / f"{n}.log").read_text().count(f'"event":"{event}"') for n in SITES)
+
+    def moved_names(self, site: int, names: Iterable[str]) -> set[str]:
+        """Those of the services that a site's DNS sends to the second region."""
         with socket.socket(type=socket.SOCK_DGRAM) as client:
             client.settimeout(10)
             client.connect(("127.0.0.1", 5300 + site))
@@ -134,4 +182,7 @@ class Sites:
                 client.send(bytes([0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, len(name)]) + name + b"\4test\0\0\1\0\1")
                 return client.recv(512).endswith(bytes([127, 0, 2, 1]))
 
-            return {n for n in self.services if is_moved(b"s%d" % n)}
+            return {name for name in names if is_moved(name.encode())}
+
+    def moved(self, site: int) -> set[int]:
+        return {int(name[1:]) for name in self.moved_names(site, (f"s{n}" for n in self.services))}

@@ -18,9 +18,11 @@ pub(super) fn refresh(common: &Common, workflow: Option<&str>) {
         Ok(false) => {
             complain("the test has not ended in time; this is the result of the previous one");
         }
-        // Daemons of release 0.1 do not know the request.
-        Err(Exit::No(_)) => {
-            complain("this daemon cannot test on request; this is the result of its last test");
+        // The caller may lack the permission, and daemons of release 0.1 do not know the request.
+        Err(Exit::No(why)) => {
+            complain(&format!(
+                "this is the result of the last test, because a new one was refused: {why}"
+            ));
         }
         // The next request reports a daemon that cannot be reached.
         Ok(true) | Err(_) => {}

@@ -370,16 +370,21 @@ fn list(common: &Common, team: Option<&str>, state: Option<&str>) -> Done {
 /// Headlines of all executions that are not over, and of the newest one that is.
 pub(super) fn current_headlines(executions: &[ExecutionView]) -> String {
     let (over, live): (Vec<_>, Vec<_>) = executions.iter().partition(|view| view.state.is_over());
-    headlines(live.into_iter().chain(over.into_iter().next_back()))
+    headlines(
+        live.into_iter().chain(over.into_iter().next_back()),
+        HEADLINES_MAX,
+    )
 }
 
-/// Headlines of the executions that are not over.
-pub(super) fn under_way(executions: &[ExecutionView]) -> String {
-    headlines(executions.iter().filter(|view| !view.state.is_over()))
+/// Headlines of the executions that are not over, at most `max` of them.
+pub(super) fn under_way(executions: &[ExecutionView], max: usize) -> String {
+    headlines(executions.iter().filter(|view| !view.state.is_over()), max)
 }
 
-fn headlines<'a>(views: impl Iterator<Item = &'a ExecutionView>) -> String {
-    const HEADLINES_MAX: usize = 10;
+/// The most headlines that are usually shown.
+pub(super) const HEADLINES_MAX: usize = 10;
+
+fn headlines<'a>(views: impl Iterator<Item = &'a ExecutionView>, max: usize) -> String {
     let mut lines: Vec<&str> = Vec::new();
     for view in views.filter(|view| !view.headline.is_empty()) {
         if !lines.contains(&view.headline.as_str()) {
@@ -389,12 +394,12 @@ fn headlines<'a>(views: impl Iterator<Item = &'a ExecutionView>) -> String {
 
     let more = lines
         .len()
-        .checked_sub(HEADLINES_MAX)
+        .checked_sub(max)
         .filter(|it| *it > 0)
         .map(|it| format!("... and {it} more\n"));
     lines
         .iter()
-        .take(HEADLINES_MAX)
+        .take(max)
         .map(|line| format!("{line}\n"))
         .chain(more)
         .collect()

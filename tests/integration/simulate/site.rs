@@ -83,6 +83,8 @@ pub struct Site {
     /// Whether its requests reach the store, and the answers reach the site.
     pub links: (bool, bool),
     pub delay: Duration,
+    /// Replaces the pause between surveys of the triggers, from the next start on.
+    pub survey_pause: Option<Duration>,
     /// How many seconds its wall clock is ahead.
     pub clock: i64,
     /// Its embedded store accepts no writes.
@@ -116,6 +118,7 @@ impl Site {
             cut: BTreeSet::new(),
             links: (true, true),
             delay: Duration::ZERO,
+            survey_pause: None,
             clock: 0,
             disk_full: false,
             disk_hangs: false,
@@ -160,6 +163,9 @@ impl Site {
         }
         process.daemon.begin_reading_fences(is_new, now);
         process.daemon.serves(true);
+        if let Some(pause) = self.survey_pause {
+            process.daemon.pause_between_surveys(pause);
+        }
         process.connect(now);
 
         self.process = Some(process);

@@ -2,6 +2,8 @@
 //! changed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -12,7 +14,7 @@ use pointsman_io::Clock;
 use pointsman_log::{info, warn};
 use pointsman_policy::Eligibility;
 use pointsman_report::rehearsal_state;
-use pointsman_sim::predict::{Evidence, rehearse};
+use pointsman_sim::predict::{Evidence, rehearse_until};
 use pointsman_workflow::{Rehearsal, Rehearsals, StageTests, Survival};
 use tokio::sync::{mpsc, oneshot};
 
@@ -24,6 +26,11 @@ const AGE_MAX: Duration = Duration::from_secs(55);
 /// After a rehearsal, the next one waits for this multiple of its duration, unless an operator asks
 /// for it. After a change it waits for at most [`AGE_MAX`].
 const PAUSE_FACTOR: u32 = 20;
+/// In a large installation, rehearsals give way to workflows for at most this long. A trigger can
+/// wait for as long as its outage lasts, and the other workflows must not go unrehearsed meanwhile.
+const GIVE_WAY_MAX: Duration = Duration::from_secs(300);
+/// How often a running rehearsal checks whether it must give way.
+const GIVE_WAY_POLL_EVERY: Duration = Duration::from_millis(250);
 
 /// The results of a readiness test.
 pub(super) struct TestResults {
@@ -97,6 +104,8 @@ struct Rehearser {
     /// The last report. This reference also ensures that the control loop is not the one to free
     /// it.
     reported: Option<Arc<Rehearsed>>,
+    /// Since when a rehearsal that is due has given way to workflows.
+    giving_way_since: Option<Mono>,
 }
 
 /// Rehearses and reports, starting with the first test results, until the daemon or the sender has
@@ -133,7 +142,7 @@ impl Rehearser {
                 .ok()?;
             drop(handle);
 
-            if self.is_due(&basis, tests) {
+            if self.is_due(&basis, tests) && !self.must_give_way(weak, tests).await? {
                 self.rehearse(weak, basis, tests).await?;
             }
         } else {
@@ -208,8 +217,21 @@ impl Rehearser {
         }
     }
 
+    /// Whether a rehearsal would take the processors from workflows. One that an operator waits for
+    /// never gives way. `None` if the daemon has ended.
+    async fn must_give_way(&mut self, weak: &WeakHandle, tests: &TestResults) -> Option<bool> {
+        let is_under_load = |daemon: &Daemon, running: &Running| daemon.is_under_load(running.now);
+        if !tests.requests.is_empty() || !weak.upgrade()?.query(is_under_load).await.ok()? {
+            return Some(false);
+        }
+
+        let now = Clock.mono();
+        let since = *self.giving_way_since.get_or_insert(now);
+        Some(now.since(since) < GIVE_WAY_MAX)
+    }
+
     /// Rehearses on a copy of the daemon's state, and stores the result in `self.local`. Does
-    /// nothing if the configuration has changed since the tests. `None` if the daemon has ended.
+    /// nothing if the configuration has changed since the tests, or if it must give way. `None` if the daemon has ended.
     async fn rehearse(
         &mut self,
         weak: &WeakHandle,
@@ -229,17 +251,31 @@ impl Rehearser {
 
         let began = Clock.mono();
         let stages = Arc::clone(&tests.stages);
+        let is_cancelled = Arc::new(AtomicBool::new(false));
+        let cancel = Arc::clone(&is_cancelled);
         let simulate = move || {
             let evidence = Evidence {
                 state: &state,
                 tests: &stages,
                 busy: &busy_workflows,
             };
-            rehearse(&setup, Some(evidence))
+            rehearse_until(&setup, Some(evidence), &is_cancelled)
         };
 
+        let mut simulation = pin!(in_background(simulate));
+        let result = loop {
+            if let Ok(result) = tokio::time::timeout(GIVE_WAY_POLL_EVERY, &mut simulation).await {
+                break result;
+            }
+            if self.must_give_way(weak, tests).await? {
+                cancel.store(true, Ordering::Relaxed);
+                return Some(());
+            }
+        };
+        self.giving_way_since = None;
+
         // If the simulation fails, the results are missing, which counts as unknown.
-        let rehearsals = Arc::new(in_background(simulate).await.unwrap_or_default());
+        let rehearsals = Arc::new(result.flatten().unwrap_or_default());
         let ended_at = Clock.mono();
 
         self.local = Some(LocalRehearsals {

@@ -62,6 +62,7 @@ mod reported;
 mod restore;
 mod shared_store;
 mod stored_values;
+mod surveys;
 mod triggers;
 mod writes;
 mod zones;
@@ -82,6 +83,7 @@ use pointsman_workflow::{Call, Engine, ExecutionView, Replayed};
 use serde_json::Value;
 
 use self::health::StoredHealth;
+use self::surveys::Surveys;
 use crate::databases::Oversight;
 use crate::events::Event;
 use crate::events::notice::Output;
@@ -191,6 +193,9 @@ pub struct Daemon {
     balancer: Balancer,
     aliases: Aliases,
     triggers: Triggers,
+    surveys: Surveys,
+    /// Whether this site wanted to lead at the last survey.
+    wants_to_lead: bool,
     engine: Engine,
     /// The order that has switched automation off; `None` while automation is on.
     automation_off: Option<Off>,

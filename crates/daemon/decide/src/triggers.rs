@@ -43,6 +43,7 @@ pub struct Triggers {
     returns: returned_writer::Returns,
     recoveries: recoveries::Recoveries,
     followers: shared_database::Followers,
+    journal: stall::JournalProgress,
 }
 
 impl Triggers {

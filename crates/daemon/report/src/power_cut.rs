@@ -24,12 +24,10 @@ const SIGN_OF_LIFE: Duration = Duration::from_secs(32);
 /// The clusters that are promoted by the workflows which dial a service.
 pub fn promoted_clusters(setup: &Setup, guarantee: &Guarantee) -> impl Iterator<Item = ClusterId> {
     let service = setup.config.services.id(&guarantee.service);
-    let moves = setup
-        .workflows
+    let positions = service.map_or(&[][..], |service| setup.fleet.diallers(service));
+    positions
         .iter()
-        .filter(move |it| service.is_some_and(|service| it.services().contains(&service)));
-    moves
-        .flat_map(|workflow| &workflow.stages)
+        .flat_map(|position| &setup.workflows[*position].stages)
         .filter_map(|stage| match &stage.spec {
             Spec::Database {
                 cluster,

@@ -69,11 +69,6 @@ impl Sites {
     /// Whether a site with the same handicap should lead, because its configuration lets it run
     /// workflows that this site cannot.
     fn yields_to_equal_rival(&self, facts: &LocalFacts, handicap: Handicap) -> bool {
-        let this_site = Candidate {
-            offers: &self.offers,
-            due: &self.contested_triggers(facts),
-        };
-
         for rival in self.rivals() {
             if rival.handicap != handicap || rival.report.config == self.config_digest {
                 continue;
@@ -82,6 +77,10 @@ impl Sites {
                 continue;
             };
 
+            let this_site = Candidate {
+                offers: &self.offers,
+                due: &self.contested_triggers(facts),
+            };
             let due = &rival.report.contested_triggers;
             if this_site.yields_to(Candidate { offers, due }) {
                 return true;
@@ -129,6 +128,14 @@ impl Sites {
 
     /// This site's triggers that wait to start, and that another site cannot run.
     pub(super) fn contested_triggers(&self, facts: &LocalFacts) -> Vec<String> {
+        // That is the usual case, and spares thousands of lookups in an outage.
+        let mut reports = self.other_reports();
+        if reports
+            .all(|(_, report)| report.config == self.config_digest && report.mode == Mode::Act)
+        {
+            return Vec::new();
+        }
+
         let some_site_lacks = |trigger: &str| {
             let mut all_offers = self.peers.offers.values();
             all_offers.any(|offers| !offers.has(trigger))

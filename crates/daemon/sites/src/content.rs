@@ -205,6 +205,19 @@ impl Content {
         })
     }
 
+    /// An engine that only shows the executions in the journal, and can follow later records.
+    pub(super) fn followed_engine(
+        &self,
+        parsed: BTreeMap<u64, Replayed>,
+        now: Now,
+    ) -> Result<Engine, String> {
+        let mut engine = self.restore_engine(u64::MAX, parsed, now)?;
+        if let Some(head) = self.head() {
+            engine.follow_from(head.next);
+        }
+        Ok(engine)
+    }
+
     /// Replays the journal into a workflow engine. `parsed` has records that need not be parsed
     /// again, by index.
     pub(super) fn restore_engine(

@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use pointsman_base::{Now, ServiceId, Token};
 use pointsman_config::Config;
 use pointsman_routing::{DialBook, Setup, StoredDial, is_unusable, missing_regions};
-use pointsman_store_protocol::{COPY, Changes, Key, StateKey};
+use pointsman_store_protocol::{COPY, Changes, Key, STATE, StateKey};
 use pointsman_wire::Name;
-use pointsman_workflow::Engine;
+use pointsman_workflow::{Engine, Mark};
 
 use crate::Sites;
 use crate::change::{SitesChange, local_write};
 use crate::content::from_json;
 use crate::isolated_orders::OrderStamp;
-use crate::journal::{RecordKey, parse_execution_order};
+use crate::journal::{RecordKey, added_records, parse_execution_order};
 
 impl Sites {
     /// Applies changes of the store to this site's copy. Returns the writes that update the copy on
@@ -84,28 +84,48 @@ impl Sites {
     /// # Errors
     /// The journal cannot be read.
     pub fn followed_engine(&self, now: Now) -> Result<Engine, String> {
-        self.copy.restore_engine(u64::MAX, BTreeMap::new(), now)
+        self.copy.followed_engine(BTreeMap::new(), now)
     }
 
-    /// Like [`Self::followed_engine`], but does not parse the ended executions again. They are
-    /// taken from `before`, the engine from before these changes.
+    /// Brings a [followed engine](Self::followed_engine) up to date, after these changes have been
+    /// applied to the copy.
     ///
     /// # Errors
     /// The journal cannot be read.
-    pub fn engine_after(
+    pub fn update_engine(
         &self,
+        engine: &mut Engine,
         changes: &Changes,
-        before: &mut Engine,
         now: Now,
-    ) -> Result<Engine, String> {
-        let mut unchanged = before.take_ended();
+    ) -> Result<(), String> {
+        let marks = changes.iter().filter_map(|(key, text)| {
+            Mark::read(key.strip_prefix(STATE)?, text.as_ref()?.parse().ok()?)
+        });
+        marks.for_each(|mark| engine.follow_mark(mark));
+
+        let is_in_journal = |(key, _): &(String, _)| Key::parse(key) == Key::Journal;
+        if !changes.iter().any(is_in_journal) {
+            return Ok(());
+        }
+
+        if let Some(head) = self.head()
+            && let Some(records) = added_records(changes)
+            && engine.follow(records, head.next, now.mono)
+        {
+            return Ok(());
+        }
+
+        // The store never gets the record that meets an obligation, and a restored store has
+        // other records. The ended executions need not be parsed again.
+        let mut unchanged = engine.take_ended();
         for (key, _) in changes {
             if let Some(changed) = RecordKey::parse(key) {
                 unchanged.remove(&changed.index);
             }
         }
 
-        self.copy.restore_engine(u64::MAX, unchanged, now)
+        *engine = self.copy.followed_engine(unchanged, now)?;
+        Ok(())
     }
 
     /// Loads the agreed health of a region or a scope from the copy. `name` is its health key.

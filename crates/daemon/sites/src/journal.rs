@@ -276,6 +276,19 @@ pub(super) fn replay(
     Ok(replayed)
 }
 
+/// The records that some changes add, in the order of the journal; `None` if one cannot be read.
+pub(super) fn added_records(changes: &Changes) -> Option<Vec<Replayed>> {
+    let mut texts = BTreeMap::new();
+    for (key, text) in changes {
+        if let (Some(key), Some(text)) = (RecordKey::parse(key), text) {
+            texts.insert(key.index, text);
+        }
+    }
+
+    let parse = |(index, text): (u64, &String)| parse_record(index, text, true).ok();
+    texts.into_iter().map(parse).collect()
+}
+
 fn parse_record(index: u64, text: &str, open: bool) -> Result<Replayed, String> {
     let row: Row = serde_json::from_str(text).map_err(|why| why.to_string())?;
     let Some(record) = Record::read(&row.kind, &row.body) else {

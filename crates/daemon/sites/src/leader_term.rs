@@ -20,9 +20,10 @@ const VALUES_MAX: Limit = Limit {
     octets: 400 << 10,
 };
 /// The share of one write for records of the workflow engine. A record grows in the store: it is
-/// escaped once more, and can be stored under two threads.
+/// escaped once more, and can be stored under two threads. `values` counts the keys that the
+/// records change.
 const RECORDS_MAX: Limit = Limit {
-    values: 24,
+    values: 96,
     octets: 256 << 10,
 };
 
@@ -77,7 +78,7 @@ impl Sites {
         self.leader_state = Content::of(stored_values);
         self.journal = Journal::of(self.copy.iter().map(|(key, _)| key), last_index + 1);
         self.link = Link::Leads;
-        self.outbox = Outbox::limited(VALUES_MAX);
+        self.outbox = Outbox::limited(VALUES_MAX).lending(RECORDS_MAX.values);
         self.pending_head = None;
 
         // The other sites must find the lineage and the offset together with the first head of this
@@ -109,6 +110,7 @@ impl Sites {
     ) -> Result<Engine, String> {
         let mut engine = self.copy.restore_engine(epoch, BTreeMap::new(), now)?;
         engine.limit_batches(RECORDS_MAX.values, RECORDS_MAX.octets);
+        engine.limit_changed_keys(RECORDS_MAX.values);
         engine.set_site_name(&self.name);
         engine.note_takeover(now.mono, ended_epoch);
         Ok(engine)

@@ -148,10 +148,10 @@ impl Sites {
     }
 
     /// Takes the changes of this site's own keys that must be written now. `served` is the newest
-    /// write whose dynamic updates this site serves.
+    /// write whose dynamic updates this site serves. Without `report`, the last one stays.
     pub fn take_site_writes(
         &mut self,
-        report: SiteReport,
+        report: Option<SiteReport>,
         served: Option<Head>,
         now: Now,
     ) -> Changes {
@@ -160,7 +160,7 @@ impl Sites {
         }
 
         // `last_report` is reset by a new connection and by a reload.
-        if self.last_report.is_none() {
+        if self.last_report.is_none() && report.is_some() {
             self.publish_site_key("offers", to_json(&self.offers));
             self.publish_site_key("signing", to_json(&self.served_keys));
         }
@@ -171,7 +171,9 @@ impl Sites {
             self.publish_site_key("clocks", to_json(&reading));
         }
 
-        if self.is_report_due(&report, now.mono) {
+        if let Some(report) = report
+            && self.is_report_due(&report, now.mono)
+        {
             self.publish_site_key("sites", to_json(&report));
             self.last_report = Some(SentReport {
                 report,

@@ -76,6 +76,8 @@ pub struct Outbox {
     /// store.
     held: bool,
     limit: Option<Limit>,
+    /// See [`Self::lending`].
+    lent_values: usize,
 }
 
 /// The most that one write takes of the values. A single value that is larger is written alone.
@@ -120,6 +122,16 @@ impl Outbox {
         Self {
             limit: Some(limit),
             ..Self::default()
+        }
+    }
+
+    /// Lets a write take this many further values instead of the engine's records, if more values
+    /// wait than fit beside the records.
+    #[must_use]
+    pub fn lending(self, values: usize) -> Self {
+        Self {
+            lent_values: values,
+            ..self
         }
     }
 
@@ -270,6 +282,7 @@ impl Outbox {
         let due = self.rounds.iter().filter(|(_, round)| **round <= last);
         let mut due: Vec<(u64, String)> = due.map(|(key, round)| (*round, key.clone())).collect();
         due.sort_unstable();
+        let values_max = limit.values + self.lent_values;
         let mut values = Vec::new();
         let mut octets = 0;
         for (_, key) in &due {
@@ -289,7 +302,7 @@ impl Outbox {
                         .map_or(0, |value| value.to_string().len())
             };
             octets += keys.iter().map(size).sum::<usize>();
-            if (octets > limit.octets || values.len() + keys.len() > limit.values)
+            if (octets > limit.octets || values.len() + keys.len() > values_max)
                 && !values.is_empty()
             {
                 return (values, None);

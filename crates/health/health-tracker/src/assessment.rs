@@ -1,5 +1,6 @@
 //! Derives the health of regions and places from the verdicts of their checks.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pointsman_base::{CheckId, Health, IdSet, Now, PoolId, RegionId, ServiceId};
@@ -19,6 +20,8 @@ pub struct AssessmentChanges {
     pub scopes: Vec<(String, Known)>,
     /// Changes of a region's health for one service, by that service's own layers.
     pub places: Vec<(ServiceId, Flip)>,
+    /// The places that were assessed, whether or not their health has changed.
+    pub assessed_places: BTreeSet<(ServiceId, RegionId)>,
     /// The pools with new verdicts, each with the addresses that have failed or recovered.
     pub pools: Vec<(PoolId, Vec<PoolMember>)>,
 }
@@ -30,11 +33,13 @@ impl HealthTracker {
         let stale_checks = std::mem::take(&mut self.stale_checks);
         self.has_news = false;
 
+        let stale_places = self.stale_places(&stale_regions, &stale_checks);
         AssessmentChanges {
             pools: self.assess_pools(config, &stale_checks),
             scopes: self.assess_scopes(config, &stale_regions, &stale_checks, now),
             regions: self.assess_regions(config, &stale_regions, now),
-            places: self.assess_places(config, &stale_regions, &stale_checks, now),
+            places: self.assess_places(config, &stale_places, now),
+            assessed_places: stale_places,
         }
     }
 
@@ -59,29 +64,37 @@ impl HealthTracker {
         flips
     }
 
+    /// The places with new results, and those in the same regions that are not measured yet.
+    fn stale_places(
+        &self,
+        stale_regions: &IdSet<RegionId>,
+        stale_checks: &IdSet<CheckId>,
+    ) -> BTreeSet<(ServiceId, RegionId)> {
+        stale_checks
+            .iter()
+            .flat_map(|check| self.dependants.places(check))
+            .chain(self.unmeasured_places.iter().copied())
+            .filter(|(_, region)| stale_regions.contains(*region))
+            .collect()
+    }
+
     fn assess_places(
         &mut self,
         config: &Config,
-        stale_regions: &IdSet<RegionId>,
-        stale_checks: &IdSet<CheckId>,
+        stale_places: &BTreeSet<(ServiceId, RegionId)>,
         now: Now,
     ) -> Vec<(ServiceId, Flip)> {
         let while_blind = self.assessment_while_blind();
 
         let mut flips = Vec::new();
-        for (&(service, region), state) in &mut self.places {
-            if !stale_regions.contains(region) {
-                continue;
-            }
-            let Some(layers) = config.services[service].layers.get(&region) else {
+        for &(service, region) in stale_places {
+            let layers = config.services[service].layers.get(&region);
+            let (Some(layers), Some(state)) = (layers, self.places.get_mut(&(service, region)))
+            else {
                 continue;
             };
 
             let was_measured = state.measured();
-            if was_measured && !contains_any_check(layers, stale_checks) {
-                continue;
-            }
-
             let health_before = state.health();
             let assessment = while_blind
                 .clone()
@@ -90,7 +103,13 @@ impl HealthTracker {
                 flips.push((service, flip));
             }
             if state.health() != health_before || state.measured() != was_measured {
-                self.revision += 1;
+                self.revisions.note_change_of(service);
+            }
+
+            if state.measured() {
+                self.unmeasured_places.remove(&(service, region));
+            } else {
+                self.unmeasured_places.insert((service, region));
             }
         }
 

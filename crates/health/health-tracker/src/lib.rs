@@ -8,6 +8,7 @@
 
 mod assessment;
 mod cluster_checks;
+mod dependants;
 mod early_probes;
 mod group_state;
 mod hint_state;
@@ -19,13 +20,15 @@ mod probe_queue;
 #[cfg(test)]
 mod proven_loss_tests;
 mod restore;
+mod revisions;
 mod rounds;
 mod samples;
 mod scopes;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{CheckId, GroupId, IdSet, Mono, Named, PoolId, RegionId, ServiceId};
@@ -37,6 +40,7 @@ use pointsman_region::{CheckState, RegionState, SelfCheckState};
 
 pub use self::assessment::AssessmentChanges;
 use self::cluster_checks::groups_of_check;
+use self::dependants::Dependants;
 pub use self::group_state::GroupState;
 use self::hint_state::Hints;
 pub use self::places::place_name;
@@ -44,6 +48,7 @@ pub use self::probation::{
     CheckFingerprint, Probation, changed_checks, fingerprint as check_fingerprint,
 };
 use self::probe_queue::EarlyProbes;
+use self::revisions::Revisions;
 pub use self::samples::SelfCheckChanges;
 pub use self::scopes::ScopeStates;
 
@@ -75,7 +80,10 @@ pub struct HealthTracker {
     /// See [`Self::has_news`].
     has_news: bool,
     /// See [`Self::revision`].
-    revision: u64,
+    revisions: Revisions,
+    dependants: Arc<Dependants>,
+    /// The places that had no measured health at their last assessment.
+    unmeasured_places: BTreeSet<(ServiceId, RegionId)>,
     /// Targets to probe ahead of their schedule.
     early_probes: EarlyProbes,
     hints: Hints,
@@ -118,7 +126,26 @@ impl HealthTracker {
     /// A counter that stays the same while results only confirm what is known of checks and places.
     /// It restarts at zero with each reload.
     pub fn revision(&self) -> u64 {
-        self.revision
+        self.revisions.newest()
+    }
+
+    /// The services whose own checks have changed since a [revision](Self::revision); `None` if
+    /// anything else has changed too.
+    pub fn services_changed_since(&self, revision: u64) -> Option<IdSet<ServiceId>> {
+        self.revisions.services_changed_since(revision)
+    }
+
+    /// Counts a revision for a check whose result does not only confirm what is known.
+    fn note_changed_check(&mut self, check: CheckId) {
+        let mut is_of_services = false;
+        for (service, _) in self.dependants.places(check) {
+            self.revisions.note_change_of(service);
+            is_of_services = true;
+        }
+
+        if !is_of_services {
+            self.revisions.note_general_change();
+        }
     }
 
     /// Whether every check and every group has brought at least one result, so that the first round

@@ -190,7 +190,7 @@ impl HealthTracker {
         // so its region must be assessed again.
         self.checks[id].set_unproven(false);
         self.mark_stale(id);
-        self.revision += 1;
+        self.note_changed_check(id);
 
         self.probation.first_passes.push_front(fingerprint);
         self.probation.is_unsaved = true;

@@ -1,5 +1,6 @@
 //! Builds the tracker at a start or a reload, from what was known before.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{CheckId, GroupId, Named, RegionId, ServiceId};
@@ -9,11 +10,13 @@ use pointsman_policy::PoolHealth;
 use pointsman_region::{CheckState, Known, ProbeSource, ProbeTargets, RegionState, SelfCheckState};
 
 use crate::HealthTracker;
+use crate::dependants::Dependants;
 use crate::group_state::{GroupState, endpoints};
 use crate::hint_state::Hints;
 use crate::places::{place_name, place_states};
 use crate::probation::{Probation, changed_checks};
 use crate::probe_queue::EarlyProbes;
+use crate::revisions::Revisions;
 use crate::scopes::ScopeStates;
 
 impl HealthTracker {
@@ -46,13 +49,15 @@ impl HealthTracker {
             scopes,
             self_check: new_self_check(config),
             clock: ClockMonitor::default(),
+            unmeasured_places: places.keys().copied().collect(),
             places,
             pools: config.pools.map(|_, _| PoolHealth::default()),
             stale_checks: config.checks.ids().collect(),
             check_regions: config.checks.map(|_, check| check.region),
             stale_regions: config.regions.ids().collect(),
             has_news: true,
-            revision: 0,
+            revisions: Revisions::new(config),
+            dependants: Arc::new(Dependants::of(config)),
             early_probes: EarlyProbes::default(),
             hints: Hints::new(config),
             probation: Probation::default(),
@@ -110,13 +115,15 @@ impl HealthTracker {
             scopes,
             self_check,
             clock: self.clock.clone(),
+            unmeasured_places: places.keys().copied().collect(),
             places,
             pools: new.pools.map(|_, _| PoolHealth::default()),
             stale_checks: new.checks.ids().collect(),
             check_regions: new.checks.map(|_, check| check.region),
             stale_regions: new.regions.ids().collect(),
             has_news: true,
-            revision: 0,
+            revisions: Revisions::new(new),
+            dependants: Arc::new(Dependants::of(new)),
             early_probes: EarlyProbes::default(),
             hints: Hints::new(new),
             probation: Probation::default(),

@@ -122,7 +122,7 @@ impl HealthTracker {
             state.set_loss_proofs(group_state.memory.loss_proofs(region));
             state.record_standing(&report, now);
             if state.health_inputs() != inputs_before {
-                self.revision += 1;
+                self.note_changed_check(id);
             }
 
             self.mark_stale(id);

@@ -73,9 +73,10 @@ impl HealthTracker {
         check.sample(sample, ended);
         if check.health_inputs() != inputs_before {
             self.has_news = true;
-            self.revision += 1;
+            self.note_changed_check(id);
         }
 
+        let check = &self.checks[id];
         if let Some(gap) = check.retry_gap() {
             let at = self.hints.retry_time(id, ended + gap);
             self.early_probes.add_retry(Target::Check(id), at);
@@ -96,7 +97,7 @@ impl HealthTracker {
         if blindness_changed {
             self.stale_regions = self.regions.ids().collect();
             self.stale_checks = self.checks.ids().collect();
-            self.revision += 1;
+            self.revisions.note_general_change();
         }
 
         // Report at most one change for each check, however many of its failures were decided.

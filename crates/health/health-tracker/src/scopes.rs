@@ -99,26 +99,30 @@ impl HealthTracker {
         stale_checks: &IdSet<CheckId>,
         now: Now,
     ) -> Vec<(String, Known)> {
-        let mut changed = Vec::new();
+        let mut stale_scopes = Vec::new();
+        for check in stale_checks.iter() {
+            stale_scopes.extend(self.dependants.scopes(check));
+        }
         for region in stale_regions.iter() {
-            for scope in config.scopes.all.ids() {
-                let has_new_results = config
-                    .layer_sets(Some(scope), region)
-                    .any(|layers| contains_any_check(layers, stale_checks));
-                if !has_new_results {
-                    continue;
-                }
+            if contains_any_check(&config.regions[region].layers, stale_checks) {
+                stale_scopes.extend(config.scopes.all.ids().map(|scope| (region, scope)));
+            }
+        }
+        stale_scopes.retain(|(region, _)| stale_regions.contains(*region));
+        stale_scopes.sort_unstable();
+        stale_scopes.dedup();
 
-                let assessment = self.assessment_while_blind().unwrap_or_else(|| {
-                    let layers = config.layers_in(Some(scope), region);
-                    assess(layers.iter().copied(), &self.checks)
-                });
-                if let Some(known) = self
-                    .scopes
-                    .record_assessment(scope, region, assessment, now)
-                {
-                    changed.push((config.health_key(Some(scope), region), known));
-                }
+        let mut changed = Vec::new();
+        for (region, scope) in stale_scopes {
+            let assessment = self.assessment_while_blind().unwrap_or_else(|| {
+                let layers = config.layers_in(Some(scope), region);
+                assess(layers.iter().copied(), &self.checks)
+            });
+            if let Some(known) = self
+                .scopes
+                .record_assessment(scope, region, assessment, now)
+            {
+                changed.push((config.health_key(Some(scope), region), known));
             }
         }
 

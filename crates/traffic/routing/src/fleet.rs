@@ -16,6 +16,8 @@ pub struct Fleet {
     positions: HashMap<String, usize>,
     /// The positions of the workflows that promote each database.
     promoters: BTreeMap<ClusterId, Vec<usize>>,
+    /// The positions of the workflows that dial each service.
+    diallers: BTreeMap<ServiceId, Vec<usize>>,
     /// The services that use each database.
     users: BTreeMap<ClusterId, BTreeSet<ServiceId>>,
     confined: Arc<DatabaseUsers>,
@@ -120,6 +122,9 @@ impl Fleet {
         for &cluster in &member.promoted {
             self.promoters.entry(cluster).or_default().push(position);
         }
+        for &service in &member.services {
+            self.diallers.entry(service).or_default().push(position);
+        }
         self.members.push(member);
     }
 
@@ -178,6 +183,11 @@ impl Fleet {
     /// The workflows that promote a database.
     pub fn promoters(&self, cluster: ClusterId) -> &[usize] {
         self.promoters.get(&cluster).map_or(&[], Vec::as_slice)
+    }
+
+    /// The workflows that dial a service.
+    pub fn diallers(&self, service: ServiceId) -> &[usize] {
+        self.diallers.get(&service).map_or(&[], Vec::as_slice)
     }
 
     /// The databases that several workflows promote for different services.

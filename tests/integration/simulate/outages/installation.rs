@@ -42,6 +42,8 @@ pub struct Installation<W = Scripted> {
     text: String,
     workflow: String,
     pub now: Mono,
+    /// The time that the store takes to answer.
+    pub round_trip: Duration,
     /// Inputs by their time and number, each with its site and process.
     queue: BTreeMap<(Mono, u64), (usize, u32, News)>,
     planned: u64,
@@ -92,6 +94,7 @@ impl<W: World> Installation<W> {
             text,
             workflow: workflow.to_owned(),
             now: Mono(Duration::from_secs(1)),
+            round_trip: ROUND_TRIP,
             queue: BTreeMap::new(),
             planned: 0,
             reply: None,
@@ -278,7 +281,7 @@ impl<W: World> Installation<W> {
     fn carry_out(&mut self, site: usize) {
         self.world.perform(site, &mut self.sites[site], self.now);
         let out = std::mem::take(&mut self.sites[site].out);
-        let later = self.now + ROUND_TRIP;
+        let later = self.now + self.round_trip;
         assert!(out.broken.is_none(), "{:?}", out.broken);
         self.pages.extend(out.notices);
         out.replies

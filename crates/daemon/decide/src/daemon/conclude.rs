@@ -25,7 +25,10 @@ impl Daemon {
             ..Effects::default()
         };
 
-        self.update_facts(now);
+        let triggers = self.triggers.all().len();
+        let is_survey = self.surveys.begin_conclusion(triggers, now.mono);
+
+        self.update_facts(is_survey, now);
         edit_traffic!(self, expire(now));
         edit_traffic!(self, restore_lost_dials(&mut self.arming, now));
 
@@ -33,11 +36,17 @@ impl Daemon {
         // decided again after each of them, so that one table has all the consequences.
         let mut moved = MovedServices::default();
         for _ in 0..ROUNDS_MAX {
+            if is_survey {
+                self.advance_countdowns(now.mono);
+            }
             self.decide_traffic(&mut moved, now);
 
-            self.start_followers(now);
-            let has_changed_waits = self.evaluate_triggers(now);
-            let has_ordered = self.advance_evacuation(now);
+            let mut has_changed_waits = false;
+            if is_survey {
+                self.start_followers(now);
+                has_changed_waits = self.evaluate_triggers(now);
+            }
+            let has_ordered = self.advance_evacuation(is_survey, now);
             self.oversee_databases(now);
             let has_advanced = self.drive_engine(&mut effects.calls, now);
 
@@ -46,9 +55,11 @@ impl Daemon {
             }
         }
 
-        let stalls = self.triggers.watch_for_stalls(situation!(self), now);
-        self.events.extend(stalls);
-        self.review_incidents(now);
+        if is_survey {
+            let stalls = self.triggers.watch_for_stalls(situation!(self), now);
+            self.events.extend(stalls);
+            self.review_incidents(now);
+        }
 
         let site_events = self
             .anycast
@@ -81,13 +92,13 @@ impl Daemon {
 
     /// Brings the facts up to date that the decisions read: writers, health, the other sites and
     /// the served zones.
-    fn update_facts(&mut self, now: Now) {
+    fn update_facts(&mut self, is_survey: bool, now: Now) {
         self.storage.watch_disk(now.mono);
 
         self.databases.conclude(&self.engine, now);
 
         self.update_health(now);
-        self.step_sites(now);
+        self.step_sites(is_survey, now);
         self.events.extend(self.storage.merge_revocations(now));
 
         self.amend_if_quick();
@@ -110,7 +121,7 @@ impl Daemon {
     /// Chooses the regions of services, and adds the services that change to `moved`. Changed
     /// policies and spill are judged from that choice, and may each require another one.
     fn decide_traffic(&mut self, moved: &mut MovedServices, now: Now) {
-        self.update_outside(now.mono);
+        self.update_outside();
         moved.extend(&self.step_traffic(now));
 
         if self.judge_policy_changes(now) {
@@ -131,10 +142,9 @@ impl Daemon {
         )
     }
 
-    /// Derives from the engine's state which regions are quarantined, and which services will be
-    /// dialled.
-    fn update_outside(&mut self, now: Mono) {
-        let config = &self.setup.config;
+    /// Derives from the engine's state which regions are quarantined, and from the store which
+    /// services stay where they are.
+    fn update_outside(&mut self) {
         update_quarantines(
             &self.setup,
             &mut self.engine,
@@ -142,6 +152,16 @@ impl Daemon {
             &mut self.outside,
         );
 
+        self.outside.lacks_orders = self.storage.lacks_orders();
+        if !self.outside.lacks_orders && self.assignments.review(&self.setup, &mut self.storage) {
+            self.outside.staying = self.assignments.unmoved_services();
+        }
+    }
+
+    /// Lowers the TTLs of the services that will be dialled, and times the stages that wait for
+    /// cached answers.
+    fn advance_countdowns(&mut self, now: Mono) {
+        let config = &self.setup.config;
         let dials_ahead = self
             .engine
             .dials_ahead()
@@ -155,11 +175,6 @@ impl Daemon {
             self.countdowns
                 .wait_ends(config, &self.health_tracker, plan)
         });
-
-        self.outside.lacks_orders = self.storage.lacks_orders();
-        if !self.outside.lacks_orders && self.assignments.review(&self.setup, &mut self.storage) {
-            self.outside.staying = self.assignments.unmoved_services();
-        }
     }
 
     /// Allows or refuses the moves that changed policies ask for. Returns whether it has judged

@@ -134,13 +134,19 @@ impl Daemon {
 
     /// What the connection to the shared store has to do now; `None` if the sites share no store.
     fn next_shared_work(&mut self, now: Now) -> Option<SharedWork> {
-        let candidacy = self.site_reporter().candidacy(now)?;
+        let mut report = None;
+        if self.surveys.owed_at().is_none() {
+            let candidacy = self.site_reporter().candidacy(now)?;
+            self.wants_to_lead = candidacy.wants_to_lead;
+            report = Some(candidacy.report);
+        }
+
         self.storage.next_shared_work(
             &self.setup,
             &mut self.updates,
             &mut self.rng,
-            candidacy.report,
-            candidacy.wants_to_lead,
+            report,
+            self.wants_to_lead,
             now,
         )
     }
@@ -160,12 +166,12 @@ impl Daemon {
 
     /// The earliest time at which something becomes due without an input.
     fn next_wake(&self, now: Now) -> Option<Mono> {
-        let trigger = self
-            .triggers
-            .all()
-            .iter()
-            .filter_map(|watch| watch.next_wake(&self.setup, now.mono))
-            .min();
+        let trigger = self.surveys.owed_at().or_else(|| {
+            let watches = self.triggers.all().iter();
+            watches
+                .filter_map(|watch| watch.next_wake(&self.setup, now.mono))
+                .min()
+        });
         let notice = if self.stopping {
             None
         } else {

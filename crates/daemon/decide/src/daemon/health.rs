@@ -1,7 +1,7 @@
 //! Concludes the health of regions, pools and services, and reports and stores its changes.
 
 use std::cell::LazyCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pointsman_base::{Named, Now, RegionId, ServiceId};
@@ -31,10 +31,11 @@ impl Daemon {
         }
 
         self.review_probation();
-        self.process_flips(now);
+        let assessed_places = self.process_flips(now);
         self.stored_health.store_changes(
             &self.setup.config,
             &self.health_tracker,
+            &assessed_places,
             &mut self.storage,
         );
     }
@@ -63,8 +64,9 @@ impl Daemon {
         }
     }
 
-    /// Assesses the regions that have new results, and reports what has changed.
-    fn process_flips(&mut self, now: Now) {
+    /// Assesses the regions that have new results, and reports what has changed. Returns the places
+    /// that were assessed.
+    fn process_flips(&mut self, now: Now) -> BTreeSet<(ServiceId, RegionId)> {
         let config = Arc::clone(&self.setup.config);
         let changes = self.health_tracker.reassess(&config, now);
 
@@ -104,6 +106,8 @@ impl Daemon {
                 why: flip.why,
             });
         }
+
+        changes.assessed_places
     }
 
     /// Retries the obligations of a region that has recovered, and stops the drills of one that has
@@ -147,9 +151,11 @@ impl StoredHealth {
         &mut self,
         config: &Config,
         health_tracker: &HealthTracker,
+        assessed_places: &BTreeSet<(ServiceId, RegionId)>,
         storage: &mut Storage,
     ) {
-        for (&(service, region), state) in &health_tracker.places {
+        for &(service, region) in assessed_places {
+            let state = &health_tracker.places[&(service, region)];
             let stored = self.places.entry((service, region)).or_default();
             if let Some(known) = state.known()
                 && must_store(known, stored.as_ref())

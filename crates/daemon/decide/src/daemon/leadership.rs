@@ -13,7 +13,7 @@ use crate::workflows::evacuations::Evacuations;
 impl Daemon {
     /// Does the work that is due between the sites, before the daemon decides on traffic and
     /// workflows.
-    pub(super) fn step_sites(&mut self, now: Now) {
+    pub(super) fn step_sites(&mut self, is_survey: bool, now: Now) {
         self.storage.watch_clock(now);
         edit_traffic!(
             self,
@@ -28,7 +28,7 @@ impl Daemon {
         self.apply_sites_changes(changes, now);
 
         self.review_leadership(now);
-        if self.storage.decides() {
+        if is_survey && self.storage.decides() {
             self.count_votes(now);
         }
         self.storage.settle_outcomes(&self.setup, &mut self.engine);
@@ -93,6 +93,7 @@ impl Daemon {
         else {
             return;
         };
+        self.surveys.hasten();
         self.events.extend(term.replay_failure);
         self.events.push(Event::Leader {
             leads: true,
@@ -132,6 +133,7 @@ impl Daemon {
             return;
         }
 
+        self.surveys.hasten();
         self.abandon_unwritten_requests(why, now);
         let Some(state) = self.storage.end_term(why, now) else {
             return;

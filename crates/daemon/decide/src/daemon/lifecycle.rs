@@ -73,6 +73,18 @@ impl Daemon {
         }
     }
 
+    /// Makes a simulated daemon pause between its surveys of all triggers, as a daemon with
+    /// thousands of triggers does.
+    pub fn pause_between_surveys(&mut self, pause: Duration) {
+        self.surveys.fix_pause(pause);
+    }
+
+    /// Multiplies the pause between surveys by a factor, so that a simulation of a large
+    /// installation passes quiet minutes quickly. A small installation has no such pause.
+    pub fn stretch_pause_between_surveys(&mut self, factor: Option<u32>) {
+        self.surveys.stretch_pause(factor);
+    }
+
     /// Stores a value that the caller needs at the next start.
     pub fn store_local(&mut self, key: &str, value: &impl Serialize) {
         self.storage.put_local(key.to_owned(), value);
@@ -99,6 +111,7 @@ impl Daemon {
     /// Prepares for the end of the process. Nothing new is started from now on.
     pub fn stop(&mut self) {
         self.stopping = true;
+        self.surveys.hasten();
         self.publisher.zones.seal(&mut self.storage);
     }
 }

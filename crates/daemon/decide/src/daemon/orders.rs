@@ -36,6 +36,7 @@ impl Daemon {
         let request: OrderRequest = request.into();
         request.order.check_signed()?;
         let request = request.legible();
+        self.surveys.hasten();
 
         let claim = match self.storage.claim(&self.setup, &request, now)? {
             Some(chosen) => Some(chosen),

@@ -10,7 +10,7 @@ use pointsman_policy::Override;
 use pointsman_routing::{Setup, Traffic, TrafficConditions};
 use pointsman_table::Table;
 use pointsman_update::Updates;
-use pointsman_workflow::{Engine, ExecutionView};
+use pointsman_workflow::{Engine, ExecutionView, State};
 
 use crate::daemon::Daemon;
 use crate::databases::Oversight;
@@ -44,6 +44,20 @@ impl Daemon {
     pub fn shortened_override(&self, request: &OrderRequest, now: Now) -> Option<&Override> {
         self.situation()
             .shortened_override(&self.reply_cache, request, now)
+    }
+
+    /// Whether this is a large installation, and its workflows run or are about to. Work that can
+    /// wait should then leave the processors to them.
+    pub fn is_under_load(&self, now: Now) -> bool {
+        let is_large = !self.surveys.pause(self.triggers.all().len()).is_zero();
+        let is_running = |view: ExecutionView| view.state != State::Paused;
+
+        // At a site that does not lead, a trigger still holds after its workflow has run.
+        let is_start_ahead = || {
+            let mut waiting = self.triggers.waiting_triggers(&self.setup, &self.engine);
+            self.triggers.is_any_holding() && waiting.next().is_some()
+        };
+        is_large && (is_start_ahead() || self.engine.executions(now).any(is_running))
     }
 
     /// Whether the databases' fencing tokens must be read.

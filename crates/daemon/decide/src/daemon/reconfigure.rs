@@ -73,6 +73,7 @@ impl Daemon {
             .retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
 
         self.triggers.reconfigure(&self.setup, &setup);
+        self.surveys.hasten();
         self.databases.configure(&setup.config, &setup.workflows);
         self.store_database_changes();
         self.readings.reconfigure(&new);

@@ -14,8 +14,9 @@ use pointsman_store_protocol::{StateKey, is_copy_key};
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::health::StoredHealth;
 use super::stored_values::{check_value, find_unreadable, read_value};
+use crate::daemon::health::StoredHealth;
+use crate::daemon::surveys::Surveys;
 use crate::daemon::{Daemon, Restored};
 use crate::databases::Oversight;
 use crate::events::Event;
@@ -129,6 +130,8 @@ impl Daemon {
             },
             aliases,
             triggers: Triggers::new(&setup),
+            surveys: Surveys::default(),
+            wants_to_lead: false,
             engine,
             automation_off: read_value(&state, StateKey::Automation),
             storage: Storage::new(sites, storeless, &state, epoch, head),

@@ -22,6 +22,10 @@ impl Daemon {
         };
 
         sites.note_event(&event);
+        if !matches!(event, SharedEvent::Changed(_)) {
+            self.surveys.hasten();
+        }
+
         match event {
             SharedEvent::Reading | SharedEvent::Usage(_) | SharedEvent::Trouble(_) => {}
             SharedEvent::Joined(content) => self.join_store(content, now),
@@ -124,15 +128,10 @@ impl Daemon {
         }
 
         if is_follower
-            && changes
-                .iter()
-                .any(|(key, _)| Key::parse(key) == Key::Journal)
             && let Some(sites) = self.storage.sites()
+            && let Err(reason) = sites.update_engine(&mut self.engine, changes, now)
         {
-            match sites.engine_after(changes, &mut self.engine, now) {
-                Ok(engine) => self.engine = engine,
-                Err(reason) => self.events.push(Event::store_failure(reason)),
-            }
+            self.events.push(Event::store_failure(reason));
         }
     }
 

@@ -96,12 +96,13 @@ impl Storage {
     }
 
     /// What this site must write to the shared store now; `None` if the sites share no store.
+    /// Without `report`, the last one stays.
     pub(crate) fn next_shared_work(
         &mut self,
         setup: &Setup,
         updates: &mut UpdateLog,
         rng: &mut fastrand::Rng,
-        report: SiteReport,
+        report: Option<SiteReport>,
         wants_to_lead: bool,
         now: Now,
     ) -> Option<SharedWork> {

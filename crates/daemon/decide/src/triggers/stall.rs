@@ -35,10 +35,34 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How long a stall lasts before the channels are notified. A change of leader takes less.
 const NOTIFY_AFTER: Duration = Duration::from_secs(15);
 
+/// With this many executions open, a site that does not lead assumes that further starts may be
+/// queued at the leader.
+const BACKLOG_MIN: usize = 20;
+
+/// When the journal has last grown.
+#[derive(Debug, Default)]
+pub(super) struct JournalProgress {
+    head: u64,
+    grew_at: Mono,
+}
+
+impl JournalProgress {
+    /// Records the newest index, and returns whether it has changed recently.
+    fn is_moving(&mut self, head: u64, now: Mono) -> bool {
+        if head != self.head {
+            self.head = head;
+            self.grew_at = now;
+        }
+        now.since(self.grew_at) < STALLED_AFTER
+    }
+}
+
 impl Triggers {
     /// Updates the outages of all triggers, and returns an event for each that begins to stall.
     #[must_use]
     pub(crate) fn watch_for_stalls(&mut self, situation: Situation<'_>, now: Now) -> Vec<Event> {
+        let is_journal_moving = self.journal.is_moving(situation.storage.head(), now.mono);
+
         let mut outputs = Vec::new();
         for position in 0..self.all().len() {
             let watch = &self.all()[position];
@@ -75,19 +99,21 @@ impl Triggers {
                 Some(outage) if is_lost && now.mono < outage.due => continue,
                 Some(outage) => {
                     // The workflow that comes first reports its own stall.
-                    let is_behind = matches!(
-                        self.precedent(situation, watch),
-                        Some(Precedent::Awaited(_))
-                    );
-                    let is_restarting = matches!(
-                        self.forecast(situation, watch, now).action,
-                        MoveDecision::Wait(Wait::WriterRecovers(_))
-                    );
+                    let is_behind = || {
+                        let precedent = self.precedent(situation, watch);
+                        matches!(precedent, Some(Precedent::Awaited(_)))
+                    };
+                    let is_restarting = || {
+                        let action = self.forecast(situation, watch, now).action;
+                        matches!(action, MoveDecision::Wait(Wait::WriterRecovers(_)))
+                    };
                     let is_empty =
-                        is_behind || is_restarting || situation.has_nothing_to_move(watch);
+                        situation.has_nothing_to_move(watch) || is_behind() || is_restarting();
                     let empty_at = is_empty.then_some(now.mono).or(outage.empty_at);
                     let is_overdue = empty_at.is_none_or(|at| now.mono.since(at) >= patience);
-                    let is_stalled = is_lost && is_overdue && situation.is_stalled(watch);
+                    let is_queued = is_journal_moving && situation.may_be_queued(watch);
+                    let is_stalled =
+                        is_lost && is_overdue && !is_queued && situation.is_stalled(watch);
                     let stalled = is_stalled.then(|| outage.stalled.unwrap_or(now));
                     Outage {
                         due: now.mono + CHECK_EVERY,
@@ -349,6 +375,13 @@ impl Situation<'_> {
             order,
             checked: now.mono,
         });
+    }
+
+    /// Whether the start may only be waiting for its turn in the journal, behind those of other
+    /// workflows. The command of a stall would wait in the same queue.
+    fn may_be_queued(&self, watch: &Watch) -> bool {
+        let has_backlog = self.engine.len() >= BACKLOG_MIN && self.has_leader();
+        has_backlog && (watch.starting.is_some() || !self.storage.decides())
     }
 
     fn is_stalled(&self, watch: &Watch) -> bool {

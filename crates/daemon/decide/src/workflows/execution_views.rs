@@ -1,6 +1,6 @@
 //! Shows executions together with the current situation.
 
-use pointsman_base::Now;
+use pointsman_base::{Now, rounded_up_span};
 use pointsman_workflow::{ExecutionView, Moved, Seen, headline};
 
 use crate::databases::Oversight;
@@ -82,6 +82,18 @@ fn full_headline(situation: Situation<'_>, view: &ExecutionView, seen: &Seen) ->
         for region in [&view.deactivate, &view.activate] {
             sentences.extend(scoped.agreement().disagreement(region));
         }
+    }
+
+    let epoch = situation.storage.epoch();
+    if situation.sites.is_some()
+        && let Some((stage, timeout)) = situation.engine.inherited_attempt(&view.id, epoch)
+    {
+        sentences.push(format!(
+            "A former leader site began the stage `{stage}`, and may still be running it. The \
+             workflow continues at most about {} after the change of leader, which is the stage's \
+             `attempt_timeout`",
+            rounded_up_span(timeout)
+        ));
     }
 
     let asks_to_move = !view.decisions.is_empty() && !view.moves.is_empty();

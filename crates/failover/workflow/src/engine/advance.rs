@@ -79,6 +79,12 @@ impl Engine {
                 continue;
             }
 
+            // Thousands of executions may queue for the journal. Their calls were made when they
+            // were last evaluated, and their records would only be dropped again.
+            if execution.awaits_journal && !batch.has_room() {
+                continue;
+            }
+
             let mut next = execution.next(context);
             for DueCall { position, call } in std::mem::take(&mut next.calls) {
                 let in_flight = &mut execution.stages[position].in_flight;
@@ -88,6 +94,7 @@ impl Engine {
             }
 
             execution.evaluate_at = next.evaluate_at();
+            execution.awaits_journal = !next.records.is_empty();
             batch.add_computed(next.records);
         }
     }

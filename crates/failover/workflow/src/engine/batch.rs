@@ -8,7 +8,7 @@ use pointsman_base::{Mono, Timestamp};
 use super::{Claim, Done, Engine, EngineAction, Entry, JournalContradiction, Receipt, Refusal};
 use crate::record::{ExecutionOrder, Owes, Record, Stamp};
 use crate::subject::Subject;
-use crate::{ExecutionId, QuestionId, RetryJitter, RetryPolicy, Token};
+use crate::{ExecutionId, QuestionId, RetryJitter, RetryPolicy, Thread, Token};
 
 /// How long to wait before a failed store is tried again.
 const STORE_RETRY: RetryPolicy = RetryPolicy {
@@ -36,6 +36,8 @@ pub(super) enum StoreHealth {
 pub(super) struct BatchLimit {
     pub records: usize,
     pub octets: usize,
+    /// See [`Engine::limit_changed_keys`].
+    pub keys: usize,
 }
 
 impl BatchLimit {
@@ -44,6 +46,7 @@ impl BatchLimit {
     pub const DEFAULT: Self = Self {
         records: 1024,
         octets: usize::MAX,
+        keys: usize::MAX,
     };
 
     /// The size of a record in octets. Without a limit on octets it is 0, which avoids serialising
@@ -55,6 +58,23 @@ impl BatchLimit {
             record.body().len()
         }
     }
+}
+
+/// The most keys that one record changes.
+const KEYS_PER_RECORD_MAX: usize = 4;
+
+/// How many keys a record changes in a store that has a key for each record of each open thread.
+/// `is_requested`: the reply to its start or order may be written with it.
+fn changed_keys(record: &Record, is_requested: bool) -> usize {
+    let in_threads = record.threads().into_iter().map(|thread| match thread {
+        // The record, and the mark of a start.
+        Thread::Opens => 2,
+        Thread::Continues(_) | Thread::Ends(_) => 1,
+        // The record, the removal of its thread, and that of the oldest ended execution.
+        Thread::Closes(_) => 3,
+        Thread::Replaces(_) => KEYS_PER_RECORD_MAX,
+    });
+    in_threads.sum::<usize>() + usize::from(is_requested)
 }
 
 /// A record in a batch.
@@ -71,6 +91,8 @@ pub(super) struct BatchBuilder {
     records: Vec<BatchedRecord>,
     /// The size of all records that were offered so far, including those that did not fit.
     octets: usize,
+    /// The keys that the records change.
+    keys: usize,
     limit: BatchLimit,
     /// The time of all records.
     at: Timestamp,
@@ -85,6 +107,7 @@ impl BatchBuilder {
         Self {
             records: Vec::new(),
             octets: 0,
+            keys: 0,
             limit,
             at,
             may_append,
@@ -99,7 +122,14 @@ impl BatchBuilder {
 
     /// Whether the batch takes another start or order. These may fill only half of its octets.
     fn has_room_for_request(&self) -> bool {
-        self.records.len() < self.limit.records && self.octets < self.limit.octets / 2
+        self.has_room() && self.octets < self.limit.octets / 2
+    }
+
+    /// Whether the batch may take another record.
+    pub fn has_room(&self) -> bool {
+        self.may_append
+            && self.records.len() < self.limit.records
+            && self.keys + KEYS_PER_RECORD_MAX <= self.limit.keys
     }
 
     /// Adds a record regardless of the limit.
@@ -112,12 +142,8 @@ impl BatchBuilder {
     /// Adds computed records for as long as they fit. The others are computed again for the next
     /// batch. The first record of a batch may have any size.
     pub fn add_computed(&mut self, records: Vec<Record>) {
-        if !self.may_append {
-            return;
-        }
-
         for record in records {
-            if self.records.len() >= self.limit.records {
+            if !self.has_room() {
                 return;
             }
 
@@ -131,6 +157,7 @@ impl BatchBuilder {
     }
 
     fn push(&mut self, receipt: Option<Receipt>, record: Record) {
+        self.keys += changed_keys(&record, receipt.is_some());
         self.records.push(BatchedRecord {
             receipt,
             at: self.at,
@@ -160,11 +187,12 @@ impl Engine {
     ) {
         let mut remaining = VecDeque::new();
 
-        while let Some((receipt, record)) = self.requests.pop_front() {
+        while batch.has_room_for_request()
+            && let Some((receipt, record)) = self.requests.pop_front()
+        {
             let follows_order =
                 order_target(&record).is_some_and(|target| batch.has_order_for(&target));
-            if follows_order || self.is_postponed(receipt, &record) || !batch.has_room_for_request()
-            {
+            if follows_order || self.is_postponed(receipt, &record) {
                 remaining.push_back((receipt, record));
                 continue;
             }
@@ -180,6 +208,7 @@ impl Engine {
             batch.add(Some(receipt), record);
         }
 
+        remaining.append(&mut self.requests);
         self.requests = remaining;
     }
 

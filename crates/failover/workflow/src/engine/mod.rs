@@ -23,6 +23,7 @@ mod claims;
 mod databases;
 mod disarm;
 mod due;
+mod follow;
 mod late_outcomes;
 mod observe;
 mod orders;
@@ -93,6 +94,8 @@ pub struct Engine {
     watched: BTreeSet<u64>,
     /// Set if the journal contradicts the state. The engine then does nothing more.
     fault: Option<JournalContradiction>,
+    /// At a site that does not lead: the index of the next record; see [`Engine::follow`].
+    next_followed: Option<u64>,
 
     // ── what is not durable yet ──
     /// Starts and orders that have not been sent to the store yet, in order of arrival.
@@ -157,6 +160,7 @@ impl Engine {
             promotions: BTreeMap::new(),
             watched: BTreeSet::new(),
             fault: None,
+            next_followed: None,
 
             requests: VecDeque::new(),
             answered_questions: BTreeMap::new(),
@@ -219,7 +223,16 @@ impl Engine {
 
     /// Limits the size of each batch. A batch of a single record may exceed `octets`.
     pub fn limit_batches(&mut self, records: usize, octets: usize) {
-        self.batch_limit = BatchLimit { records, octets };
+        self.batch_limit = BatchLimit {
+            records,
+            octets,
+            ..self.batch_limit
+        };
+    }
+
+    /// Limits the number of keys that a batch changes in a store with a key for each record.
+    pub fn limit_changed_keys(&mut self, keys: usize) {
+        self.batch_limit.keys = keys;
     }
 
     /// Sets the name of the site that runs this engine, which views of executions show.

@@ -1,10 +1,13 @@
 //! Queries about executions and obligations.
 
+use std::time::Duration;
+
 use pointsman_base::{Now, Timestamp};
 
 use super::{Claim, Claimed, Engine};
 use crate::execution::Execution;
 use crate::obligation::Obligation;
+use crate::stage::Phase;
 use crate::view::{ExecutionView, ObligationView};
 use crate::{Drill, ExecutionId, Plan, State};
 
@@ -28,6 +31,16 @@ impl Engine {
 
     fn view(&self, execution: &Execution, now: Now) -> ExecutionView {
         execution.current_view(now, self.blocker_for(&execution.plan))
+    }
+
+    /// The stage of an execution whose attempt a leader before this epoch has begun, and the
+    /// attempt's timeout. The present leader waits for that long, because the attempt may still run.
+    pub fn inherited_attempt(&self, id: &ExecutionId, epoch: u64) -> Option<(&str, Duration)> {
+        let stage = self.open_execution(id)?.stages.iter().find(|stage| {
+            matches!(stage.phase, Phase::Running { intent } if intent.epoch < epoch)
+                && !stage.plan.op.refuses_old_tokens()
+        })?;
+        Some((&stage.plan.name, stage.plan.policy.attempt_timeout))
     }
 
     /// Whether a workflow has an open execution. A start that is not durable yet does not count.

@@ -67,6 +67,8 @@ pub(super) struct Execution {
     timeout_start: Mono,
     /// When the execution must be evaluated again; a time in the past means now.
     pub evaluate_at: Mono,
+    /// The last evaluation has computed records, and nothing has changed since.
+    pub awaits_journal: bool,
 }
 
 /// Why a whole execution is paused.
@@ -161,6 +163,7 @@ impl Execution {
             giving_way: None,
             timeout_start: now,
             evaluate_at: now,
+            awaits_journal: false,
         }
     }
 
@@ -241,6 +244,7 @@ impl Execution {
     /// Makes the engine compute the execution's next actions as soon as possible.
     pub fn request_evaluation(&mut self) {
         self.evaluate_at = Mono::default();
+        self.awaits_journal = false;
     }
 
     /// Extends all timeouts by a span during which no work was allowed.

@@ -8,7 +8,7 @@ use pointsman_base::{Health, Mono, Named, Now, RegionId, ServiceId};
 use pointsman_config::{Config, Service};
 use pointsman_decide::{Daemon, Event, view};
 use pointsman_policy::{Choice, Pick, UNKNOWN};
-use pointsman_workflow::{ExecutionView, OrderVerb, StageState, State};
+use pointsman_workflow::{ExecutionId, ExecutionView, OrderVerb, StageState, State};
 use serde::{Serialize, Serializer};
 
 use crate::simulation::{Happening, Simulation};
@@ -234,6 +234,8 @@ pub(crate) struct History {
     stages: BTreeMap<(String, String), StageState>,
     /// The newest execution of each workflow.
     executions: BTreeMap<String, (WorkflowState, String)>,
+    /// The executions whose end is recorded.
+    ended: BTreeSet<ExecutionId>,
     observer: usize,
     zero: Mono,
     at: Duration,
@@ -282,6 +284,7 @@ impl History {
             timeline: Vec::new(),
             stages: BTreeMap::new(),
             executions: BTreeMap::new(),
+            ended: BTreeSet::new(),
             observer,
             zero,
             at: Duration::ZERO,
@@ -302,6 +305,11 @@ impl History {
         self.timeline
             .last()
             .map_or(Duration::ZERO, |entry| entry.at)
+    }
+
+    /// The time since the loss or the last change.
+    pub fn quiet_for(&self) -> Duration {
+        self.at.saturating_sub(self.last_change())
     }
 
     /// Records one step of the simulation.
@@ -444,8 +452,13 @@ impl History {
         }
 
         for (position, workflow) in observer.setup().workflows.iter().enumerate() {
-            let execution = self.executions.get(&workflow.name).cloned();
-            let (state, why) = execution.unwrap_or_else(|| {
+            let execution = self.executions.get(&workflow.name);
+            let (track, why) = &self.workflows[position];
+            if execution.is_some_and(|it| it.0 == *track.last() && it.1 == *why) {
+                continue;
+            }
+
+            let (state, why) = execution.cloned().unwrap_or_else(|| {
                 trigger_of(leader.unwrap_or(observer), position, simulation.now.mono)
             });
             if self.workflows[position].0.set(self.at, state) {
@@ -456,7 +469,18 @@ impl History {
     }
 
     fn record_executions(&mut self, leader: &Daemon, now: Now) {
-        for view in leader.executions(now, usize::MAX) {
+        // The engine's own views lack the headlines, which take long to make and are not shown.
+        let engine = leader.engine();
+        let settled = engine
+            .settled()
+            .filter(|view| !self.ended.contains(&view.id));
+        let views = Vec::from_iter(settled.cloned().chain(engine.executions(now)));
+
+        for view in views {
+            if view.ended.is_some() {
+                self.ended.insert(view.id.clone());
+            }
+
             for stage in &view.stages {
                 use StageState::{Applied, Asking, Deferred, Failed, Skipped, Unresolved};
                 let is_shown = matches!(

@@ -30,7 +30,7 @@ use self::damaged::Damaged;
 pub use self::history::{Entry, EntryKind, WorkflowState};
 pub(crate) use self::history::{History, Track};
 pub use self::loss::Loss;
-pub use self::rehearsal::{Evidence, rehearse};
+pub use self::rehearsal::{Evidence, rehearse, rehearse_until};
 pub use self::report::{Prediction, RegionOutcome, ServiceOutcome, WorkflowOutcome};
 use super::etcd::Store;
 use super::kept::SimulatedStore;
@@ -47,6 +47,11 @@ const QUIET_MIN: Duration = Duration::from_secs(60);
 const UPTIME: Duration = Duration::from_secs(30 * 86_400);
 /// Maximum number of steps at a time; a run with more is treated as an endless loop.
 const STEPS_MAX: usize = 1_000_000;
+
+/// In a large installation, the pauses between surveys are this many times longer before the loss,
+/// and once nothing has changed for [`CALM_AFTER`]. They are then at most 5 s long.
+const CALM_STRETCH: u32 = 10;
+const CALM_AFTER: Duration = Duration::from_secs(15);
 
 /// The state before the loss.
 #[derive(Clone, Copy, Debug)]
@@ -283,6 +288,7 @@ impl Run {
             if let Some(history) = &mut self.history {
                 history.record(&self.simulation, happenings);
             }
+            self.pace_surveys();
 
             // The simulated databases remember no promotion that the store does not know.
             for site in 0..self.simulation.sites.len() {
@@ -295,6 +301,16 @@ impl Run {
             }
         }
         Err("the simulation does not advance; this is a defect of Pointsman".to_owned())
+    }
+
+    /// Most of a run is waiting for the slowest check, which needs few surveys of the triggers.
+    fn pace_surveys(&mut self) {
+        let history = self.history.as_ref();
+        let is_calm = history.is_none_or(|it| it.quiet_for() >= CALM_AFTER && !it.is_busy());
+        for site in &mut self.simulation.sites {
+            let daemon = &mut site.process.daemon;
+            daemon.stretch_pause_between_surveys(is_calm.then_some(CALM_STRETCH));
+        }
     }
 
     /// Returns whether everything has settled before the horizon.

@@ -351,6 +351,10 @@ impl Scenario {
         if conditions.has_failover_after {
             conditions.stream_timeout = conditions.stream_timeout.min(FailoverAfter::USUAL.get());
         }
+
+        if rng.u8(..3) == 0 {
+            conditions.survey_pause = Duration::from_millis(200);
+        }
         scenario
     }
 }

@@ -146,6 +146,8 @@ pub struct Conditions {
     /// The standby's `wal_retrieve_retry_interval`. `init` sets 1 s, and PostgreSQL's default is
     /// 5 s.
     pub reconnect_interval: Duration,
+    /// How long the sites pause between surveys of their triggers, as if they had thousands.
+    pub survey_pause: Duration,
 }
 
 impl Conditions {
@@ -153,6 +155,7 @@ impl Conditions {
     pub fn usual(layout: Layout, has_guards: bool) -> Self {
         Self {
             seed: 1,
+            survey_pause: Duration::ZERO,
             layout,
             has_guards,
             is_mariadb: false,
@@ -195,6 +198,7 @@ impl Conditions {
             replication_lag: millis([0, 0, 300, 2000]),
             stream_timeout: millis([5000, 10_000, 10_000, 20_000]),
             reconnect_interval: millis([1000, 1000, 5000, 5000]),
+            survey_pause: Duration::ZERO,
             seed: rng.u64(..),
             layout,
             has_guards: layout != Layout::OneSite && rng.u8(..4) > 0,

@@ -296,6 +296,9 @@ impl Installation {
         }
         process.daemon.begin_reading_fences(is_new, now);
         process.daemon.serves(true);
+        process
+            .daemon
+            .pause_between_surveys(self.conditions.survey_pause);
         process.connect(now);
         process.decide(now);
 

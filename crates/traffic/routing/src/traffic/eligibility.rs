@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pointsman_base::{Health, Index as _, Named, RegionId, ServiceId};
+use pointsman_base::{Health, IdSet, Index as _, Named, RegionId, ServiceId};
 use pointsman_config::Config;
 use pointsman_health_tracker::HealthTracker;
 use pointsman_policy::{Eligibility, EndpointReadiness, OverrideKind};
@@ -53,11 +53,31 @@ impl EligibilityInputs {
         }
     }
 
-    fn is_current(&self, health_tracker: &HealthTracker, outside: &Outside) -> bool {
-        self.health_revision == health_tracker.revision()
-            && self.quarantined_for == outside.quarantined_for
-            && self.nameless == outside.nameless
+    /// The services whose own checks have changed since; `None` if another input has changed.
+    fn changed_services(
+        &self,
+        health_tracker: &HealthTracker,
+        outside: &Outside,
+    ) -> Option<IdSet<ServiceId>> {
+        if self.quarantined_for != outside.quarantined_for || self.nameless != outside.nameless {
+            return None;
+        }
+        health_tracker.services_changed_since(self.health_revision)
     }
+}
+
+/// The services for which the eligibility of some region has changed.
+pub(super) enum EligibilityChange {
+    Any,
+    Only(IdSet<ServiceId>),
+}
+
+/// Where the services' own evidence comes from.
+struct ServiceEvidence<'a> {
+    config: &'a Config,
+    health_tracker: &'a HealthTracker,
+    outside: &'a Outside,
+    verdicts: &'a Verdicts,
 }
 
 /// The eligibility of all regions, for each service that has evidence of its own.
@@ -96,13 +116,13 @@ impl Traffic {
             .unwrap_or(&self.eligibility)
     }
 
-    /// Recomputes the eligibility of all regions. Returns whether it has changed for any service.
+    /// Recomputes the eligibility of all regions, for the services whose inputs have changed.
     pub(super) fn update_eligibility(
         &mut self,
         config: &Config,
         health_tracker: &HealthTracker,
         outside: &Outside,
-    ) -> bool {
+    ) -> EligibilityChange {
         let general = config
             .regions
             .map(|region, _| self.general_eligibility(config, health_tracker, outside, region));
@@ -111,28 +131,54 @@ impl Traffic {
         let verdicts = Verdicts::new(config, |id| &health_tracker.pools[id], self.drains.keys());
         self.needs_full_step |= self.verdicts != verdicts;
 
-        // Debug builds continue anyway, so that tests find an input that `EligibilityInputs` lacks.
-        let are_inputs_unchanged = !self.needs_full_step
-            && is_general_unchanged
-            && self.eligibility_inputs.is_current(health_tracker, outside);
-        if are_inputs_unchanged && !cfg!(debug_assertions) {
-            return false;
+        let by_service = |traffic: &Self, is_wanted: &dyn Fn(ServiceId) -> bool| {
+            let evidence = ServiceEvidence {
+                config,
+                health_tracker,
+                outside,
+                verdicts: &verdicts,
+            };
+            traffic.eligibility_by_service(&evidence, &general, is_wanted)
+        };
+
+        let stale = if self.needs_full_step || !is_general_unchanged {
+            None
+        } else {
+            let inputs = &self.eligibility_inputs;
+            inputs.changed_services(health_tracker, outside)
+        };
+        let Some(stale) = stale else {
+            let all = by_service(self, &|_| true);
+            let is_unchanged = is_general_unchanged && are_equal(&self.service_eligibility, &all);
+
+            self.eligibility = general;
+            self.service_eligibility = all;
+            self.verdicts = verdicts;
+            self.eligibility_inputs = EligibilityInputs::of(health_tracker, outside);
+            return if is_unchanged {
+                EligibilityChange::Only(IdSet::default())
+            } else {
+                EligibilityChange::Any
+            };
+        };
+
+        let mut changed = IdSet::default();
+        if !stale.is_empty() {
+            for (service, new) in by_service(self, &|service| stale.contains(service)) {
+                if !self.eligibility_in(service).values().eq(new.values()) {
+                    changed.insert(service);
+                }
+                self.service_eligibility.insert(service, new);
+            }
+            self.eligibility_inputs.health_revision = health_tracker.revision();
         }
 
-        let by_service =
-            self.eligibility_by_service(config, health_tracker, outside, &general, &verdicts);
-        let is_unchanged =
-            is_general_unchanged && are_equal(&self.service_eligibility, &by_service);
+        // This lets tests find an input that `EligibilityInputs` lacks.
         debug_assert!(
-            is_unchanged || !are_inputs_unchanged,
+            are_equal(&self.service_eligibility, &by_service(self, &|_| true)),
             "an eligibility has changed, but none of its inputs"
         );
-
-        self.eligibility = general;
-        self.service_eligibility = by_service;
-        self.verdicts = verdicts;
-        self.eligibility_inputs = EligibilityInputs::of(health_tracker, outside);
-        !is_unchanged
+        EligibilityChange::Only(changed)
     }
 
     /// The eligibility of a region by its own checks, its override and its quarantine.
@@ -169,24 +215,31 @@ impl Traffic {
     /// quarantines, alias targets, Kubernetes reports, pools and drains.
     fn eligibility_by_service(
         &self,
-        config: &Config,
-        health_tracker: &HealthTracker,
-        outside: &Outside,
+        evidence: &ServiceEvidence<'_>,
         general: &Named<RegionId, Eligibility>,
-        verdicts: &Verdicts,
+        is_wanted: &dyn Fn(ServiceId) -> bool,
     ) -> ByService {
+        let ServiceEvidence {
+            config,
+            health_tracker,
+            outside,
+            verdicts,
+        } = *evidence;
+        let has_wanted_service = |(service, _): &(ServiceId, RegionId)| is_wanted(*service);
         let mut by_service = ByService::new();
 
-        for (&(service, region), state) in &health_tracker.places {
+        let places = health_tracker.places.iter();
+        for (&(service, region), state) in places.filter(|(place, _)| has_wanted_service(place)) {
             let eligibility = entry(&mut by_service, general, service, region);
             add_service_checks(eligibility, state, config, health_tracker, service, region);
         }
 
-        for &(service, region) in &outside.quarantined_for {
+        let quarantined = outside.quarantined_for.iter().copied();
+        for (service, region) in quarantined.filter(has_wanted_service) {
             entry(&mut by_service, general, service, region).quarantined = true;
         }
 
-        for &(service, region) in &outside.nameless {
+        for (service, region) in outside.nameless.iter().copied().filter(has_wanted_service) {
             // The alias target's last addresses are still known, so the region can be forced.
             let eligibility = entry(&mut by_service, general, service, region);
             *eligibility = Eligibility {
@@ -195,7 +248,10 @@ impl Traffic {
             };
         }
 
-        for (&(service, region), shortcoming) in &self.shortcomings {
+        let shortcomings = self.shortcomings.iter();
+        for (&(service, region), shortcoming) in
+            shortcomings.filter(|(place, _)| has_wanted_service(place))
+        {
             let eligibility = entry(&mut by_service, general, service, region);
             match shortcoming {
                 Shortcoming::Remembered(_) => eligibility.readiness = EndpointReadiness::Remembered,
@@ -204,7 +260,7 @@ impl Traffic {
             }
         }
 
-        for (service, region) in verdicts.affected_places(config) {
+        for (service, region) in verdicts.affected_places(config).filter(has_wanted_service) {
             let eligibility = entry(&mut by_service, general, service, region);
             verdicts.apply(config, service, region, eligibility);
         }

@@ -7,6 +7,7 @@ use pointsman_config::{Config, SwitchedBy};
 use pointsman_health_tracker::HealthTracker;
 use pointsman_policy::{Audience, Choice, Membership, Progress};
 
+use super::eligibility::EligibilityChange;
 use super::outside::ServiceOutside;
 use super::service::Inputs;
 use super::{Outside, Traffic};
@@ -86,9 +87,12 @@ impl Traffic {
         outside: &Outside,
         now: Now,
     ) -> MovedServices {
-        let has_eligibility_changed = self.update_eligibility(config, health_tracker, outside);
+        let change = self.update_eligibility(config, health_tracker, outside);
         let needs_full_step = std::mem::take(&mut self.needs_full_step);
-        let is_full_step = has_eligibility_changed || needs_full_step;
+        let (is_full_step, reassessed) = match change {
+            EligibilityChange::Any => (true, IdSet::default()),
+            EligibilityChange::Only(services) => (needs_full_step, services),
+        };
 
         let dialled = std::mem::take(&mut self.dialled);
         let have_allowances_changed = std::mem::take(&mut self.have_allowances_changed);
@@ -107,6 +111,7 @@ impl Traffic {
             let must_decide = is_full_step
                 || awaits_failback
                 || is_steered
+                || reassessed.contains(id)
                 || dialled.contains(id)
                 || !state.outside.is_current(outside, id);
             if !must_decide {
@@ -146,7 +151,10 @@ impl Traffic {
             }
         }
 
-        let is_new_layout = is_full_step || !dialled.is_empty() || !moved.places.is_empty();
+        let is_new_layout = is_full_step
+            || !reassessed.is_empty()
+            || !dialled.is_empty()
+            || !moved.places.is_empty();
         if is_new_layout {
             self.layout += 1;
         }

@@ -2,6 +2,7 @@
 
 mod cooldowns;
 mod evacuations;
+mod large;
 mod world;
 
 use fastrand::Rng;

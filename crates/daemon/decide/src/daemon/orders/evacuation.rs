@@ -25,12 +25,12 @@ impl Daemon {
             }
         }
 
-        Ok(self.evacuations.begin(evacuation, order))
+        Ok(self.evacuations.begin(&self.setup, evacuation, order, now))
     }
 
     /// Gives the orders that the open evacuation needs now. Returns whether there were any.
-    pub(in crate::daemon) fn advance_evacuation(&mut self, now: Now) -> bool {
-        let has_ordered = match self.evacuations.due(planner!(self), now) {
+    pub(in crate::daemon) fn advance_evacuation(&mut self, is_survey: bool, now: Now) -> bool {
+        let has_ordered = match self.evacuations.due(planner!(self), is_survey, now) {
             None => false,
             Some(Due::Steps(steps)) => {
                 for DueStep {

@@ -32,25 +32,35 @@ pub(crate) struct DueStep {
 
 impl Evacuations {
     /// What the open evacuation needs now; `None` if there is none, it is blocked, or it has just
-    /// been reviewed.
-    pub(crate) fn due(&mut self, planner: Planner<'_>, now: Now) -> Option<Due> {
+    /// been reviewed. Only a survey observes all steps, so only a survey ends the evacuation.
+    pub(crate) fn due(&mut self, planner: Planner<'_>, is_survey: bool, now: Now) -> Option<Due> {
         let storage = planner.situation.storage;
-        let journal_head = storage.head();
-        if !storage.decides() || self.was_just_reviewed(journal_head, now.mono) {
+        let review = LastReview {
+            time: now.mono,
+            journal_head: storage.head(),
+            is_survey,
+        };
+        if !storage.decides() || self.last_review.is_some_and(|last| last.covers(review)) {
             return None;
         }
-        self.last_review = Some(LastReview {
-            time: now.mono,
-            journal_head,
-        });
+        self.last_review = Some(review);
+
+        if is_survey {
+            self.observe_all_steps(planner);
+        } else {
+            self.observe_active_steps(planner);
+        }
 
         let open = self.open()?;
-        if has_expired(open, now) {
+        if self.observed.len() != open.steps.len() {
+            return None;
+        }
+        if is_survey && has_expired(open, now) {
             return Some(Due::End(None));
         }
 
-        let mut states = self.step_states(planner, open);
-        if !open.is_paused && states.iter().all(StepState::is_final) {
+        let mut states = open.states(|at, _| self.with_refusals(at, self.observed[at].clone()));
+        if is_survey && !open.is_paused && states.iter().all(StepState::is_final) {
             return Some(Due::End(final_drain(planner, open, &states, now)));
         }
         if planner.situation.blocker_to_steps(open).is_some() {
@@ -68,7 +78,12 @@ impl Evacuations {
 
         let mut starts = Vec::new();
         for position in open.next(&states) {
+            // A trigger or an operator may have started the workflow since the last survey.
             let step = &open.steps[position];
+            if !is_survey && !planner.observe_step(open, step).is_unstarted() {
+                continue;
+            }
+
             starts.push(DueStep {
                 position,
                 order: open.signed(step.order()),
@@ -78,11 +93,27 @@ impl Evacuations {
         Some(Due::Steps(starts))
     }
 
-    /// Whether the last review is recent, and nothing has been journaled since.
-    fn was_just_reviewed(&self, journal_head: u64, now: Mono) -> bool {
-        self.last_review.is_some_and(|review| {
-            review.journal_head == journal_head && now.since(review.time) < RETRY_EVERY / 2
-        })
+    fn observe_all_steps(&mut self, planner: Planner<'_>) {
+        let observe = |open: &Evacuation| {
+            let steps = open.steps.iter();
+            steps.map(|step| planner.observe_step(open, step)).collect()
+        };
+        self.observed = self.open().map(observe).unwrap_or_default();
+    }
+
+    /// Observes the steps that a write of the journal usually changes: those that run, and those
+    /// that wait for the promotion of a shared database.
+    fn observe_active_steps(&mut self, planner: Planner<'_>) {
+        let mut observed = std::mem::take(&mut self.observed);
+        if let Some(open) = self.open() {
+            for (state, step) in observed.iter_mut().zip(&open.steps) {
+                let is_idle = *state == StepState::Pending && step.group.is_none();
+                if !is_idle && !state.is_final() {
+                    *state = planner.observe_step(open, step);
+                }
+            }
+        }
+        self.observed = observed;
     }
 
     /// Records the result of an attempt to start the step at a position.
@@ -95,6 +126,8 @@ impl Evacuations {
                 why: refused.message,
             };
             self.refused_starts.insert(step, refused_start);
+        } else if let Some(state) = self.observed.get_mut(step) {
+            *state = StepState::Running;
         }
 
         self.last_review = None;
@@ -151,6 +184,16 @@ impl Evacuations {
         }
 
         None
+    }
+}
+
+impl LastReview {
+    /// Whether a further review would find nothing new: this one is recent, has been as thorough,
+    /// and nothing has been journaled since.
+    fn covers(self, next: Self) -> bool {
+        self.journal_head == next.journal_head
+            && (self.is_survey || !next.is_survey)
+            && next.time.since(self.time) < RETRY_EVERY / 2
     }
 }
 

@@ -2,15 +2,19 @@
 //! `evacuation` has the rules.
 
 mod advance;
-mod plan;
+pub(crate) mod plan;
 mod progress;
 mod steps;
+mod teams;
 
 use std::collections::BTreeMap;
 
 use pointsman_base::{Mono, Now};
-use pointsman_evacuation::{Evacuation, EvacuationState, EvacuationStep, EvacuationView};
+use pointsman_evacuation::{
+    Evacuation, EvacuationState, EvacuationStep, EvacuationView, StepState,
+};
 use pointsman_order::{EvacuationVerb, Order, OrderKind, Refused, RefusedKind};
+use pointsman_routing::Setup;
 use pointsman_store_protocol::EVACUATIONS;
 use pointsman_store_protocol::Stored;
 use serde_json::Value;
@@ -28,6 +32,8 @@ pub struct Evacuations {
     refused_starts: BTreeMap<usize, RefusedStart>,
     /// `None` if the steps must be reviewed at once.
     last_review: Option<LastReview>,
+    /// The state of each step of the open evacuation when it was last observed; empty before that.
+    observed: Vec<StepState>,
     unreported: Vec<Change>,
 }
 
@@ -45,13 +51,19 @@ struct RefusedStart {
 struct LastReview {
     time: Mono,
     journal_head: u64,
+    is_survey: bool,
 }
 
 /// A change of an evacuation, for the history and the log.
 #[derive(Debug)]
 enum Change {
-    Ordered { description: String, order: Order },
+    Ordered {
+        description: String,
+        order: Order,
+    },
     Ended(EvacuationView),
+    /// Messages for the teams whose services it moves.
+    TeamNotices(Vec<Notice>),
 }
 
 impl Evacuations {
@@ -60,6 +72,7 @@ impl Evacuations {
             stored: Stored::read(EVACUATIONS, state),
             refused_starts: BTreeMap::new(),
             last_review: None,
+            observed: Vec::new(),
             unreported: Vec::new(),
         }
     }
@@ -89,12 +102,21 @@ impl Evacuations {
 
     /// Begins an evacuation, and returns the reply. A repeated order changes only the options of
     /// the open evacuation.
-    pub(crate) fn begin(&mut self, mut evacuation: Evacuation, order: Order) -> String {
+    pub(crate) fn begin(
+        &mut self,
+        setup: &Setup,
+        mut evacuation: Evacuation,
+        order: Order,
+        now: Now,
+    ) -> String {
         if let Some(open) = self.open() {
             evacuation.started = open.started;
             evacuation.first_index = open.first_index;
             evacuation.steps.clone_from(&open.steps);
             evacuation.is_paused = open.is_paused;
+        } else {
+            let notices = teams::notices_of_start(setup, &evacuation, now);
+            self.unreported.push(Change::TeamNotices(notices));
         }
 
         let description = format!(
@@ -152,6 +174,7 @@ impl Evacuations {
         let region = evacuation.region.clone();
         self.stored.set(&region, Some(evacuation));
         self.last_review = None;
+        self.observed.clear();
     }
 
     /// Ends an evacuation, and records how far each of its steps has come.
@@ -166,6 +189,10 @@ impl Evacuations {
         let states = self.step_states(planner, &open);
         open.finish(state, result, states.clone(), now.wall);
 
+        let setup = planner.situation.setup;
+        let has_succeeded = state == EvacuationState::Succeeded;
+        let notices = teams::notices_of_end(setup, &open, &states, has_succeeded, now);
+        self.unreported.push(Change::TeamNotices(notices));
         self.unreported.push(Change::Ended(open.view(states, None)));
         self.refused_starts.clear();
         self.store(open);
@@ -185,6 +212,10 @@ impl Evacuations {
                 Change::Ended(view) => {
                     outputs.push(notice_of_end(&view, now).into());
                     (view.progress, view.owner, view.reason)
+                }
+                Change::TeamNotices(notices) => {
+                    outputs.extend(notices.into_iter().map(Output::from));
+                    continue;
                 }
             };
 

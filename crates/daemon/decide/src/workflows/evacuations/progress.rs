@@ -23,19 +23,23 @@ impl Evacuations {
         evacuation: &Evacuation,
     ) -> Vec<StepState> {
         evacuation.states(|position, step| {
-            let state = planner.observe_step(evacuation, step);
-            if !state.is_unstarted() {
-                return state;
-            }
-
-            match self.refused_starts.get(&position) {
-                None => state,
-                Some(refused) if refused.last.since(refused.first) >= REFUSED_MAX => {
-                    StepState::Failed(refused.why.clone())
-                }
-                Some(refused) => StepState::Refused(refused.why.clone()),
-            }
+            self.with_refusals(position, planner.observe_step(evacuation, step))
         })
+    }
+
+    /// The observed state of the step at a position, unless its start has been refused.
+    pub(super) fn with_refusals(&self, position: usize, state: StepState) -> StepState {
+        if !state.is_unstarted() {
+            return state;
+        }
+
+        match self.refused_starts.get(&position) {
+            None => state,
+            Some(refused) if refused.last.since(refused.first) >= REFUSED_MAX => {
+                StepState::Failed(refused.why.clone())
+            }
+            Some(refused) => StepState::Refused(refused.why.clone()),
+        }
     }
 }
 

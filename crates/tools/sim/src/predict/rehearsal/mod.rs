@@ -13,6 +13,7 @@ mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use pointsman_base::{ClusterId, RegionId};
@@ -62,6 +63,15 @@ impl Outage {
 /// Rehearses all workflows, whatever the `mode`. Without evidence, everything is assumed to be
 /// healthy and unguarded.
 pub fn rehearse(setup: &Setup, evidence: Option<Evidence<'_>>) -> Rehearsals {
+    rehearse_until(setup, evidence, &AtomicBool::new(false)).unwrap_or_default()
+}
+
+/// Like [`rehearse`], but returns `None` soon after another thread has set `is_cancelled`.
+pub fn rehearse_until(
+    setup: &Setup,
+    evidence: Option<Evidence<'_>>,
+    is_cancelled: &AtomicBool,
+) -> Option<Rehearsals> {
     let mut results = Rehearsals::new();
     if !setup
         .config
@@ -70,7 +80,7 @@ pub fn rehearse(setup: &Setup, evidence: Option<Evidence<'_>>) -> Rehearsals {
         .flat_map(|it| &it.when)
         .any(Trigger::is_for_loss)
     {
-        return results;
+        return Some(results);
     }
 
     let setup = as_only_site(setup, evidence);
@@ -82,7 +92,7 @@ pub fn rehearse(setup: &Setup, evidence: Option<Evidence<'_>>) -> Rehearsals {
             .push(rehearsal);
     };
 
-    let first = Play::begin(&setup, evidence);
+    let first = Play::begin(&setup, evidence, is_cancelled);
     let scopes = Scope::all(first.daemon());
     let writers: BTreeSet<_> = scopes
         .iter()
@@ -114,14 +124,14 @@ pub fn rehearse(setup: &Setup, evidence: Option<Evidence<'_>>) -> Rehearsals {
     for cases in runs.into_values() {
         let play = unused
             .take()
-            .unwrap_or_else(|| Play::begin(&setup, evidence));
+            .unwrap_or_else(|| Play::begin(&setup, evidence, is_cancelled));
         cases
             .iter()
-            .zip(play.lose(&cases))
+            .zip(play.lose(&cases)?)
             .for_each(|((scope, _), rehearsal)| note(scope, rehearsal));
     }
 
-    results
+    (!is_cancelled.load(Ordering::Relaxed)).then_some(results)
 }
 
 /// The reason if an outage or a move has begun. Its own reports then say more than a rehearsal

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use pointsman_base::{Mono, Timestamp};
@@ -27,11 +28,16 @@ pub(super) struct Play<'a> {
     simulation: Simulation,
     world: TestedWorld<'a>,
     evidence: Option<Evidence<'a>>,
+    is_cancelled: &'a AtomicBool,
 }
 
 impl<'a> Play<'a> {
     /// Starts a daemon, and lets it measure the present state.
-    pub fn begin(setup: &Arc<Setup>, evidence: Option<Evidence<'a>>) -> Self {
+    pub fn begin(
+        setup: &Arc<Setup>,
+        evidence: Option<Evidence<'a>>,
+        is_cancelled: &'a AtomicBool,
+    ) -> Self {
         let state = evidence.map(|it| it.state);
         let mut simulation = Simulation::new(state.map_or(Timestamp::UNIX_EPOCH, |it| it.at));
         simulation.add_site(
@@ -49,6 +55,7 @@ impl<'a> Play<'a> {
             simulation,
             world: TestedWorld::new(setup, state, evidence.map(|it| it.tests)),
             evidence,
+            is_cancelled,
         };
         play.replay_attached_standbys();
         for round in 1..WARM_UP_ROUNDS.end {
@@ -152,8 +159,9 @@ impl<'a> Play<'a> {
         }
     }
 
-    /// Lets these outages begin together, and returns the result of each case.
-    pub fn lose(mut self, cases: &[(&Scope, Outage)]) -> Vec<Rehearsal> {
+    /// Lets these outages begin together, and returns the result of each case; `None` if the
+    /// rehearsal is cancelled.
+    pub fn lose(mut self, cases: &[(&Scope, Outage)]) -> Option<Vec<Rehearsal>> {
         let began = self.simulation.now.mono;
         let mismatch = self.mismatch();
         let mut courses: Vec<Course<'_>> = cases
@@ -168,6 +176,10 @@ impl<'a> Play<'a> {
         let noticed = began + self.time_to_notice(began);
         let mut busy_at = began;
         let is_complete = loop {
+            if self.is_cancelled.load(Ordering::Relaxed) {
+                return None;
+            }
+
             self.run_for(SECOND);
             let now = self.simulation.now;
             self.world.damaged.change_roles(now.mono);
@@ -207,7 +219,7 @@ impl<'a> Play<'a> {
             rehearsal
         };
 
-        courses.iter().map(judge).collect()
+        Some(courses.iter().map(judge).collect())
     }
 
     /// The time within which every verdict follows the loss.
