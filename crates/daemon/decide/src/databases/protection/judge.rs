@@ -107,6 +107,13 @@ fn protection_without_single_writer(
         ));
     }
 
+    if primaries.is_empty() && has_hidden_writer && is_every_standby_disconnected(topology) {
+        return Some(Finding::unprotected(
+            Unprotected::NotStreaming,
+            "no standby streams from the writer, which does not answer this site",
+        ));
+    }
+
     let may_have_unseen_writer = has_hidden_writer
         || topology
             .servers()
@@ -122,6 +129,17 @@ fn protection_without_single_writer(
         Unprotected::NoWriter,
         "no server accepts writes",
     ))
+}
+
+/// Whether all servers but one, which must be the writer, answer as standbys that receive nothing.
+fn is_every_standby_disconnected(topology: Topology<'_>) -> bool {
+    let is_disconnected = |server: usize| {
+        topology
+            .facts(server)
+            .is_some_and(|facts| facts.standby && !facts.streaming)
+    };
+    let others = topology.servers().filter(|it| !is_disconnected(*it));
+    others.count() == 1
 }
 
 /// Whether the probe itself has failed, so that the server may be in any state.
@@ -346,14 +364,17 @@ mod tests {
             assert_eq!(found.map(|it| it.reason), expected, "{regions}: {views:#?}");
         }
 
-        assert_eq!(
-            protection(
-                Topology::new(&op("ab"), &[silent(), of(0)]),
-                &DatabaseModel::default(),
-                true
-            ),
-            None
-        );
+        // Only other sites, or the standby, reach the writer.
+        let disconnected = || standby(0, |it| it.streaming = false);
+        for (regions, views, expected) in [
+            ("ab", vec![silent(), of(0)], None),
+            ("ab", vec![silent(), disconnected()], not(NotStreaming)),
+            ("abc", vec![silent(), disconnected(), silent()], None),
+        ] {
+            let op = op(regions);
+            let found = protection(Topology::new(&op, &views), &DatabaseModel::default(), true);
+            assert_eq!(found.map(|it| it.reason), expected, "{regions}: {views:#?}");
+        }
     }
 
     #[test]
