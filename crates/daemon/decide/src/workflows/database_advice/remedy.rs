@@ -349,7 +349,11 @@ impl Adviser<'_> {
     fn rejoin_standby(&self, server: usize) -> Remedy {
         match self.order_to_rejoin(server) {
             Some(order) => {
-                let advice = format!("To rejoin {}:", self.database.region_of(server));
+                let advice = format!(
+                    "If only the network has failed, repair it, and the standby reconnects. To \
+                     rejoin {}:",
+                    self.database.region_of(server)
+                );
                 Remedy::with_order(advice, order)
             }
             None => Remedy::advice_only(
