@@ -61,7 +61,7 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
     match &service.client {
         Some(client) => {
             out.push_str(&format!(
-                "  client       {}: {}\n",
+                "  client       {}\n  known        {}\n",
                 client.network, client.known
             ));
             for (nth, step) in client.branch.iter().enumerate() {
