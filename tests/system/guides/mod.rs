@@ -314,7 +314,7 @@ fn fail_over_postgresql_and_fail_back() {
     us.wait_for(&eu);
     until_protected(&site);
     let mut reader = open("how-to/fail-back.md", &site);
-    reader.run_through("workflow run");
+    reader.run_through("switchover");
     until_moved(&site, "eu-west");
     assert_eq!(orders(&eu), 15);
 
