@@ -7,7 +7,7 @@ use std::process::Command;
 use pointsman_workflow::{Hazard, State};
 
 use crate::common::daemon::paste;
-use crate::common::replicated::{Replicated, Setup, names, postgres};
+use crate::common::replicated::{DIAL, PROMOTE, Replicated, Setup, names, postgres};
 use crate::common::{PATIENCE, until};
 
 const CONFIG: &str = r#"
@@ -266,4 +266,27 @@ fn a_lost_state_directory_repeats_nothing_and_blocks_nothing_permanently() {
     });
     site.daemon
         .expect_kind(&["store", "adopt", "--reason", "again"], "conflict");
+}
+
+#[test]
+fn the_news_of_a_failover_does_not_repeat_a_finding_from_before_the_dial() {
+    // Some rounds see the new primary while DNS still names the old region.
+    let pause = "pause: {agent: wait, spec: {for: 3s}}";
+    let [mut fra, ams] = postgres(&[]);
+    let setup = Setup {
+        options: "unreachable_writer: promote",
+        stages: &[PROMOTE, pause, DIAL],
+        ..setup()
+    };
+    let site = Replicated::postgres(&[&fra, &ams], setup);
+
+    site.until_seen_as_writer(&fra);
+    fra.kill();
+    let news = || {
+        let mut messages = site.messages().into_iter();
+        messages.find(|it| it.contains("had an outage"))
+    };
+    until("the news of the failover", PATIENCE, || news().is_some());
+
+    assert!(!news().unwrap().contains("cannot write"), "{:?}", news());
 }

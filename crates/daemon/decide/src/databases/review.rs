@@ -284,7 +284,7 @@ fn server_with_lowered_durability(engine: &Engine, database: &Database) -> Optio
 
 impl Situation<'_> {
     /// Where DNS sends the clients that must be able to write.
-    fn writer_routes(&self, database: &Database) -> Vec<Route> {
+    pub(crate) fn writer_routes(&self, database: &Database) -> Vec<Route> {
         let config = &self.setup.config;
         if config.mode == Mode::Observe {
             return Vec::new();

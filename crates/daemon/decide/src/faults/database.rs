@@ -405,9 +405,12 @@ fn classify(planner: Planner<'_>, database: &Database) -> Option<(DatabaseFaultK
     if let Some((Problem::MisdirectedClients(routes), _)) =
         database.alerts.present(AlertKind::MisdirectedClients)
     {
-        let region = &routes.first()?.region;
-        let servers = topology.in_region(region).collect();
-        return Some((DatabaseFaultKind::Misdirected, servers));
+        // The newest round can also be older than the dial.
+        let current_routes = planner.situation.writer_routes(database);
+        if let Some(route) = routes.iter().find(|it| current_routes.contains(it)) {
+            let servers = topology.in_region(&route.region).collect();
+            return Some((DatabaseFaultKind::Misdirected, servers));
+        }
     }
     if database.alerts.is_present(AlertKind::CrashingWriter) && !model.was_just_promoted() {
         return Some((DatabaseFaultKind::Crashing, Vec::from_iter(primary)));
