@@ -112,6 +112,25 @@ fn a_switchover_obeys_the_safety_checks() {
 }
 
 #[test]
+fn no_move_to_a_standby_that_does_not_replicate_is_started_or_advised() {
+    let [fra, ams] = postgres(&[]);
+    let site = Replicated::postgres(&[&fra, &ams], Setup::default());
+    until_possible(&site, "switchover");
+
+    ams.sql("ALTER SYSTEM SET primary_conninfo = ''");
+    ams.sql("SELECT pg_reload_conf()");
+    until("the standby to be seen without a stream", PATIENCE, || {
+        let servers = site.cli(&["database", "status"]).out;
+        servers.contains("not streaming")
+    });
+
+    for line in ["switchover --to ams", "failover --to ams"] {
+        assert!(is_refused(&site, line).contains("no standby in ams that replicates"));
+    }
+    assert_eq!(count_executions(&site), 0);
+}
+
+#[test]
 fn a_workflow_that_only_fences_is_not_taken_for_a_move() {
     let [fra, ams] = postgres(&[]);
     let setup = Setup {

@@ -76,12 +76,17 @@ pub(super) fn action<'a>(request: &Request<'_>, survey: &'a Survey) -> Result<Ac
             home.region,
             describe_failure(survey, &home.region)
         )),
-        (Some(primary), MoveKind::Failover { .. }) => Err(format!(
-            "nothing was done: the primary of {database}, {}, works. To move it without losing a \
-             commit, run:\n  {}",
-            name(primary),
-            request.as_command("switchover")
-        )),
+        (Some(primary), MoveKind::Failover { .. }) => {
+            if let Some(to) = request.to {
+                require_standby(database, survey, to)?;
+            }
+            Err(format!(
+                "nothing was done: the primary of {database}, {}, works. To move it without losing \
+                 a commit, run:\n  {}",
+                name(primary),
+                request.as_command("switchover")
+            ))
+        }
         (None, MoveKind::Switchover) => Err(format!(
             "nothing was done: a switchover needs a working primary, but in {}, {}. If the primary \
              is lost, run:\n  {}",
@@ -101,13 +106,20 @@ pub(super) fn action<'a>(request: &Request<'_>, survey: &'a Survey) -> Result<Ac
 /// The daemon accepts a move to an old primary that has not rejoined. Its promotion then fails, and
 /// the open execution keeps the server from rejoining.
 fn require_standby(database: &str, survey: &Survey, region: &str) -> Result<(), String> {
-    let is_candidate = |it: &ServerStatus| it.region == region && it.role == ServerRole::Standby;
+    // A guard restarts the old primary as a standby, which replicates only after its rejoin.
+    let is_candidate = |it: &ServerStatus| {
+        let is_detached = matches!(
+            it.state,
+            ServerState::NotStreaming | ServerState::FollowsFormerWriter
+        );
+        it.region == region && it.role == ServerRole::Standby && !is_detached
+    };
     if survey.servers.iter().any(is_candidate) {
         return Ok(());
     }
     Err(format!(
-        "nothing was done: {database} has no standby in {region}. An old primary must become a \
-         standby first; `pointsman database status` shows the servers"
+        "nothing was done: {database} has no standby in {region} that replicates from the primary. \
+         An old primary must rejoin first; `pointsman database status` shows the servers"
     ))
 }
 
