@@ -79,6 +79,14 @@ pub fn run() -> ExitCode {
         sys::name_site(site.clone());
     }
 
+    let is_export = matches!(
+        command,
+        Command::Convert(_)
+            | Command::History(_)
+            | Command::Schema { .. }
+            | Command::Zone(args::ZoneCommand::Export { .. })
+    );
+
     progress::start(&command);
     let done = match command {
         Command::Init(arguments) => init::run(&common, *arguments),
@@ -235,8 +243,24 @@ pub fn run() -> ExitCode {
             }),
     };
 
+    let done = done.and_then(|()| report_lost_output(is_export));
     let code = done.map_or_else(|exit| exit.report(&common), |()| ExitCode::SUCCESS);
     progress::end();
     sys::flush_log();
     code
+}
+
+/// An incomplete export is a failure. Other commands keep their exit code, so that a full disk under
+/// a script's log neither repeats an order nor withdraws an anycast route.
+fn report_lost_output(is_export: bool) -> exit::Done {
+    let Some(why) = text::finish_output() else {
+        return Ok(());
+    };
+
+    let message = format!("the output could not be written: {why}");
+    if is_export {
+        return Err(exit::Exit::Missing(message));
+    }
+    text::complain(&message);
+    Ok(())
 }

@@ -1,7 +1,8 @@
 //! Output for people: tables, ages, and colour on terminals only.
 
 use std::fmt;
-use std::io::{IsTerminal as _, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use pointsman_base::{Timestamp, rounded_span};
@@ -11,8 +12,10 @@ use serde::Serialize;
 use super::args::Output;
 use super::progress;
 
-/// Prints to standard output. Errors are ignored, so that a reader that stops early (`| head`)
-/// causes no panic.
+/// Why some of the standard output was lost.
+static OUTPUT_ERROR: OnceLock<io::Error> = OnceLock::new();
+
+/// Prints to standard output. An error does not interrupt the command; see [`finish_output`].
 pub(super) fn print(text: &str) {
     print_raw(&harmless(text, colour(false)));
 }
@@ -20,8 +23,23 @@ pub(super) fn print(text: &str) {
 /// Prints a text whose control characters are our own.
 fn print_raw(text: &str) {
     progress::interrupt(text.is_empty() || text.ends_with('\n'), || {
-        drop(std::io::stdout().write_all(text.as_bytes()));
+        remember_error(io::stdout().write_all(text.as_bytes()));
     });
+}
+
+fn remember_error(written: io::Result<()>) {
+    // A reader that stops early, such as `head`, has all that it wants.
+    if let Err(why) = written
+        && why.kind() != io::ErrorKind::BrokenPipe
+    {
+        OUTPUT_ERROR.get_or_init(|| why);
+    }
+}
+
+/// Returns why the output is incomplete, for example in a file on a full disk.
+pub(super) fn finish_output() -> Option<&'static io::Error> {
+    remember_error(io::stdout().flush());
+    OUTPUT_ERROR.get()
 }
 
 /// Prints a value as JSON.
@@ -69,16 +87,16 @@ pub(super) fn harmless(text: &str, colours: bool) -> String {
 pub(super) fn complain(message: &str) {
     if !message.is_empty() {
         let text = harmless(message.trim_end(), colour(true));
-        progress::interrupt(true, || drop(writeln!(std::io::stderr(), "{text}")));
+        progress::interrupt(true, || drop(writeln!(io::stderr(), "{text}")));
     }
 }
 
 /// Whether standard output, or standard error, may be coloured.
 pub(super) fn colour(error: bool) -> bool {
     let terminal = if error {
-        std::io::stderr().is_terminal()
+        io::stderr().is_terminal()
     } else {
-        std::io::stdout().is_terminal()
+        io::stdout().is_terminal()
     };
     terminal && std::env::var_os("NO_COLOR").is_none()
 }

@@ -40,7 +40,7 @@ pub(super) fn run(common: &Common, filter: &Filter) -> Done {
     }
 }
 
-/// Without this, `status --watch | head` would never end, because printing ignores errors.
+/// Without this, `status --watch | head` would never end, because printing ignores a closed pipe.
 fn is_output_closed_during_pause() -> bool {
     let out = stdout();
     let mut only_errors = [PollFd::new(&out, PollFlags::empty())];

@@ -7,7 +7,7 @@ use std::time::Duration;
 use pointsman_decide::view::Status;
 use serde_json::{Value, json};
 
-use crate::common::daemon::{Daemon, complete, paste};
+use crate::common::daemon::{Daemon, binary, complete, paste};
 use crate::common::replicated::names;
 use crate::common::{ports, until};
 
@@ -280,6 +280,17 @@ fn the_commands_that_people_guess_work() {
     let drain = daemon.cli(&["drain", "eu"]);
     assert_eq!(drain.code, Some(2));
     assert!(drain.err.contains("pointsman region drain"), "{drain}");
+}
+
+#[test]
+fn an_export_to_a_full_disk_fails_and_other_commands_only_warn() {
+    for (command, code) in [("schema", 3), ("version", 0)] {
+        let full_disk = std::fs::File::create("/dev/full").unwrap();
+        let output = binary().arg(command).stdout(full_disk).output().unwrap();
+
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("No space left"));
+    }
 }
 
 #[test]

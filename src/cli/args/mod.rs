@@ -111,7 +111,7 @@ pub const LONG_VERSION: &str = concat!(
 
 const EXIT_CODES: &str = "Exit codes: 0 success · 1 a file has errors, an order was refused, or a \
      region is not healthy · 2 usage error · 3 the daemon cannot be reached, or a file cannot be \
-     read";
+     read or written";
 
 const PROBE_EXIT_CODES: &str = "Exit codes: 0 all checks pass and all clusters have a quorum · 1 a \
      check fails · 2 usage error · 3 no check fails but one could not be measured, or the \
@@ -283,7 +283,8 @@ pub enum Command {
     /// Lists orders, flips, reloads and executions with their owner and reason, the oldest first.
     History(HistoryArguments),
     /// Moves the working primary of a database to another region, with its services, and waits for
-    /// the result. Loses no commit. If the primary is down, use `failover`.
+    /// the result. Loses no commit, unless the primary fails before it has been fenced. If the
+    /// primary is down, use `failover`.
     #[command(after_help = move_primary::EXIT_CODES)]
     Switchover(MoveArguments),
     /// Replaces the lost primary of a database with a standby in another region, moves its services
