@@ -88,6 +88,10 @@ pub async fn run(
         let address = console.address();
         timeline.say(&format!("Watch it in the console: http://{address}/\n"));
         places = describe_places(address, server, &config);
+        if tools.is_none() {
+            places +=
+                "\n            To try `switchover` and `failover`, start `pointsman demo --real`.";
+        }
         served = served.and_then(|()| console.serve(&handle, &config));
     }
 
