@@ -119,7 +119,7 @@ fn answers() -> Map<String, Value> {
             "Role",
             json!({
                 "allow": {"type": "array", "items": actions},
-                "team": text, "services": scope, "regions": scope, "workflows": scope,
+                "services": scope, "regions": scope, "workflows": scope,
             }),
         ),
         (
@@ -136,6 +136,10 @@ fn answers() -> Map<String, Value> {
         .map(|(name, properties)| (name.to_owned(), orders::record(&properties)))
         .collect();
     all["Answer"]["properties"]["kind"] = json!({"type": "string", "description": "Where an order is stored: `stored`, `local` or `not_stored`."});
+    all["Role"]["properties"]["team"] = json!({
+        "type": "string",
+        "description": "Present if the role covers what belongs to one team.",
+    });
     all["Problem"]["properties"]["kind"] = json!({
         "type": "string",
         "description": "Why an order was refused. After `outcome_unknown` it may be in force.",
