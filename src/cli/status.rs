@@ -71,7 +71,11 @@ fn show_status(
     );
 
     // In an outage of many services, the tables would push the incident off the screen.
-    let widespread = widespread_problems(status).filter(|_| !filter.is_set());
+    let widespread = if filter.is_set() {
+        None
+    } else {
+        widespread_problems(status)
+    };
     let length = if widespread.is_some() {
         Length::OneScreen
     } else if filter.problems {

@@ -205,7 +205,7 @@ fn many_failed_pools_are_one_problem_and_a_short_table() {
         &[
             "and 57 more services get no working region",
             "in total: 1 critical, 0 warnings",
-            "and 10 more, 10 with a problem",
+            "with a problem: pools 60, services 60",
         ],
     );
     assert_has(

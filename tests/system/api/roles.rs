@@ -543,8 +543,8 @@ fn errors_in_roles_and_credentials_are_reported() {
         ),
         (
             "[read]",
-            "[drain], services: [shop]",
-            "`drain` affects every service",
+            "[force], services: [shop]",
+            "`force` affects every service",
         ),
         ("[read]", "[run], services: [shop]", "needs `workflows` too"),
         (

@@ -346,6 +346,7 @@ fn transcript() {
             && status["workflows"][2]["rehearsal"].is_object()
             && site.reports_guard_without_lease()
             && site.has_diverged_standby()
+            && site.sample.daemon.log().contains(r#""event":"trigger""#)
             && site
                 .sample
                 .daemon
