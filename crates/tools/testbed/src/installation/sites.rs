@@ -16,7 +16,8 @@ use pointsman_decide::databases::{ChoreKind, DatabaseChore};
 use pointsman_decide::{Daemon, Event, OrderId, Reply, Setup};
 use pointsman_sim::{SimulatedSite, SimulatedStore, SiteInput, SiteOutput, SiteTimer, TICK, World};
 use pointsman_workflow::{
-    Act, Call, DatabaseOp, DatabaseRole, NodeFenceRecord, Op, Outcome, ReadinessFinding, databases,
+    Act, Call, DatabaseOp, DatabaseRole, NodeFenceRecord, Op, Outcome, ReadinessFinding, Until,
+    WaitOp, databases,
 };
 
 use super::agents::{Agents, DaemonState, RunningCall};
@@ -539,7 +540,8 @@ impl Installation {
     /// Stages of other agents succeed.
     fn call(&mut self, site: usize, id: ProcessId, call: Call) {
         let Some(op) = call.op.database() else {
-            if let Some((takes, outcome)) = World::default().call(&call) {
+            if let Some((usual_time, outcome)) = World::default().call(&call) {
+                let takes = rest_of_wait(&call, self.clock_of(site)).unwrap_or(usual_time);
                 self.after(takes, move |it| {
                     it.give_to_site(id, SiteInput::Outcome(Box::new(call), Box::new(outcome)));
                 });
@@ -628,4 +630,19 @@ impl Installation {
             _ => {}
         }
     }
+}
+
+/// How long a timed wait still takes. Another leader continues it.
+fn rest_of_wait(call: &Call, now: Now) -> Option<Duration> {
+    let Op::Wait(WaitOp {
+        until: Until::Elapsed(span),
+        ..
+    }) = &call.op
+    else {
+        return None;
+    };
+
+    let passed = call.began.map(|began| now.wall.duration_since(began));
+    let passed = passed.and_then(|it| Duration::try_from(it).ok());
+    (call.act == Act::Apply).then(|| span.saturating_sub(passed.unwrap_or_default()))
 }
