@@ -89,14 +89,14 @@ fleet:
 	    $(or $(BINARY),$(TARGET_DIR)/release/pointsman) $(or $(ARGS),outages)'
 
 # Plays outages against the package, on hosts with a running systemd. Needs root, and installs its tools. It takes
-# BINARY, SEED, ONLY, SYSTEM, LAYOUT, PARALLEL, PEER and GOALS; see docs/development/outages.md.
+# BINARY, EARLIER, SEED, ONLY, SYSTEM, LAYOUT, PARALLEL, PEER and GOALS; see docs/development/outages.md.
 outages:
 	$(if $(BINARY),,cargo build --locked --bin pointsman $(if $(GOALS),--release))
 	root=$$(tests/outages/make-root.sh) && exec /usr/bin/python3 -B tests/outages/run.py --root "$$root" \
 	    --binary $(or $(BINARY),$(TARGET_DIR)/$(if $(GOALS),release,debug)/pointsman) \
 	    --logs $(TARGET_DIR)/outages --seed $(SEED) $(addprefix --goals=,$(GOALS)) \
 	    --only '$(ONLY)' $(addprefix --layout=,$(LAYOUT)) $(addprefix --parallel=,$(PARALLEL)) \
-	    $(addprefix --system=,$(SYSTEM)) $(addprefix --peer=,$(PEER))
+	    $(addprefix --system=,$(SYSTEM)) $(addprefix --peer=,$(PEER)) $(addprefix --earlier=,$(EARLIER))
 
 # Runs three sites for an hour, and checks that their memory, descriptors and stores level off.
 soak:

@@ -64,15 +64,17 @@ def add_site(lab: Lab) -> None:
     edit(lab, "pointsman.yaml", {"endpoints: [": f'endpoints: ["https://{NEW_SITE.address}:2479", '})
     commands = write_bundles(lab)
 
-    # This guard cannot be installed again before the new site runs, and must still let its server start.
-    over_ssh(lab, commands.pop(STANDBY.name))
-    standby = lab.hosts[STANDBY]
-    standby.shell("systemctl stop pointsman-install")
-    standby.shell(f"systemctl restart {GUARD}; systemctl restart {POSTGRESQL_UNIT}")
+    if lab.guards:
+        # This guard cannot be installed again before the new site runs, and must still let its server start.
+        over_ssh(lab, commands.pop(STANDBY.name))
+        standby = lab.hosts[STANDBY]
+        standby.shell("systemctl stop pointsman-install")
+        standby.shell(f"systemctl restart {GUARD}; systemctl restart {POSTGRESQL_UNIT}")
 
-    over_ssh(lab, commands.pop(NEW_SITE.name))
-    expect("the new site to observe while a guard does not ask it", mode_of(site) == "observe")
-    standby.shell("systemctl start pointsman-install")
+        over_ssh(lab, commands.pop(NEW_SITE.name))
+        expect("the new site to observe while a guard does not ask it", mode_of(site) == "observe")
+        standby.shell("systemctl start pointsman-install")
+
     for command in commands.values():
         over_ssh(lab, command)
     until_complete(lab)
@@ -110,7 +112,8 @@ def upgrade_hosts(lab: Lab) -> None:
     # The new process of a site has read all expiries.
     series = Metrics(lab.sites[0]).positive("certificate_expiry_timestamp_seconds")
     kinds = sorted(it["holder"].split()[0] for it in series)
-    expect(f"the expiries of all hosts, not {kinds}", kinds == ["agent", "agent", "guard", "guard", "site"])
+    guards = ["guard", "guard"] if lab.guards else []
+    expect(f"the expiries of all hosts, not {kinds}", kinds == ["agent", "agent", *guards, "site"])
 
 
 def retire_site(lab: Lab) -> None:
@@ -165,7 +168,8 @@ def refuse_bundles(lab: Lab) -> None:
     workstation.write("/usr/local/bin/old-etcd", "#!/bin/sh\necho 'etcd Version: 3.4.23'\n")
     workstation.shell("chmod +x /usr/local/bin/old-etcd")
     too_old = f"--yes --host {site.node.name} --etcd-program /usr/local/bin/old-etcd"
-    expect_no_change(lab, workstation, own, too_old, "guards need 3.4.31")
+    if lab.guards:
+        expect_no_change(lab, workstation, own, too_old, "guards need 3.4.31")
 
     edit(lab, "pointsman.yaml", {"version: 1\n": "version: 1\n# from the operator\n"})
     write_bundles(lab)
@@ -251,8 +255,9 @@ def recover_etcd(lab: Lab) -> None:
     *lost, last = lab.sites
     for site in lost:
         site.shell(f"systemctl stop {ETCD}; rm -r /var/lib/{ETCD}/*")
-    refusal = lost[0].shell("pointsman uninstall --yes 2>&1", check=False)
-    expect(f"a site on which the writer depends to stay: {refusal}", "Repair etcd first" in refusal)
+    if lab.guards:
+        refusal = lost[0].shell("pointsman uninstall --yes 2>&1", check=False)
+        expect(f"a site on which the writer depends to stay: {refusal}", "Repair etcd first" in refusal)
     expect("a hint", "Recover etcd" in lost[0].shell("pointsman install --yes"))
 
     lab.hosts[MONITOR].append(f"{WORKSPACE}/hosts.yaml", f"{block(lab, 'etcd_generation')}\n")
@@ -261,7 +266,8 @@ def recover_etcd(lab: Lab) -> None:
         over_ssh(lab, commands[site.node.name])
     until_complete(lab)
     expect("three members that vote", voters(last) == len(lab.sites))
-    expect("the roles in the new etcd", "guard/db/" in etcdctl(last, "role list"))
+    if lab.guards:
+        expect("the roles in the new etcd", "guard/db/" in etcdctl(last, "role list"))
     lab.until_calm()
     until_guarded(lab)
 
@@ -280,7 +286,8 @@ def remove_guards(lab: Lab) -> None:
 @contextmanager
 def refused(lab: Lab) -> Iterator[None]:
     before = server_process(lab)
-    for step in [limit_secrets, refuse_bundles, keep_quorum, replace_host_behind_firewall, recover_etcd, remove_guards]:
+    steps = [refuse_bundles, keep_quorum, replace_host_behind_firewall, recover_etcd]
+    for step in [limit_secrets, *steps, remove_guards] if lab.guards else steps:
         logging.info("refusals: %s", step.__name__)
         step(lab)
         lab.until_calm()
@@ -303,6 +310,8 @@ def adopted(lab: Lab) -> Iterator[None]:
     shutil.copytree(lab.sites[0].path(DIRECTORY), workstation.path(WORKSPACE))
     sites = "".join(f"  {it.node.name}: [{it.node.address}]\n" for it in lab.sites)
     inventory = manual.edited(block(lab, "installation:"), {"  fra1: [192.0.2.53]": sites})
+    if not lab.guards:
+        inventory = manual.edited(inventory, {"guards: true": "guards: false"})
     workstation.write(f"{WORKSPACE}/hosts.yaml", inventory)
     workstation.shell(f"chown -R nobody {WORKSPACE}")
 

@@ -45,6 +45,8 @@ class Outcome(StrEnum):
     # Only a right outcome: the writer's return races with the failover, and either may win.
     STAY_OR_MOVE = "stay-or-move"
     ASK = "ask"
+    # Only a right outcome: without a guard, the promotion asks if it finds the writer down, and else fences it.
+    ASK_OR_MOVE = "ask-or-move"
     # The database system has promoted another server in the writer's region, and Pointsman has moved nothing.
     ELECTION = "election"
     # A question came, but the customer kept committing, so nobody answered.
@@ -113,6 +115,9 @@ class Verdict:
 
 def judge(evidence: Evidence, right: Outcome, cause: str | None) -> Verdict:
     """`cause` is a regular expression that a page must match."""
+    if right is Outcome.ASK_OR_MOVE:
+        right = Outcome.ASK if outcome(evidence) is Outcome.ASK else Outcome.MOVE
+
     findings = itertools.chain(
         ((Flag.FAILED_COMMAND, error) for error in evidence.failed_commands),
         check_outcome(evidence, right),
@@ -277,7 +282,11 @@ def check_restarts(evidence: Evidence) -> Findings:
 def check_clean_shutdown(evidence: Evidence) -> Findings:
     if not evidence.is_clean:
         return
-    if lost := lost_commits(evidence):
+    lost = lost_commits(evidence)
+    if any(action.page.is_question for action in evidence.actions):
+        # The operator has accepted that an old writer without a guard commits again when its host returns.
+        lost = [commit for commit in lost if commit.sent < evidence.repair]
+    if lost:
         yield Flag.LOST_COMMITS, f"{len(lost)} commits are lost without a crash, such as {lost[0].order}"
     if any(page.is_question and page.time < evidence.fault for page in evidence.pages):
         yield Flag.WRONG_OUTCOME, "a question was asked during the planned work of the history"

@@ -84,6 +84,14 @@ def writer_crashed(lab: Lab) -> Iterator[None]:
 
 
 @contextmanager
+def writer_crashed_once(lab: Lab) -> Iterator[None]:
+    """Debian's unit does not restart PostgreSQL."""
+    lab.hosts[WRITER].shell(f"kill -KILL {server_process(lab)}")
+    yield
+    lab.hosts[WRITER].shell(lab.start_server_command)
+
+
+@contextmanager
 def long_partition(lab: Lab) -> Iterator[None]:
     def partition() -> None:
         with writer_cut_off(lab):
@@ -133,6 +141,13 @@ def writer_rebooted(lab: Lab) -> Iterator[None]:
 
 
 @contextmanager
+def writer_rebooted_and_started(lab: Lab) -> Iterator[None]:
+    reboot(lab.hosts[WRITER])
+    until("the writer to return", partial(accepts_connections, lab), interval=0.1)
+    yield
+
+
+@contextmanager
 def writer_shut_down(lab: Lab) -> Iterator[None]:
     lab.hosts[WRITER].shut_down()
     yield
@@ -153,10 +168,10 @@ def upgrade_package(lab: Lab, server: Node) -> None:
     until_protected(lab)
 
 
-def switch_over(lab: Lab, source: Node, target: Node) -> None:
+def switch_over(lab: Lab, target: Node) -> None:
     logging.info("switching over to %s", target.name)
     site = lab.sites[0]
-    site.shell(command(site, f"--from {source.place.value}"))
+    site.shell(command(site, f"--to {target.place.value}"))
     until(f"{target.name} to be promoted", partial(lab.system.has_writer_in, target.place), seconds=120, interval=2)
     until_protected(lab)
 
@@ -164,11 +179,11 @@ def switch_over(lab: Lab, source: Node, target: Node) -> None:
 def upgraded_and_rebooted(lab: Lab, _: random.Random) -> None:
     """Each server is worked on while it is the standby."""
     upgrade_package(lab, STANDBY)
-    switch_over(lab, WRITER, STANDBY)
+    switch_over(lab, STANDBY)
     upgrade_package(lab, WRITER)
     reboot(lab.hosts[WRITER])
     until_protected(lab)
-    switch_over(lab, STANDBY, WRITER)
+    switch_over(lab, WRITER)
 
 
 def replace_etcd_member(lab: Lab) -> None:

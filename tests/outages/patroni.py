@@ -3,7 +3,7 @@
 import json
 
 import infrastructure
-from by_hand import apply_settings, run_init
+from by_hand import apply_postgresql_settings, run_init
 from commands import until
 from hosts import Host
 from lab import Lab
@@ -62,7 +62,7 @@ def configuration(lab: Lab, host: Host) -> dict[str, object]:
 def install(lab: Lab) -> None:
     """Patroni adopts the servers. They and etcd get the same settings as under Pointsman."""
     postgresql, etcd = (step["settings"] for step in run_init(lab) if step["settings"])
-    apply_settings(lab, postgresql)
+    apply_postgresql_settings(lab, postgresql)
     infrastructure.start_etcd(lab, etcd)
     for host in lab.system.server_hosts:
         host.write("/etc/patroni/config.yml", json.dumps(configuration(lab, host)))

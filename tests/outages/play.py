@@ -125,6 +125,9 @@ class Play:
         self.clients.start(partial(order_by_name, self.web_servers))
 
     def bound(self) -> float | None:
+        if not self.trial.guards and self.trial.scenario.unguarded_bound:
+            return self.trial.scenario.unguarded_bound
+
         site = self.lab.sites[0]
         output = site.shell(f"POINTSMAN_SITE={site.node.name} pointsman check")
         return printed_bound(output, self.trial.guards, self.trial.scenario.bound)

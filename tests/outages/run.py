@@ -25,6 +25,7 @@ from play import PEERS, VERDICT_FILE
 from report import Result, report
 from scenarios import SYSTEMS
 from trials import Trial, sample, select
+from upgrades import EARLIER_PACKAGE
 
 TRIAL_TIMEOUT = 20 * 60
 # Booting takes much more CPU than the rest of a trial, so trials start one after the other.
@@ -34,7 +35,7 @@ TIMED_START_INTERVAL = 8
 NAMESPACES = ["unshare", "--net", "--pid", "--cgroup", "--mount-proc", "--fork", "--kill-child"]
 
 
-def build_image(binary: Path, root: Path, directory: Path) -> str:
+def build_image(binary: Path, earlier: Path | None, root: Path, directory: Path) -> str:
     """Packages the program and installs the package. Returns the layers of the hosts' disks."""
     program = directory / "pointsman"
     run("strip", "-o", program, binary)
@@ -45,6 +46,8 @@ def build_image(binary: Path, root: Path, directory: Path) -> str:
     image = mount_overlay(str(root), directory)
     try:
         shutil.move(package, image)
+        if earlier:
+            shutil.copy(earlier, f"{image}{EARLIER_PACKAGE}")
         run("unshare", "--net", f"--root={image}", "env", "-i", *ENVIRONMENT, "dpkg", "--install", package.name)
     finally:
         run("umount", image)
@@ -145,6 +148,10 @@ def choose_trials(arguments: argparse.Namespace) -> list[Trial]:
             names = "".join(dict.fromkeys(f"\n  {it.scenario.name}" for it in available))
             sys.exit(f"error: no scenario matches `{pattern}`; choose from:{names}")
     trials = select(arguments.seed, patterns, layout, arguments.peer)
+    if not arguments.earlier:
+        trials = [it for it in trials if not it.scenario.needs_earlier_release]
+        if not trials:
+            sys.exit("error: these scenarios need EARLIER, the Debian package of an earlier release")
     if arguments.system:
         trials = [it for it in trials if it.scenario.system.name == arguments.system]
         if not trials:
@@ -157,6 +164,7 @@ def choose_trials(arguments: argparse.Namespace) -> list[Trial]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--binary", type=Path, required=True, help="the program to package")
+    parser.add_argument("--earlier", type=Path, help="the Debian package from which the scenarios `upgrade-*` begin")
     parser.add_argument("--root", type=Path, required=True, help="the directory that make-root.sh prints")
     parser.add_argument("--logs", type=Path, required=True, help="the directory for the logs of failed trials")
     parser.add_argument(
@@ -182,7 +190,7 @@ def main() -> None:
     started = time.monotonic()
     print(f"outages: {len(trials)} trials of seed {arguments.seed}, {arguments.parallel} at a time", file=sys.stderr)
     with tempfile.TemporaryDirectory(prefix="outages-image-", dir=arguments.root.parent) as directory:
-        image = build_image(arguments.binary, arguments.root, Path(directory))
+        image = build_image(arguments.binary, arguments.earlier, arguments.root, Path(directory))
         runner = Runner(image, arguments.logs.resolve())
         results = (runner.play_in_groups if arguments.goals else runner.play_all)(trials, arguments.parallel)
     print(report(results, time.monotonic() - started))

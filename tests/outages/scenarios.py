@@ -12,6 +12,7 @@ import history
 import maintenance
 import partitions
 import units
+import upgrades
 from application import Health
 from faults import Fault, briefly, cut_off, follower_site, link_cut, outer_site, powered_off
 from guard_steps import Interruption
@@ -75,12 +76,18 @@ class Scenario:
     by_hand: bool = False
     # False if the fault installs bundles, which would undo the history's edits at the sites.
     has_history: bool = True
+    # Begins with the package of an earlier release, and is played only if the run was given one.
+    needs_earlier_release: bool = False
     # Hosts that have only the package.
     spare_hosts: tuple[Node, ...] = ()
     # The end of the line in which `check` prints the bound for this fault. Other faults get the longest bound.
     bound: str = ""
+    # Without guards, `check` prints no bound for a whole failover. This one is for those that need no approval.
+    unguarded_bound: float | None = None
 
 
+# In seconds; the longest one in docs/reference/outages.md.
+LONGEST_BOUND = 44
 FAIL_OVER = (Outcome.MOVE, Outcome.ASK)
 STAY = (Outcome.STAY, Outcome.STAY)
 SEVERAL_SITES = (Layout.THREE_SITES, Layout.TWO_DATA_CENTRES)
@@ -144,6 +151,24 @@ def writer_returns(step: str, message: str, fault: Fault, right: Outcome) -> Sce
     return Scenario(f"writer-{step}", brief, (right, None), layouts=(Layout.ONE_SITE,), health=(Health.WEB,))
 
 
+def power_cut_during_upgrade(name: str, upgraded_hosts: int) -> Scenario:
+    return Scenario(
+        name,
+        faults.writer_powered_off,
+        (Outcome.MOVE, None),
+        WRITER_IS_SILENT,
+        layouts=SEVERAL_SITES,
+        health=(Health.WEB,),
+        before_boot=upgrades.install_earlier_release,
+        after=(upgrades.first_hosts(upgraded_hosts),),
+        during=upgrades.completed_afterwards,
+        fails_back=True,
+        by_hand=True,
+        has_history=False,
+        needs_earlier_release=True,
+    )
+
+
 WRITER_FROZEN = Scenario("writer-frozen", faults.writer_frozen, FAIL_OVER, WRITER_IS_SILENT, bound=FREEZE_BOUND)
 WRITER_KILLED = Scenario("writer-killed", faults.writer_killed, FAIL_OVER, WRITER_REFUSES)
 # Without a guard, nothing restarts PostgreSQL. MariaDB's unit restarts its server.
@@ -154,18 +179,18 @@ ROUTINE_EVENTS = [
     Scenario(
         "writer-stopped",
         maintenance.writer_stopped,
-        (Outcome.MOVE, None),
+        FAIL_OVER,
         # The stops of the history may add up to a crash loop.
         f"{WRITER_IS_DOWN}|keeps crashing",
         after=(maintenance.stopped_and_started,),
     ),
     Scenario("writer-rebooted", maintenance.writer_rebooted, (Outcome.STAY_OR_MOVE, None), is_clean=True),
-    Scenario("writer-shut-down", maintenance.writer_shut_down, (Outcome.MOVE, None), WRITER_IS_DOWN, is_clean=True),
+    Scenario("writer-shut-down", maintenance.writer_shut_down, FAIL_OVER, WRITER_IS_DOWN, is_clean=True),
     Scenario("long-partition", maintenance.long_partition, (Outcome.STAY, None), GUARD_HAS_STOPPED),
     Scenario(
         "planned-maintenance",
         maintenance.sites_maintained,
-        (Outcome.STAY, None),
+        STAY,
         layouts=SEVERAL_SITES,
         after=(maintenance.upgraded_and_rebooted,),
         by_hand=True,
@@ -185,6 +210,29 @@ SCENARIOS = [
     WRITER_KILLED,
     WRITER_CRASHED,
     *ROUTINE_EVENTS,
+    # Without a guard, these faults have other results than their counterparts above.
+    Scenario("writer-crashed-once", maintenance.writer_crashed_once, (None, Outcome.ASK), WRITER_REFUSES),
+    Scenario(
+        "writer-rebooted-quickly",
+        maintenance.writer_rebooted_and_started,
+        (None, Outcome.STAY),
+        interrupts=True,
+        is_clean=True,
+    ),
+    Scenario(
+        "long-partition-heals",
+        briefly(maintenance.LONG_PARTITION, faults.writer_cut_off),
+        (None, Outcome.STAY),
+        interrupts=True,
+    ),
+    Scenario(
+        "writer-returns-before-question",
+        faults.until_logged("promote is performed", faults.writer_cut_off),
+        (None, Outcome.STAY),
+        layouts=(Layout.ONE_SITE,),
+        health=(Health.WEB,),
+        interrupts=True,
+    ),
     guard_interrupted("KILL", is_cut=False),
     guard_interrupted("STOP", is_cut=True),
     Scenario(
@@ -210,13 +258,13 @@ SCENARIOS = [
     writer_returns("returns-at-start", "promote is performed", faults.writer_cut_off, Outcome.STAY_OR_MOVE),
     writer_returns("returns-at-bar", "may be the writer any more", faults.writer_cut_off, Outcome.MOVE),
     writer_returns("returns-at-promotion", "promoting", faults.writer_cut_off, Outcome.MOVE),
-    Scenario("writer-overloaded", faults.writer_overloaded, (Outcome.STAY, None)),
-    Scenario("packet-loss", faults.packets_lost, (Outcome.STAY, None)),
+    Scenario("writer-overloaded", faults.writer_overloaded, STAY),
+    Scenario("packet-loss", faults.packets_lost, STAY),
     Scenario("partition-outlasts-lease", briefly(20, faults.writer_cut_off), (Outcome.MOVE, None), bound=HOST_BOUND),
     Scenario(
         "writer-killed-after-blip",
         faults.writer_killed,
-        (None, Outcome.ASK),
+        FAIL_OVER,
         WRITER_REFUSES,
         layouts=(Layout.THREE_SITES,),
         after=(history.blip_at_leader,),
@@ -224,7 +272,7 @@ SCENARIOS = [
     Scenario(
         "writer-killed-resolver-down",
         faults.writer_killed,
-        (Outcome.MOVE, None),
+        FAIL_OVER,
         WRITER_REFUSES,
         layouts=(Layout.ONE_SITE, Layout.THREE_SITES),
         in_each_layout=True,
@@ -241,8 +289,16 @@ SCENARIOS = [
     Scenario(
         "writer-crash-loop",
         faults.writer_crash_loop,
-        (Outcome.MOVE, None),
+        (Outcome.MOVE, Outcome.ASK_OR_MOVE),
         rf"keeps crashing|{WRITER_REFUSES}",
+        unguarded_bound=LONGEST_BOUND,
+        known=(
+            KnownFailure(
+                "if the replaced writer crashes again before it is fenced, the sites briefly show two incidents",
+                {Flag.NOT_ONE_INCIDENT},
+                guards=False,
+            ),
+        ),
     ),
     Scenario(
         "writer-disk-hangs", disks.writer_hangs, FAIL_OVER, WRITER_CANNOT_COMMIT, before_boot=disks.intercept_fsync
@@ -250,23 +306,26 @@ SCENARIOS = [
     Scenario(
         "writer-disk-full",
         disks.writer_full,
-        (Outcome.MOVE, None),
+        (Outcome.MOVE, Outcome.MOVE),
         WRITER_CANNOT_COMMIT,
         before_boot=disks.mount_small_disk,
+        unguarded_bound=LONGEST_BOUND,
     ),
     # With a guard, a partition of this length moves the writer, as in `partition-outlasts-lease`.
     Scenario("partition-heals", briefly(20, cut_off(Place.EU_WEST)), (None, Outcome.STAY), interrupts=True),
     Scenario(
         "both-503-standby-recovers-first",
         briefly(30, faults.both_web_servers_failing),
-        (None, Outcome.STAY),
+        STAY,
         interrupts=True,
     ),
     Scenario("etcd-frozen", briefly(45, faults.etcd_frozen), (Outcome.STAY, None)),
+    # A single site without guards has no etcd.
+    Scenario("etcd-of-sites-frozen", briefly(45, faults.etcd_frozen), (None, Outcome.STAY), layouts=SEVERAL_SITES),
     Scenario(
         "state-disk-hangs",
         disks.leader_hangs,
-        (None, Outcome.STAY),
+        STAY,
         "cannot store its state|journal cannot be written",
         layouts=(Layout.ONE_SITE,),
         before_boot=disks.intercept_fsync,
@@ -274,7 +333,7 @@ SCENARIOS = [
     Scenario(
         "client-certificate-expired",
         credentials.client_certificate_expired,
-        (None, Outcome.STAY),
+        STAY,
         "client certificate expired",
         layouts=(Layout.ONE_SITE,),
         during=credentials.client_certificate_required,
@@ -336,7 +395,7 @@ SCENARIOS = [
     Scenario(
         "hosts-maintained",
         bundles.hosts_maintained,
-        (Outcome.STAY, None),
+        STAY,
         layouts=(Layout.TWO_DATA_CENTRES,),
         spare_hosts=(bundles.NEW_SITE,),
         has_history=False,
@@ -344,21 +403,23 @@ SCENARIOS = [
     Scenario(
         "bundles-refused",
         bundles.refused,
-        (Outcome.STAY, None),
+        STAY,
         layouts=(Layout.THREE_SITES,),
         has_history=False,
     ),
     Scenario(
         "hosts-adopted",
         bundles.adopted,
-        (Outcome.STAY, None),
+        STAY,
         layouts=(Layout.TWO_DATA_CENTRES,),
         by_hand=True,
         has_history=False,
     ),
-    Scenario("password-rotated", credentials.password_rotated, (Outcome.STAY, None), "password"),
-    Scenario("check-mistyped", faults.check_mistyped, (Outcome.DOUBT, None), "check that has never passed"),
-    Scenario("daemon-starved", faults.leader_starved, (None, Outcome.STAY), layouts=(Layout.ONE_SITE,)),
+    power_cut_during_upgrade("upgrade-of-sites", upgraded_hosts=2),
+    power_cut_during_upgrade("upgrade-of-guards", upgraded_hosts=4),
+    Scenario("password-rotated", credentials.password_rotated, STAY, "password"),
+    Scenario("check-mistyped", faults.check_mistyped, (Outcome.DOUBT, Outcome.DOUBT), "check that has never passed"),
+    Scenario("daemon-starved", faults.leader_starved, STAY, layouts=(Layout.ONE_SITE,)),
     Scenario(
         "writer-region-power-cut",
         powered_off(Place.EU_WEST),
@@ -371,11 +432,18 @@ SCENARIOS = [
     Scenario(
         "writer-region-isolated",
         partitions.writer_region_isolated,
-        (Outcome.MOVE, None),
+        (Outcome.MOVE, Outcome.DOUBT),
         WRITER_REGION_IS_LOST,
         layouts=(Layout.TWO_DATA_CENTRES,),
+        known=(
+            KnownFailure(
+                "the other sites see the same as in a power cut, so their question does not warn of a working writer",
+                {Flag.FALSE_PAGE},
+                guards=False,
+            ),
+        ),
     ),
-    Scenario("short-partitions", partitions.short_partitions, (Outcome.STAY, None), layouts=SEVERAL_SITES),
+    Scenario("short-partitions", partitions.short_partitions, STAY, layouts=SEVERAL_SITES),
     Scenario("standby-region-power-cut", powered_off(Place.US_EAST), STAY, STANDBY_REGION_IS_LOST),
     Scenario("site-power-cut", powered_off(outer_site), STAY, SITE_IS_AWAY, layouts=SEVERAL_SITES),
     *(
@@ -386,7 +454,17 @@ SCENARIOS = [
             ("proxies-site-power-cut", Place.LONDON, Outcome.STAY, SITE_IS_AWAY),
         ]
     ),
-    Scenario("link-between-regions", link_cut(Place.EU_WEST, Place.US_EAST), STAY),
+    Scenario(
+        "link-between-regions",
+        link_cut(Place.EU_WEST, Place.US_EAST),
+        STAY,
+        known=(
+            KnownFailure(
+                "after an earlier move, the page about the stale standby also offers a rejoin, which it does not need",
+                {Flag.FALSE_PAGE},
+            ),
+        ),
+    ),
     Scenario("link-site-to-writer", link_cut(outer_site, Place.EU_WEST), STAY, layouts=SEVERAL_SITES),
     Scenario("link-site-to-standby", link_cut(outer_site, Place.US_EAST), STAY),
     Scenario("link-between-sites", link_cut(outer_site, follower_site), STAY, layouts=(Layout.THREE_SITES,)),
@@ -402,7 +480,7 @@ SCENARIOS = [
     Scenario(
         "writer-region-without-uplink",
         faults.writer_region_without_uplink,
-        (None, Outcome.ASK),
+        FAIL_OVER,
         WRITER_REGION_IS_LOST,
         layouts=(Layout.ONE_SITE,),
     ),

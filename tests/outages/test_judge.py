@@ -212,11 +212,23 @@ class JudgeTest(unittest.TestCase):
         self.expect(returned(QUESTION, at=135), Outcome.STAY_OR_MOVE, Flag.WRONG_OUTCOME)
         self.expect(following(QUESTION, moved()), Outcome.STAY_OR_MOVE, Flag.WRONG_OUTCOME)
 
+    def test_a_crash_loop_may_end_with_or_without_a_question(self) -> None:
+        self.expect(moved(), Outcome.ASK_OR_MOVE)
+        self.expect(following(QUESTION, moved()), Outcome.ASK_OR_MOVE)
+        self.expect(stayed(), Outcome.ASK_OR_MOVE, Flag.WRONG_OUTCOME)
+
     def test_a_clean_shutdown_allows_no_loss_and_no_question_in_the_history(self) -> None:
         count = Page(220, "1 transaction of `db` is lost: it exists only in eu-west")
         self.expect(replace(moved(), is_clean=True), Outcome.MOVE)
         self.expect(replace(losing(moved(count), 99), is_clean=True), Outcome.MOVE, Flag.LOST_COMMITS)
         self.expect(replace(stayed(replace(QUESTION, time=50)), is_clean=True), Outcome.STAY, Flag.WRONG_OUTCOME)
+
+    def test_an_approval_after_a_clean_shutdown_accepts_only_the_loss_of_later_commits(self) -> None:
+        count = Page(220, "1 transaction of `db` is lost: it exists only in eu-west")
+        approved = replace(following(QUESTION, moved(count)), is_clean=True)
+        approved.ledger.extend(commits(Place.EU_WEST, REPAIR + 1, REPAIR + 2, by_name=False))
+        self.expect(losing(approved, -(REPAIR + 1)), Outcome.ASK)
+        self.expect(losing(approved, 99), Outcome.ASK, Flag.LOST_COMMITS)
 
     def test_a_brief_fault_justifies_pages_only_while_it_lasts(self) -> None:
         self.expect(interrupted(CAUSE, QUESTION), Outcome.STAY)

@@ -14,9 +14,10 @@ RESULTS: dict[str, set[Outcome]] = {
     "fails over": {Outcome.MOVE},
     "stays or fails over": {Outcome.STAY_OR_MOVE},
     "asks": {Outcome.ASK},
+    "asks or fails over": {Outcome.ASK_OR_MOVE},
     "warns": {Outcome.DOUBT},
+    "asks needlessly": {Outcome.DOUBT},
     "stays": {Outcome.STAY},
-    "untested": set(),
     "\N{EN DASH}": set(),
 }
 

@@ -17,9 +17,9 @@ class SampleTest(unittest.TestCase):
             for layout in [None, *Layout]:
                 self.assertEqual({it.scenario.system.name for it in default_run(seed, layout)}, set(SYSTEMS))
 
-    def test_three_consecutive_seeds_cover_all_trials(self) -> None:
+    def test_four_consecutive_seeds_cover_all_trials(self) -> None:
         for first in range(20):
-            played = {trial.name for seed in range(first, first + 3) for trial in default_run(seed)}
+            played = {trial.name for seed in range(first, first + 4) for trial in default_run(seed)}
             self.assertEqual(played, {trial.name for trial in select(first, ["*"], None)})
 
     def test_a_trial_can_be_repeated_by_its_name_and_layout(self) -> None:
