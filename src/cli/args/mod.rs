@@ -90,13 +90,18 @@ pub fn documented() -> clap::Command {
     global::hide_in_subcommands(command())
 }
 
-/// The definition that reads the arguments. Its help lists the commands by task.
+/// The definition that prints usage errors and the help, which lists the commands by task.
 fn parser() -> clap::Command {
     groups::list_in_help(documented())
 }
 
 /// Reads the program's arguments. The error is also how clap returns the help.
 pub fn read() -> Result<Arguments, clap::Error> {
+    // Arranging the help takes time, and memory that a daemon would keep.
+    if let Ok(arguments) = Arguments::try_parse() {
+        return Ok(arguments);
+    }
+
     let matches = parser().try_get_matches().map_err(guesses::add_tip)?;
     Arguments::from_arg_matches(&matches)
 }
