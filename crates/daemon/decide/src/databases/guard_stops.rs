@@ -51,8 +51,8 @@ fn describe(cluster: &str, region: &str, name: Option<&str>, stop: &GuardStop) -
         Some(name) => format!("the server {name}"),
         None => "its server".to_owned(),
     };
-    let message =
-        format!("The guard in {region} has stopped {server} of `{cluster}` at {at:.0}: {cause}");
+    let headline = format!("The guard in {region} has stopped {server} of `{cluster}` at {at:.0}");
+    let message = format!("{headline}.\nCause: {cause}");
 
     // An outage that follows from the stop has its own incident, so this message opens none.
     let incident = format!("{cluster}-guard_stop-{}", at.strftime("%Y%m%dT%H%M%SZ"));
@@ -60,7 +60,7 @@ fn describe(cluster: &str, region: &str, name: Option<&str>, stop: &GuardStop) -
     let event = Event::Database {
         cluster: cluster.to_owned(),
         what: DatabaseEvent::GuardStopped,
-        description: message,
+        description: format!("{headline}: {cause}"),
     };
     [event.into(), notice.for_database(cluster).stored().into()]
 }
