@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -135,6 +136,12 @@ impl World {
         match (step["command"].as_str(), step["content"].as_str()) {
             (Some(line), _) if line.ends_with(" serve") => {
                 self.start(site, shell(&self.directory(site), &format!("exec {line}")));
+
+                // A user sees the daemon's log before typing the next command.
+                let socket = self.directory(site).join("control.sock");
+                until(&format!("the control socket of {site}"), PATIENCE, || {
+                    UnixStream::connect(&socket).is_ok()
+                });
             }
             (Some(line), _) if line.ends_with(" doctor") => {
                 drop(self.until_output(site, line, CommandOutput::succeeded));

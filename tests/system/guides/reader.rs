@@ -66,7 +66,7 @@ fn steps(page: &str) -> VecDeque<Step> {
 /// Whether the output has the shown lines in order. `…` is any text; spacing, seconds and IDs of
 /// executions may differ.
 fn has_lines(output: &str, shown: &[String]) -> bool {
-    let varying = Regex::new(r"[\d.]+ m?s\b|-\d+-\w{4}\b| +").unwrap();
+    let varying = Regex::new(r"[\d.]+ [mµ]?s\b|-\d+-\w{4}\b| +").unwrap();
     let mut lines = output.lines().map(|line| varying.replace_all(line, ""));
     shown.iter().filter(|line| *line != "…").all(|line| {
         let pattern = regex::escape(&varying.replace_all(line, "")).replace('…', ".*");

@@ -263,8 +263,8 @@ impl Contact {
         port: u16,
     ) -> Result<Addresses, Failure> {
         let addresses = net.resolve(host, port, self.deadline).await?;
-        self.phases.resolved = Some(self.took());
         if host.parse::<IpAddr>().is_err() {
+            self.phases.resolved = Some(self.took());
             self.note("resolve", || {
                 let shown: Vec<String> = addresses
                     .iter()
