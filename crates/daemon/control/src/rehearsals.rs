@@ -193,12 +193,18 @@ impl Rehearser {
         Some(())
     }
 
-    /// Whether to rehearse now. A new configuration is rehearsed at once.
+    /// Whether to rehearse now. A new configuration and a repair are rehearsed at once.
     fn is_due(&self, basis: &Basis, tests: &TestResults) -> bool {
         let Some(last) = &self.local else {
             return true;
         };
         if !last.config.ptr_eq(&tests.config) {
+            return true;
+        }
+
+        // Otherwise "will not recover" would outlast its cause by up to a minute, for example right
+        // after an installation.
+        if last.stages.has_blockers() && !tests.stages.has_blockers() {
             return true;
         }
 
@@ -341,5 +347,67 @@ fn log_changes(before: Option<&Rehearsals>, after: &Rehearsals) {
         } else {
             info!(event = "workflow.rehearsed", %workflows, result, "{workflows}, {rehearsal}");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pointsman_workflow::StageBlocker;
+
+    use super::*;
+
+    fn basis() -> Basis {
+        Basis {
+            roles: ReadinessBasis::default(),
+            table: Generation(1),
+            regions: Vec::new(),
+            is_switched_off: false,
+        }
+    }
+
+    fn stages(failures: &[&str]) -> Arc<StageTests> {
+        let blockers = failures.iter().map(|what| StageBlocker {
+            from: "eu-west".to_owned(),
+            to: "us-east".to_owned(),
+            stage: "promote".to_owned(),
+            what: (*what).to_owned(),
+            has_takeovers: false,
+        });
+
+        let mut stages = StageTests::default();
+        stages
+            .blockers
+            .insert("failover".to_owned(), blockers.collect());
+        Arc::new(stages)
+    }
+
+    /// Whether a change of the failing stages ends the pause after a slow rehearsal.
+    fn ends_pause(before: &[&str], after: &[&str]) -> bool {
+        let now = Clock.mono();
+        let rehearser = Rehearser {
+            local: Some(LocalRehearsals {
+                rehearsals: Arc::default(),
+                config: Weak::new(),
+                stages: stages(before),
+                basis: basis(),
+                ended_at: now,
+                paused_until: now + AGE_MAX,
+            }),
+            ..Rehearser::default()
+        };
+        let tests = TestResults {
+            config: Weak::new(),
+            stages: stages(after),
+            store_doubt: None,
+            requests: Vec::new(),
+        };
+        rehearser.is_due(&basis(), &tests)
+    }
+
+    #[test]
+    fn only_a_repair_ends_the_pause_after_a_slow_rehearsal() {
+        assert!(ends_pause(&["wrong password"], &[]));
+        assert!(!ends_pause(&["wrong password"], &["no connection"]));
+        assert!(!ends_pause(&[], &[]));
     }
 }

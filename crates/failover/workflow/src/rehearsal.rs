@@ -214,6 +214,11 @@ pub struct StageTests {
 }
 
 impl StageTests {
+    /// Whether any stage would fail.
+    pub fn has_blockers(&self) -> bool {
+        self.blockers.values().any(|blockers| !blockers.is_empty())
+    }
+
     /// Stores what the test of a `database` operation has reported.
     pub fn add_takeovers(&mut self, op: &Op, takeovers: Takeovers) {
         if let Some(database) = op.database() {

@@ -26,7 +26,7 @@ pub struct Prospect {
 }
 
 /// The state that the result of a readiness test depends on. When it changes, the test is repeated.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ReadinessBasis {
     /// The number of the execution that has ended last.
     newest_ended: Option<u64>,
