@@ -586,6 +586,13 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
                 times.standby_timeout.as_secs()
             ),
         );
+        if let Some(question_max) = times.question_max {
+            line(
+                "if it needs an approval, it asks within",
+                rounded_up_span(question_max),
+                "counted from the fault",
+            );
+        }
         if times.asks_first {
             let note =
                 "unless a guard has stopped the writer; `silent_means: no_quorum` omits this";

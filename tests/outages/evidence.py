@@ -155,6 +155,8 @@ class Evidence:
     failed_commands: tuple[str, ...] = ()
     # For how many seconds a brief fault itself kept the customer from committing.
     interruption: float = 0
+    # None if a question has the same limit as a move.
+    question_bound: float | None = None
     prediction: Prediction | None = None
     proxy_clients: tuple[ProxyClient, ...] = ()
     pool: Pool | None = None
@@ -189,6 +191,14 @@ def printed_bound(check_output: str, guards: bool, fault: str = "") -> float | N
     Without guards a person must act, so it is the bound for the start of the workflow.
     """
     label = "commit again" if guards else "a silent writer starts the workflow"
-    ending = re.escape(fault) if guards else ""
+    return bound_after(label, check_output, re.escape(fault) if guards else "")
+
+
+def question_bound(check_output: str) -> float | None:
+    """The time within which a promotion that needs an approval asks for it."""
+    return bound_after("it asks", check_output)
+
+
+def bound_after(label: str, check_output: str, ending: str = "") -> float | None:
     found = re.findall(rf"{label} within +(?=\d)(?:(\d+) min ?)?(?:([\d.]+) s)?.*{ending}", check_output)
     return max((60 * int(minutes or 0) + float(seconds or 0) for minutes, seconds in found), default=None)

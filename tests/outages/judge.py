@@ -260,8 +260,9 @@ def check_time(evidence: Evidence, right: Outcome) -> Findings:
     start = evidence.fault + evidence.interruption
     if right is Outcome.ASK and evidence.actions:
         first = evidence.actions[0]
-        if (waited := first.page.time - evidence.fault) > limit:
-            yield Flag.SLOW, f"the operator was asked after {waited:.1f} s; the limit is {limit:g} s"
+        question_limit = evidence.question_bound or limit
+        if (waited := first.page.time - evidence.fault) > question_limit:
+            yield Flag.SLOW, f"the operator was asked after {waited:.1f} s; the limit is {question_limit:g} s"
         start = first.time
     if outcome(evidence) is Outcome.DOWN:
         return

@@ -26,7 +26,7 @@ import patroni
 import proxies
 from application import POOL_SIZE, Clients, ServersInTurn, WebServer, order_by_name
 from commands import StepError, in_parallel, run, until
-from evidence import Evidence, Failback, Page, Pool, Prediction, Role, printed_bound
+from evidence import Evidence, Failback, Page, Pool, Prediction, Role, printed_bound, question_bound
 from hosts import CGROUPS, Host
 from installation import install
 from judge import (
@@ -128,9 +128,17 @@ class Play:
         if not self.trial.guards and self.trial.scenario.unguarded_bound:
             return self.trial.scenario.unguarded_bound
 
+        return printed_bound(self.check(), self.trial.guards, self.trial.scenario.bound)
+
+    def question_bound(self) -> float | None:
+        if self.trial.guards or self.trial.scenario.unguarded_bound:
+            return None
+
+        return question_bound(self.check())
+
+    def check(self) -> str:
         site = self.lab.sites[0]
-        output = site.shell(f"POINTSMAN_SITE={site.node.name} pointsman check")
-        return printed_bound(output, self.trial.guards, self.trial.scenario.bound)
+        return site.shell(f"POINTSMAN_SITE={site.node.name} pointsman check")
 
     def predict(self) -> Prediction | None:
         """None for a fault that is not rehearsed."""
@@ -158,6 +166,7 @@ class Play:
     def play_outage(self) -> Evidence:
         scenario, site = self.trial.scenario, self.lab.sites[0]
         bound = self.bound()
+        asks_within = self.question_bound()
         failed_commands = tuple(errors_of(site, scenario.commands))
         prediction = None if self.trial.peer else self.predict()
         if scenario.fails_back:
@@ -186,6 +195,7 @@ class Play:
             pages=list(self.pager.pages),
             actions=self.operator.actions,
             printed_bound=bound,
+            question_bound=asks_within,
             planned_moves=2 * sum(event in ROUND_TRIPS for event in self.trial.events),
             fault=fault,
             repair=repair,

@@ -16,6 +16,7 @@ from evidence import (
     Restart,
     Role,
     printed_bound,
+    question_bound,
 )
 from judge import Flag, Outcome, judge, judge_failback, measure
 from layouts import DATABASES, SECOND_SERVERS, STANDBY, WRITER, Node, Place
@@ -185,6 +186,13 @@ class JudgeTest(unittest.TestCase):
         self.expect(following(replace(QUESTION, time=161), moved(at=170)), Outcome.ASK, Flag.SLOW)
         self.expect(following(QUESTION, moved(at=195)), Outcome.ASK, Flag.SLOW)
         self.expect(replace(moved(), printed_bound=None), Outcome.MOVE, Flag.NO_BOUND)
+
+    def test_the_bound_of_a_question_does_not_prolong_the_move(self) -> None:
+        late = following(replace(QUESTION, time=161), moved(at=170))
+        self.expect(replace(late, question_bound=64), Outcome.ASK)
+        self.expect(replace(late, question_bound=60.5), Outcome.ASK, Flag.SLOW)
+        self.expect(replace(following(QUESTION, moved(at=195)), question_bound=90), Outcome.ASK, Flag.SLOW)
+        self.assertEqual(question_bound("if it needs an approval, it asks within  21 s  counted from the fault"), 21)
 
     def test_a_brief_fault_excuses_only_its_own_time(self) -> None:
         self.expect(interrupted(until=139), Outcome.STAY)

@@ -43,6 +43,9 @@ pub fn promoted_clusters(setup: &Setup, guarantee: &Guarantee) -> impl Iterator<
 pub struct PowerCut {
     /// Until the workflow starts.
     pub start_max: Duration,
+    /// Until a promotion that needs an approval asks for it; `None` without `failover_after`.
+    #[serde(skip)]
+    pub question_max: Option<Duration>,
     /// Until clients commit again, if the servers have guards; `None` if they cannot have any.
     pub guarded_outage_max: Option<Duration>,
     /// Without a guard, the workflow begins with the stage `confirm`.
@@ -74,7 +77,8 @@ pub fn power_cut(setup: &Setup, guarantee: &Guarantee) -> Option<PowerCut> {
             ClusterKind::Postgres(_) | ClusterKind::Mysql(_)
         );
 
-    let (start_max, mut guarded_outages) = match RecoveryBounds::of(cluster, guarantee.ttl) {
+    let bounds = RecoveryBounds::of(cluster, guarantee.ttl);
+    let (start_max, mut guarded_outages) = match bounds {
         Some(bounds) => (bounds.start, bounds.by_fault().to_vec()),
         None => {
             let fenced = DEFAULT_GUARD_LEASE + margin(DEFAULT_GUARD_LEASE);
@@ -89,6 +93,7 @@ pub fn power_cut(setup: &Setup, guarantee: &Guarantee) -> Option<PowerCut> {
 
     Some(PowerCut {
         start_max,
+        question_max: bounds.map(|bounds| bounds.question),
         guarded_outage_max: guarded_outages.first().map(|(_, outage)| *outage),
         asks_first: cluster.silent_means.is_none(),
         standby_timeout: standby_timeout(cluster),

@@ -27,6 +27,8 @@ const COMMIT_TEST: Duration = Duration::from_secs(10);
 pub struct RecoveryBounds {
     /// Until the workflow starts, after the writer has fallen silent.
     pub start: Duration,
+    /// Until a promotion that needs an approval asks for it, after the writer has fallen silent.
+    pub question: Duration,
     /// The writer's host has lost power, or is cut off.
     pub host_lost: Duration,
     /// The writer's region is lost, with the leaders of etcd and of the sites.
@@ -54,6 +56,7 @@ impl RecoveryBounds {
 
         Some(Self {
             start,
+            question: prepared,
             host_lost: until_commit(fenced),
             region_lost: until_commit(fenced + ETCD_ELECTION),
             frozen: until_commit(prepared + STOP_BY_GUARD),
