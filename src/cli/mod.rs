@@ -9,6 +9,7 @@ mod bundle;
 mod change;
 mod channel;
 mod check;
+mod check_guarantees;
 mod check_sites;
 mod client;
 mod convert;
