@@ -129,7 +129,8 @@ if [ ! -x "$cache/octodns/bin/octodns-sync" ]; then
     }
 fi
 # The released versions, from this repository's history: later versions must be compatible with them. They share a target
-# directory, so that common dependencies are built once.
+# directory, so that common dependencies are built once. With the files' times from the commit, Cargo would take the
+# crates of the previous version for up to date.
 build=$(mktemp -d)
 for released in 90f9a3a fe94a44 c53c162f 3c1bba51 b5626cf3; do
     if [ -x "$cache/bin/pointsman-$released" ]; then
@@ -137,7 +138,7 @@ for released in 90f9a3a fe94a44 c53c162f 3c1bba51 b5626cf3; do
     fi
     echo "tests: building pointsman $released; this takes some minutes"
     (
-        git -C "$here/.." archive --prefix="$released/" "$released" | tar x -C "$build" && cd "$build/$released" &&
+        git -C "$here/.." archive --prefix="$released/" "$released" | tar x --touch -C "$build" && cd "$build/$released" &&
             CARGO_TARGET_DIR=$build/target CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 \
                 cargo build --locked --bin pointsman &&
             cp "$build/target/debug/pointsman" "$cache/bin/pointsman-$released"
