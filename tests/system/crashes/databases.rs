@@ -70,7 +70,7 @@ struct Postgresql {
 
 impl System for Postgresql {
     const CHANGES: &[&str] = OF_POSTGRESQL;
-    const POINTS: usize = 25;
+    const POINTS: usize = 20;
 
     fn start(proxy: &Proxy, daemon: &Daemon) -> (Self, Files) {
         let [eu, us] = Postgres::replicated(["eu", "us"]);
@@ -242,7 +242,7 @@ struct StandbyCluster {
 
 impl System for StandbyCluster {
     const CHANGES: &[&str] = OF_POSTGRESQL;
-    const POINTS: usize = 25;
+    const POINTS: usize = 18;
 
     fn start(proxy: &Proxy, daemon: &Daemon) -> (Self, Files) {
         let eu = Region::start("eu", None);
@@ -295,7 +295,7 @@ struct Switchover {
 
 impl System for Switchover {
     const CHANGES: &[&str] = OF_POSTGRESQL;
-    const POINTS: usize = 10;
+    const POINTS: usize = 9;
 
     fn start(proxy: &Proxy, daemon: &Daemon) -> (Self, Files) {
         let cluster = Region::start("all", None);
