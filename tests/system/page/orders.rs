@@ -55,7 +55,9 @@ fn two_persons_approve_and_two_credentials_of_one_count_once() {
     browser.sign_in(&site, "alice");
     browser.wait_for(".offers", "Approve");
     browser.shoot("overview");
-    assert_eq!(browser.texts(".waits h3"), ["Move?"]);
+    assert_eq!(browser.texts(".waits h3").len(), 1);
+    browser.wait_for(".waits h3", "The workflow move from eu to us is waiting");
+    browser.wait_for(".waits", "Move?");
     let mut background = |it| {
         browser.evaluate(&format!(
             "getComputedStyle(document.querySelector('.waits {it}')).backgroundColor"

@@ -230,7 +230,7 @@ fn a_service_says_what_will_move_it_and_an_operator_can_do_it() {
 
     site.daemon.edit("\"region\":\"eu\"", "\"region\":\"us\"");
     site.daemon.run(&["reload"]);
-    browser.wait_for(".waits", "No failover will start without an operator");
+    browser.wait_for(".waits", "No failover starts without an operator");
     browser.tap(".waits button", "Run failover");
     browser.tap("dialog summary", "Parameters");
     browser.fill("#parameters", "typo=1");

@@ -74,7 +74,7 @@ fn twenty_regions_are_legible_and_a_drained_one_does_not_look_healthy() {
     browser.wait_for(".problems", "15 services still send clients to eu-west-3");
     browser.wait_for(
         ".problems",
-        "15 services send clients to the unhealthy region eu-central-1",
+        "and 12 more services are sent to eu-central-1, which is down",
     );
     browser.wait_for(".timeline", "switch upgrade");
     assert_eq!(
