@@ -51,7 +51,8 @@ function siteRow(sites) {
   const item = (/** @type {SiteRow} */ site) => {
     const notes = [site.severity && site.state, site.here && "this site", site.leads && "leader"];
     const name = state({ tone: site.severity ?? "good", caption: site.name });
-    return html("li", {}, name, " ", quiet(notes.filter(Boolean).join(", ")));
+    // The label is part of the item, so that no line break separates it from the name.
+    return html("li", {}, site.witness && quiet("Witness "), name, " ", quiet(notes.filter(Boolean).join(", ")));
   };
   const nameServers = sites.filter((site) => !site.witness);
   const witnesses = sites.filter((site) => site.witness);
@@ -60,7 +61,6 @@ function siteRow(sites) {
     { class: "sites", "aria-label": "Sites" },
     html("li", { class: "quiet" }, "DNS answers from"),
     sites.length > 0 ? nameServers.map(item) : html("li", {}, "this site"),
-    witnesses.length > 0 && html("li", { class: "quiet" }, witnesses.length > 1 ? "Witnesses" : "Witness"),
     witnesses.map(item),
   );
 }
