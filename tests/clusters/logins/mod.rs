@@ -300,7 +300,7 @@ impl Asked {
     /// missing one only as a failed handshake.
     #[track_caller]
     fn java_requires_a_certificate(&self) {
-        const VAGUE: &str = "or requires a client certificate";
+        const VAGUE: &str = "it requires a client certificate";
         let is_vague = self.judgement.reason.contains(VAGUE);
         self.is_unknown(if is_vague {
             VAGUE
