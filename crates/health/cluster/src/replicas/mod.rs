@@ -103,7 +103,7 @@ fn answers_by_position<'a>(case: &Case<'a>) -> BTreeMap<usize, &'a ReplicaFacts>
 
 /// Lowers each degraded region in which no member answers to the best standing among the other
 /// regions, if that is worse. The clients of such a region use members elsewhere, so it can be no
-/// better than those.
+/// better than those. If no member answers anywhere, nothing shows that those members work.
 fn lower_regions_without_answers(view: &ReplicaView<'_>, regions: &mut RegionStandings) {
     let (answering, without_answers): (Vec<_>, Vec<_>) = view
         .case
@@ -112,14 +112,11 @@ fn lower_regions_without_answers(view: &ReplicaView<'_>, regions: &mut RegionSta
         .into_iter()
         .partition(|(_, local)| local.iter().any(|member| view.is_answering(*member)));
 
-    let Some(best) = answering
-        .iter()
-        .map(|(region, _)| &regions[region])
-        .min()
-        .cloned()
-    else {
-        return;
-    };
+    let best = answering.iter().map(|(region, _)| &regions[region]).min();
+    let best = best.cloned().unwrap_or_else(|| {
+        let reason = "its members refuse connections, and no other member reports its state";
+        (Standing::Unknown, reason.to_owned())
+    });
     let (best_standing, _) = best;
     if best_standing.serves() {
         return;

@@ -377,6 +377,17 @@ fn regions_by_level() {
     assert_eq!(bench.regions("AAABBB"), [NoQuorum, Quorum]);
 }
 
+/// A node that denies access is alive, but may be cut off from all others.
+#[test]
+fn a_dead_region_does_not_serve_through_members_that_report_nothing() {
+    let mut bench = Bench::new(&[3, 3], Level::One);
+    assert_eq!(bench.regions("AAAxxx"), [Quorum, Degraded]);
+
+    let judged = bench.settled("???xxx");
+    assert_eq!(judged.regions[&RegionId(1)].0, Unknown);
+    assert!(judged.reason.contains("3 denied access"), "{judged:?}");
+}
+
 #[test]
 fn a_loss_counts_once_it_has_lasted() {
     let mut bench = Bench::new(&[3], Level::LocalQuorum);
