@@ -91,7 +91,13 @@ impl Traffic {
                 condition.places.insert(name(region), place);
             }
 
-            if let Some(absence) = StoredAbsence::of(membership, now) {
+            // The reload that enables a region also ends its wait for failback.
+            let mut membership = membership.clone();
+            if self.is_disabled(config, id, region) {
+                membership.release();
+            }
+
+            if let Some(absence) = StoredAbsence::of(&membership, now) {
                 if follows_health {
                     condition.absent.insert(name(region), absence);
                 }

@@ -49,19 +49,28 @@ impl Traffic {
         }
     }
 
+    /// Whether `disabled` keeps a service's clients out of a region, because it lists the region or
+    /// too many addresses of the service's pool there.
+    pub(super) fn is_disabled(&self, config: &Config, id: ServiceId, region: RegionId) -> bool {
+        if config.disabled.contains(&(id, region)) {
+            return true;
+        }
+
+        config.services[id].pools.get(&region).is_some_and(|pool| {
+            let verdict = self.pool(pool.id);
+            verdict.is_some_and(PoolVerdict::is_short_only_by_drains)
+                && pool.members.iter().any(|member| member.is_disabled)
+        })
+    }
+
     /// The places that `old` has kept clients out of by `disabled`, and `new` may not, with their
     /// IDs in `new`. They return like regions whose drain has ended.
     pub(super) fn enabled_places(&self, old: &Config, new: &Config) -> Vec<(ServiceId, RegionId)> {
         let mut places = Vec::from_iter(old.disabled.iter().copied());
         for (id, service) in old.services.iter() {
-            for (region, pool) in &service.pools {
-                let verdict = self.pool(pool.id);
-                if verdict.is_some_and(PoolVerdict::is_short_only_by_drains)
-                    && pool.members.iter().any(|member| member.is_disabled)
-                {
-                    places.push((id, *region));
-                }
-            }
+            let regions = service.pools.keys().copied();
+            let disabled = regions.filter(|region| self.is_disabled(old, id, *region));
+            places.extend(disabled.map(|region| (id, region)));
         }
 
         let renumbered = places.into_iter().filter_map(|(service, region)| {
