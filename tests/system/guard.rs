@@ -615,6 +615,7 @@ async fn a_barred_guard_is_known_and_a_writer_outlives_sites_that_are_slow_to_no
         region: "east".to_owned(),
         name: "server".to_owned(),
         server: GuardedServer::Postgres(data.path().to_owned()),
+        address: None,
         lease,
         stops_within,
         sites: [site.url("/"), format!("https://{}", secure.address)]

@@ -250,6 +250,7 @@ async fn a_writer_that_is_barred_after_its_lease_was_lost_holds_a_lease_while_it
         region: "east".to_owned(),
         name: "server".to_owned(),
         server: GuardedServer::Postgres(data.path().to_owned()),
+        address: None,
         lease: Duration::from_secs(20),
         stops_within: Duration::from_secs(2),
         sites: Vec::new(),

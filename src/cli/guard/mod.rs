@@ -125,6 +125,7 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
     }
 
     let guard = GuardSettings {
+        address: configured_address(&config, cluster_id, region_id, &name),
         store,
         cluster,
         region,
@@ -193,6 +194,27 @@ fn check_lease(guard: &GuardSettings, watchdog: Duration) -> Result<(), String> 
     }
 
     Ok(())
+}
+
+/// The address of the only PostgreSQL server in a region, or of the one that a guard is named after.
+fn configured_address(
+    config: &Config,
+    cluster: ClusterId,
+    region: RegionId,
+    name: &str,
+) -> Option<HostPort> {
+    let groups = config.clusters[cluster].groups.iter();
+    let members = groups.flat_map(|group| &config.groups[*group].members);
+    let addresses = Vec::from_iter(members.filter_map(|member| match &member.endpoint {
+        Endpoint::Postgres(target) if member.region == region => Some(&target.address),
+        _ => None,
+    }));
+
+    let is_only = addresses.len() == 1;
+    let mut addresses = addresses.into_iter();
+    addresses
+        .find(|address| is_only || address.to_string() == name)
+        .cloned()
 }
 
 /// The server that the arguments select.

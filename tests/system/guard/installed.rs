@@ -1,16 +1,19 @@
 //! The units of `guard --install` under a user's systemd. `make outages` runs the command itself.
 
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
+
+use rustix::process::Signal;
 
 use super::{EU, GUARD, PATIENCE, SERVER, SITE, US, configure};
 use crate::common::daemon::{BINARY, Daemon};
 use crate::common::etcd::Etcd;
 use crate::common::mysql_pair::{Kind, Server};
 use crate::common::net::Net;
-use crate::common::postgres::Postgres;
+use crate::common::postgres::{Postgres, command, give_away};
 use crate::common::systemd::Systemd;
-use crate::common::until;
+use crate::common::{Program, until};
 
 /// The directories with the templates of the units. An upgrade leaves the installed units as they
 /// are.
@@ -142,9 +145,20 @@ impl<'a> Trial<'a> {
     #[track_caller]
     fn until_reported(&self, condition: &str) {
         until(&format!("the report `{condition}`"), PATIENCE, || {
-            let (_, report) = self.etcd.ctl(0, &["get", &self.key("state/server")]);
-            report.contains(&format!(r#""condition":"{condition}""#))
+            self.report()
+                .contains(&format!(r#""condition":"{condition}""#))
         });
+    }
+
+    fn report(&self) -> String {
+        self.etcd.ctl(0, &["get", &self.key("state/server")]).1
+    }
+
+    fn move_into_unit(&self, server: &mut Postgres) {
+        server.shut_down();
+        self.until_guarded();
+        self.ctl(&["start", SERVER]);
+        self.until_reported("serving");
     }
 
     fn server_process(&self) -> String {
@@ -162,10 +176,6 @@ impl<'a> Trial<'a> {
 
     /// A crash is undone, and a stop on purpose is not.
     fn crash_and_stop(&self) {
-        self.until_guarded();
-        self.ctl(&["start", SERVER]);
-        self.until_reported("serving");
-
         let crashed = self.server_process();
         self.signal_server("KILL");
         until("the restart", PATIENCE, || {
@@ -204,8 +214,8 @@ impl<'a> Trial<'a> {
         until("the confirmation", PATIENCE, || self.has_key("stopped"));
         assert!(!process.exists() && !self.has_key("lease"));
         until("the report of the stop", PATIENCE, || {
-            let (_, report) = self.etcd.ctl(0, &["get", &self.key("state/server")]);
-            report.contains("move-7/promote has moved the writer")
+            self.report()
+                .contains("move-7/promote has moved the writer")
         });
     }
 
@@ -270,9 +280,83 @@ fn the_units_of_release_b5626cf3_still_guard_postgresql() {
 #[test]
 fn a_guard_restarts_only_a_crashed_postgresql_and_confirms_the_stop_of_a_barred_one() {
     with_postgresql(CURRENT_UNITS, |trial, eu| {
-        eu.shut_down();
+        trial.move_into_unit(eu);
         trial.crash_and_stop();
         trial.bar();
+    });
+}
+
+#[test]
+fn standby_signal_spares_only_a_server_that_has_started_with_it() {
+    with_postgresql(CURRENT_UNITS, |trial, eu| {
+        // The search for a newer timeline keeps a former primary from marking itself as a standby.
+        eu.add_settings(&["restore_command = 'sleep 2; false'"]);
+        trial.move_into_unit(eu);
+
+        let signal = eu.data().join("standby.signal");
+        std::fs::write(&signal, "").unwrap();
+        give_away(&signal);
+        std::thread::sleep(Duration::from_secs(1));
+        trial.bar();
+
+        trial.ctl(&["start", SERVER]);
+        let process = trial.server_process();
+        until("the former primary to be a standby", PATIENCE, || {
+            assert_eq!(trial.server_process(), process, "it was killed");
+            eu.try_sql("SELECT pg_is_in_recovery()").as_deref() == Ok("t")
+        });
+    });
+}
+
+#[test]
+fn a_guard_withdraws_once_another_server_has_taken_its_address() {
+    with_postgresql(CURRENT_UNITS, |trial, eu| {
+        eu.shut_down();
+        trial.until_guarded();
+
+        let copy = eu.data().with_file_name("upgraded");
+        let copied = Command::new("cp")
+            .arg("-a")
+            .args([eu.data(), &copy])
+            .status();
+        assert!(copied.unwrap().success());
+        let mut command = command(&eu.binaries().join("postgres"));
+        command.arg("-D").arg(&copy);
+        let log = copy.with_extension("log");
+        let mut other = eu
+            .host
+            .run(|| Program::start(&mut command, "upgraded", &log).may_stop());
+
+        until("`status` to name the other server", PATIENCE, || {
+            let status = trial.daemon.cli(&["status"]).out;
+            status.contains(&copy.display().to_string())
+        });
+        assert!(!trial.has_key("guard"));
+
+        // A restart of the other server must not look as if the guarded one were the writer.
+        other.signal(Signal::INT);
+        other.wait();
+        std::thread::sleep(Duration::from_secs(3));
+        assert!(!trial.has_key("guard"));
+
+        trial.ctl(&["start", SERVER]);
+        trial.until_guarded();
+    });
+}
+
+#[test]
+fn a_guard_does_not_report_a_frozen_server_as_responsive() {
+    with_postgresql(CURRENT_UNITS, |trial, eu| {
+        trial.move_into_unit(eu);
+        let is_responsive = || trial.report().contains(r#""is_responsive":true"#);
+        until("the server to be responsive", PATIENCE, is_responsive);
+
+        trial.signal_server("STOP");
+        until("the freeze to be reported", PATIENCE, || !is_responsive());
+        trial.until_reported("serving");
+
+        trial.signal_server("CONT");
+        until("the server to be responsive", PATIENCE, is_responsive);
     });
 }
 

@@ -62,6 +62,7 @@ fn a_writer_survives_a_short_partition_and_is_stopped_within_its_lease_in_a_long
         region: "east".to_owned(),
         name: "server".to_owned(),
         server: GuardedServer::Postgres(files.path().to_owned()),
+        address: None,
         lease: LEASE,
         stops_within: STOPS_WITHIN,
         sites: Vec::new(),

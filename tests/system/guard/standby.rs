@@ -41,6 +41,7 @@ async fn readiness_names_the_lost_guard_of_a_barred_standby() {
         region: "west".to_owned(),
         name: "server".to_owned(),
         server: GuardedServer::Postgres(data.path().to_owned()),
+        address: None,
         lease: Duration::from_secs(8),
         stops_within: Duration::from_secs(1),
         sites: Vec::new(),

@@ -6,7 +6,7 @@ use pointsman_base::{Now, Timestamp};
 use pointsman_region::RegionState;
 use pointsman_store_protocol::{
     ALERTS, Ahead, COPY, Changes, EVACUATIONS, Head, INCIDENTS, Key, LOSSES, PROMOTIONS, REWINDS,
-    STATE, StateKey, UNREADY,
+    STATE, StateKey, UNGUARDED, UNREADY,
 };
 use pointsman_workflow::{Engine, JournalContradiction, Mark, Replayed};
 use serde::de::DeserializeOwned;
@@ -239,11 +239,12 @@ impl Content {
 
 /// The key under which a value of the embedded store is shared; `None` if the value stays local.
 fn key_to_share<'a>(key: StateKey<'a>, value: &Value) -> Option<StateKey<'a>> {
-    const SHARED_PREFIXES: [&str; 8] = [
+    const SHARED_PREFIXES: [&str; 9] = [
         Mark::PREFIX,
         PROMOTIONS,
         LOSSES,
         REWINDS,
+        UNGUARDED,
         EVACUATIONS,
         INCIDENTS,
         ALERTS,

@@ -1,11 +1,15 @@
 //! What the other sites and the guards know about databases.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
-use pointsman_base::{Mono, RegionId};
+use pointsman_base::{Mono, Now, RegionId, Timestamp};
 use pointsman_config::Config;
-use pointsman_store_protocol::guards::{self, GuardReport, ServerCondition};
+use pointsman_store_protocol::guards::{
+    self, GuardReport, GuardRoster, ServerCondition, VouchingGuard,
+};
 use pointsman_workflow::NodeRole;
+use serde::Deserialize;
 
 use crate::Sites;
 use crate::change::SitesChange;
@@ -15,8 +19,15 @@ use crate::region_votes::has_vote;
 /// The keys below `guards/`.
 #[derive(Debug, Default)]
 pub(super) struct GuardKeys {
-    keys: BTreeSet<String>,
+    texts: BTreeMap<String, String>,
     reports: BTreeMap<String, HeardReport>,
+}
+
+/// The part of a guard's record that the sites need.
+#[derive(Deserialize)]
+struct LeaseLength {
+    #[serde(rename = "lease")]
+    seconds: u64,
 }
 
 /// The report of a guard, as this site has heard it.
@@ -40,10 +51,10 @@ impl GuardKeys {
     ) -> Option<SitesChange> {
         let before = self.reports.remove(key);
         let Some(text) = text else {
-            self.keys.remove(key);
+            self.texts.remove(key);
             return None;
         };
-        self.keys.insert(key.to_owned());
+        self.texts.insert(key.to_owned(), text.to_owned());
 
         let region = region_of_report(key)?;
         let report: GuardReport = from_json(text)?;
@@ -75,11 +86,36 @@ impl GuardKeys {
 
     /// The number of keys of one `kind` for a cluster's servers in a region.
     fn count(&self, cluster: &str, region: &str, kind: &str) -> usize {
-        let prefix = guards::of_region("", cluster, region) + kind;
-        self.keys
-            .range(prefix.clone()..)
-            .take_while(|key| key.starts_with(&prefix))
+        self.below(guards::of_region("", cluster, region) + kind)
             .count()
+    }
+
+    /// The rest of each key that begins with a prefix, and its value.
+    fn below(&self, prefix: String) -> impl Iterator<Item = (&str, &str)> {
+        let from_prefix = self.texts.range(prefix.clone()..);
+        from_prefix.map_while(move |(key, text)| Some((key.strip_prefix(&prefix)?, text.as_str())))
+    }
+
+    fn roster(&self, cluster: &str, region: &str) -> GuardRoster {
+        let prefix = guards::of_region("", cluster, region);
+        let key = |kind: &str, name: &str| format!("{prefix}{kind}{name}");
+
+        let mut vouching = Vec::new();
+        for (name, record) in self.below(key(guards::RECORDS, "")) {
+            let seconds = from_json(record).map_or(0, |length: LeaseLength| length.seconds);
+            let heard = self.reports.get(&key(guards::REPORTS, name));
+            vouching.push(VouchingGuard {
+                lease: Duration::from_secs(seconds),
+                has_lease: self.texts.contains_key(&key(guards::LEASES, name)),
+                report: heard.map(|it| it.report.clone()).unwrap_or_default(),
+            });
+        }
+
+        let withdrawal = self.below(key(guards::UNVERIFIED, "")).next();
+        GuardRoster {
+            vouching,
+            withdrawal: withdrawal.map(|(_, why)| why.to_owned()),
+        }
     }
 }
 
@@ -114,7 +150,7 @@ impl Sites {
     /// The reports of a database's guards in a region, each with the guard's name. There are none
     /// while this site's copy may be out of date.
     pub fn guard_reports(&self, cluster: &str, region: &str) -> Vec<(&str, &HeardReport)> {
-        if self.cut_off().is_some() || self.current_reports().is_none() {
+        if !self.is_copy_current() {
             return Vec::new();
         }
 
@@ -123,6 +159,29 @@ impl Sites {
         from_prefix
             .map_while(|(key, heard)| Some((key.strip_prefix(&prefix)?, heard)))
             .collect()
+    }
+
+    /// The guards of a database in a region; `None` while this site's copy may be out of date.
+    pub fn guard_roster(&self, cluster: &str, region: &str) -> Option<GuardRoster> {
+        self.is_copy_current()
+            .then(|| self.guards.roster(cluster, region))
+    }
+
+    fn is_copy_current(&self) -> bool {
+        self.cut_off().is_none() && self.current_reports().is_some()
+    }
+
+    /// The latest time, by this site's clock, at which another site has seen a writer of a database
+    /// accept writes before it lost sight of it.
+    pub fn last_write_seen_elsewhere(&self, cluster: &str, now: Now) -> Option<Timestamp> {
+        let translated = self.other_reports().filter_map(|(site, report)| {
+            let seen_at = *report.last_writes.get(cluster)?;
+            let age = self.now_at(site, now).wall.duration_since(seen_at);
+
+            // A time in the future shows that a clock has been set since.
+            now.wall.checked_sub(Duration::try_from(age).ok()?).ok()
+        });
+        translated.max()
     }
 
     /// Whether each of a region's `servers` has a guard, and all their leases have expired.

@@ -120,7 +120,9 @@ pub use self::readiness_results::PeerTests;
 pub use self::recovery::{RECOVERY_INCIDENT, StoreReview};
 pub use self::region_votes::{Consensus, spare_sites};
 pub use self::report::{LISTED_MAX, LocalFacts};
-pub use self::site_report::{DatabaseRoles, RegionRoles, ScopeSightings, Sighting, SiteReport};
+pub use self::site_report::{
+    DatabaseRoles, LastWrites, RegionRoles, ScopeSightings, Sighting, SiteReport,
+};
 pub use self::spill::{PeerPools, PoolReport};
 pub use self::view::SiteView;
 pub use databases::{GuardCounts, HeardReport};

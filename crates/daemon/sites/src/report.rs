@@ -9,7 +9,7 @@ use pointsman_health_tracker::CheckFingerprint;
 use pointsman_store_protocol::{Changes, Head};
 
 use crate::content::to_json;
-use crate::site_report::{DatabaseRoles, ScopeSightings, Sighting, SiteReport};
+use crate::site_report::{DatabaseRoles, LastWrites, ScopeSightings, Sighting, SiteReport};
 use crate::{AdviceCause, PoolReport, Sites};
 
 /// Maximum number of services, and of triggers, that a report lists.
@@ -34,6 +34,8 @@ pub struct LocalFacts {
     pub databases: DatabaseRoles,
     /// The databases whose writer has been gone for their `failover_after`, each with its region.
     pub lost_writers: BTreeMap<String, String>,
+    /// The databases whose writer it no longer sees accept writes.
+    pub last_writes: LastWrites,
     /// New or changed checks that have passed.
     pub first_passes: Vec<CheckFingerprint>,
     /// It cannot reach a region that a failover or a fence needs, and another site can.
@@ -97,6 +99,7 @@ impl Sites {
             scopes: facts.scopes,
             databases: facts.databases,
             lost_writers: facts.lost_writers,
+            last_writes: facts.last_writes,
             first_passes: facts.first_passes,
             answers: facts.answers,
             triggers: facts.triggers,

@@ -42,6 +42,9 @@ pub struct SiteReport {
     /// The databases whose writer has been gone for their `failover_after`, each with its region.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) lost_writers: BTreeMap<String, String>,
+    /// The databases whose writer it no longer sees accept writes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) last_writes: LastWrites,
     /// New or changed checks that have passed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) first_passes: Vec<CheckFingerprint>,
@@ -195,6 +198,9 @@ pub type RegionRoles = BTreeMap<String, NodeRole>;
 /// The [`RegionRoles`] of each database. The `Arc` makes an unchanged report cheap to build and to
 /// compare.
 pub type DatabaseRoles = Arc<BTreeMap<String, RegionRoles>>;
+
+/// For each database, when a site has last seen its writer accept writes, by that site's clock.
+pub type LastWrites = Arc<BTreeMap<String, Timestamp>>;
 
 /// The scopes that one site sees differently from their region, by region.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -13,6 +13,8 @@ pub const LEASES: &str = "lease/";
 pub const BARRED: &str = "barred";
 /// Follows a region's prefix in the key of a [`GuardReport`]; the guard's name follows.
 pub const REPORTS: &str = "state/";
+/// Follows a region's prefix in the key that says why a guard does not vouch for its server.
+pub const UNVERIFIED: &str = "unverified/";
 
 /// A guard's clock may run slower than etcd's clock by at most 1/`CLOCK_RATE`.
 const CLOCK_RATE: u32 = 10;
@@ -44,12 +46,49 @@ pub struct GuardReport {
     /// The server accepts no writes, and would accept none after a start.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_standby: bool,
+    /// The server has finished its start, and is not frozen. It may be about to stop. Guards of
+    /// 0.3.0 and earlier never report this, and report a frozen server as serving.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_responsive: bool,
     /// The guard has restarted the server so often that it is in a crash loop.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keeps_crashing: bool,
     /// The last time since the host's boot that the guard has stopped the server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_stop: Option<GuardStop>,
+}
+
+impl GuardReport {
+    /// Whether the guard watches a running primary, which may be frozen or about to stop.
+    pub fn has_running_primary(&self) -> bool {
+        let runs = self.condition == Some(ServerCondition::Serving) || self.is_responsive;
+        runs && !self.is_standby
+    }
+
+    /// Whether the guard watches a primary that can serve its clients.
+    pub fn has_working_primary(&self) -> bool {
+        self.condition == Some(ServerCondition::Serving) && self.is_responsive && !self.is_standby
+    }
+}
+
+/// What etcd has about the guards of a database in one region.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct GuardRoster {
+    /// The guards that vouch for their servers.
+    pub vouching: Vec<VouchingGuard>,
+    /// Why another guard does not.
+    pub withdrawal: Option<String>,
+}
+
+/// A guard that has a record in etcd.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct VouchingGuard {
+    /// The length of its lease.
+    pub lease: Duration,
+    /// That lease has not expired.
+    pub has_lease: bool,
+    /// The default if it reports nothing.
+    pub report: GuardReport,
 }
 
 /// The state of a server, as its guard sees it.

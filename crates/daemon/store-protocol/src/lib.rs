@@ -21,7 +21,7 @@ pub use key::{COPY, ENDED, Key, OPEN, STATE, is_copy_key, state_key_of_copy};
 pub use outbox::{Limit, Outbox, Values, Write, Written};
 pub use protocol::{Changes, Head, Leader, LeaderWrite, SharedEvent, SharedWork, StoreUsage};
 pub use state_key::{
-    ALERTS, CEILING, EVACUATIONS, INCIDENTS, LOSSES, PROMOTIONS, REWINDS, SETS, StateKey, UNREADY,
-    ZONES,
+    ALERTS, CEILING, EVACUATIONS, INCIDENTS, LOSSES, PROMOTIONS, REWINDS, SETS, StateKey,
+    UNGUARDED, UNREADY, ZONES,
 };
 pub use stored::{StateChange, Stored};

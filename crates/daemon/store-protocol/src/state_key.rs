@@ -12,6 +12,9 @@ pub const PROMOTIONS: &str = "promotion/";
 pub const LOSSES: &str = "loss/";
 /// Prefix of the keys with the rewinds of a database; the cluster's name follows.
 pub const REWINDS: &str = "rewind/";
+/// Prefix of the keys of the regions whose guards do not protect the writer; `CLUSTER/REGION`
+/// follows.
+pub const UNGUARDED: &str = "unguarded/";
 
 /// Prefix of the keys with the last evacuation of each region; its name follows.
 pub const EVACUATIONS: &str = "evacuation/";

@@ -19,6 +19,7 @@ mod guard;
 mod http;
 mod notify;
 mod patronictl;
+mod pg_control;
 mod pooler;
 mod ready;
 mod remote;

@@ -16,7 +16,7 @@ use pointsman_promotion::RegionGuards;
 use pointsman_store_protocol::guards::{
     LEASES, REPORTS, ServerCondition, margin, of_cluster, of_region,
 };
-use pointsman_workflow::{ReadinessFinding, RetryAdvice};
+use pointsman_workflow::{DatabaseOp, ReadinessFinding, RetryAdvice};
 
 use crate::outcome::{CallResult, not_applied};
 use crate::platform::{AttemptProgress, CallDeadline, GuardStore, Platform};
@@ -28,6 +28,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const OVERDUE_AFTER: Duration = Duration::from_millis(500);
 /// Time limit of a read, including a connection and a login at a distant member.
 const READ_MAX: Duration = Duration::from_secs(8);
+/// A guard renews its lease every second, and etcd rounds the remaining time down to seconds. The
+/// rest is for a slow link.
+const RENEWED_WITHIN: Duration = Duration::from_secs(4);
 
 /// What a stage has seen of a region's guards before it bars them. The default is nothing.
 #[derive(Debug, Default)]
@@ -86,17 +89,43 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
             .any(proves_guards))
     }
 
-    /// The guards of a region with this many servers.
-    pub(crate) async fn of_region(&self, region: &str, servers: usize) -> RegionGuards {
+    /// The guards of a region.
+    pub(crate) async fn of_region(&self, op: &DatabaseOp, region: &str) -> RegionGuards {
         if self.agents.guard_store().is_none() {
             return RegionGuards::default();
         }
 
         let stored = self.read(region).await.unwrap_or_default();
+        let servers = op.nodes.iter().filter(|node| node.region == region).count();
+        let can_rely =
+            stored.guards.len() >= servers && !op.context.unguarded_regions.contains(region);
+        let does_application_work = op.context.working_region.as_deref() == Some(region);
+
         RegionGuards {
-            lease: (stored.guards.len() >= servers).then(|| stored.longest()),
+            lease: can_rely.then(|| stored.longest()),
             would_stop_writer: stored.lacks_lease(false),
+            has_working_writer: does_application_work && self.report_working_primary(&stored).await,
         }
+    }
+
+    /// Whether a guard reports a primary that serves, and has just renewed its lease. After a power
+    /// cut, the same report stays in etcd until the lease ends.
+    async fn report_working_primary(&self, stored: &StoredGuards) -> bool {
+        for (name, guard) in &stored.guards {
+            if let Some(report) = stored.reports.get(name)
+                && report.report.has_working_primary()
+                && let Some(left) = self.time_left(report.lease).await
+                && left + RENEWED_WITHIN >= Duration::from_secs(guard.lease)
+            {
+                return true;
+            }
+        }
+        false
+    }
+
+    async fn time_left(&self, lease: i64) -> Option<Duration> {
+        let answer = ask(self.agents, EtcdRequest::TimeToLive(lease)).await;
+        answer.ok()?.time_left().ok()
     }
 
     /// Reads the reports and leases of a region's guards. If that fails, the bar will fail too, and
@@ -183,8 +212,7 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
         // Guards of earlier releases renew four times per lease. etcd rounds the time down.
         let length = Duration::from_secs(guard.lease);
         let usual_min = (length - length / 4).saturating_sub(Duration::from_secs(1));
-        let answer = ask(self.agents, EtcdRequest::TimeToLive(lease)).await;
-        let time_left = answer.ok().and_then(|it| it.time_left().ok());
+        let time_left = self.time_left(lease).await;
         time_left.is_some_and(|left| left < usual_min)
     }
 
@@ -373,7 +401,12 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
     }
 
     /// What is wrong with the guards of a region whose server answers. `writes`: it is the writer.
-    pub(crate) async fn trouble(&self, region: &str, writes: bool) -> Option<ReadinessFinding> {
+    pub(crate) async fn trouble(
+        &self,
+        op: &DatabaseOp,
+        region: &str,
+        writes: bool,
+    ) -> Option<ReadinessFinding> {
         let cluster = self.cluster;
         let stored = self.read(region).await.ok()?;
         if let Some((_, why)) = stored
@@ -404,6 +437,14 @@ impl<'a, P: Platform> ClusterGuards<'a, P> {
             return Some(ReadinessFinding::stops(format!(
                 "the guard in {region} has no lease, and {what}: start it, or run `pointsman guard \
                  {cluster} {region} {removal}"
+            )));
+        }
+
+        if writes && op.context.unguarded_regions.contains(region) {
+            return Some(ReadinessFinding::stops(format!(
+                "a failover from {region} would need an approval, because its guard does not watch \
+                 the server that commits there: run `pointsman install` on that host again, or \
+                 `pointsman guard {cluster} {region} --install`"
             )));
         }
 

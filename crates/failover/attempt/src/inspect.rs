@@ -1,6 +1,6 @@
 //! The calls that only observe a database.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -44,7 +44,7 @@ pub async fn readiness<S: ServerSession>(
     let mut findings = promotion::readiness(survey.snapshot(), &earlier, op);
     for (id, state) in survey.snapshot().reachable() {
         let writes = state.role != WriteRole::Standby;
-        findings.extend(guards.trouble(&op.nodes[id].region, writes).await);
+        findings.extend(guards.trouble(op, &op.nodes[id].region, writes).await);
         if let Some(setting) = op.context.failover_after.map(FailoverAfter::new) {
             findings.extend(guards.unsuitable_lease(&op.nodes[id].region, setting).await);
         }
@@ -66,14 +66,11 @@ async fn guards_by_region<P: Platform>(
     guards: &ClusterGuards<'_, P>,
     op: &DatabaseOp,
 ) -> BTreeMap<String, RegionGuards> {
-    let mut servers = BTreeMap::<&str, usize>::new();
-    for node in &op.nodes {
-        *servers.entry(&node.region).or_default() += 1;
-    }
+    let regions = BTreeSet::from_iter(op.nodes.iter().map(|node| node.region.as_str()));
 
     let mut by_region = BTreeMap::new();
-    for (region, servers) in servers {
-        by_region.insert(region.to_owned(), guards.of_region(region, servers).await);
+    for region in regions {
+        by_region.insert(region.to_owned(), guards.of_region(op, region).await);
     }
     by_region
 }

@@ -332,17 +332,11 @@ impl<'a, S: ServerSession> Survey<'a, S> {
             .collect();
         for (id, absence) in absent {
             let region = &task.op.nodes[id].region;
-            let servers = task
-                .op
-                .nodes
-                .iter()
-                .filter(|node| node.region == *region)
-                .count();
-            absence.guarded = ClusterGuards::new(task.agents, &task.op.cluster)
-                .of_region(region, servers)
-                .await
-                .lease
-                .is_some();
+            let guards = ClusterGuards::new(task.agents, &task.op.cluster);
+            let guards = guards.of_region(task.op, region).await;
+
+            absence.guarded = guards.lease.is_some();
+            absence.serves_clients = absence.down && guards.has_working_writer;
         }
     }
 }
@@ -536,6 +530,7 @@ fn absence(failure: &Failure) -> Absence {
         denied: failure.class == FailureClass::Denied,
         garbled: failure.class == FailureClass::Malformed,
         guarded: false,
+        serves_clients: false,
         stuck: None,
     }
 }

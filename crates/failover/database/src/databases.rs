@@ -1,6 +1,7 @@
 //! All databases of a site: takes observations, and queues what must be stored.
 
 mod calls;
+mod hearsay;
 mod promotions;
 mod restores;
 mod rewinds;
@@ -12,13 +13,15 @@ use std::time::Duration;
 use pointsman_base::{ClusterId, Now, ServiceId, Timestamp};
 use pointsman_cluster::{RewindRecord, Round, WriterLog};
 use pointsman_config::Config;
-use pointsman_store_protocol::{PROMOTIONS, REWINDS, StateChange, StateKey, Stored};
+use pointsman_store_protocol::{PROMOTIONS, REWINDS, StateChange, StateKey, Stored, UNGUARDED};
 use pointsman_workflow::{DatabaseOp, Departures, Engine, Workflow};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+pub use self::hearsay::Hearsay;
 use self::promotions::PromotionRecord;
 use crate::followers::{self, Followers};
+use crate::guarded::GuardGap;
 use crate::log::{self, Log, database_servers, spans_regions};
 use crate::missed::{self, MissedPromotions};
 use crate::model::{DatabaseModel, ModelEvent, Observer};
@@ -42,6 +45,7 @@ pub struct Databases {
     // The leader site writes these to the shared state.
     promotions: Stored<PromotionRecord>,
     rewinds: Stored<RewindRecord>,
+    unguarded: Stored<GuardGap>,
     missed: MissedPromotions,
 
     /// Promotions since the last conclusion: the cluster, and the region of its new writer.
@@ -66,6 +70,7 @@ impl Default for Databases {
             by_service: BTreeMap::new(),
             promotions: Stored::read(PROMOTIONS, &BTreeMap::new()),
             rewinds: Stored::read(REWINDS, &BTreeMap::new()),
+            unguarded: Stored::read(UNGUARDED, &BTreeMap::new()),
             missed: MissedPromotions::default(),
             promoted: Vec::new(),
             with_ended_call: BTreeSet::new(),
@@ -160,12 +165,14 @@ impl Databases {
     pub fn reread(&mut self, state: &BTreeMap<String, Value>) {
         self.promotions = Stored::read(PROMOTIONS, state);
         self.rewinds = Stored::read(REWINDS, state);
+        self.unguarded = Stored::read(UNGUARDED, state);
     }
 
     /// Applies a change of the shared state that the leader site has written.
     pub fn follow(&mut self, key: &str, text: Option<&str>) {
         self.promotions.follow(key, text);
         self.rewinds.follow(key, text);
+        self.unguarded.follow(key, text);
     }
 
     /// Records a round of probes, if its group is a database that spans regions.
@@ -187,6 +194,7 @@ impl Databases {
         self.share_rewinds(cluster, observer.is_leader);
         let database = entry(&mut self.by_name, cluster);
         database.log.record_round(config, round, now);
+        database.note_known_position(round, now);
         self.share_rewinds(cluster, observer.is_leader);
 
         self.locate_writer(config, round, now);
@@ -426,8 +434,8 @@ impl Databases {
         self.by_service.get(&service).cloned().unwrap_or_default()
     }
 
-    /// A number that changes whenever a server's role or replication does, in a database that a
-    /// workflow moves.
+    /// A number that changes whenever a server's role, its replication or the worth of its guard
+    /// does, in a database that a workflow moves.
     pub fn role_changes(&self) -> u64 {
         self.role_changes
     }
@@ -459,6 +467,7 @@ impl Databases {
     pub fn take_shared_changes(&mut self) -> Vec<StateChange> {
         let mut changes = self.promotions.take_changes();
         changes.extend(self.rewinds.take_changes());
+        changes.extend(self.unguarded.take_changes());
         changes
     }
 }

@@ -17,6 +17,7 @@
 
 mod databases;
 mod followers;
+mod guarded;
 mod log;
 mod missed;
 mod model;
@@ -26,9 +27,11 @@ mod role;
 mod status;
 mod succession;
 mod topology;
+mod unseen;
 mod writer;
 
-pub use databases::Databases;
+pub use databases::{Databases, Hearsay};
+pub use guarded::GuardGap;
 pub use log::database_servers;
 pub use missed::{MissedPromotion, MissedPromotions};
 pub use model::{DatabaseModel, ModelEvent, Observer};

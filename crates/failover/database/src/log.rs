@@ -10,6 +10,8 @@ use pointsman_cluster::{Durability, Rewinds, Round, WriterLog};
 use pointsman_config::{ClusterKind, Config, Group, SystemFamily};
 use serde::{Deserialize, Serialize};
 
+use crate::unseen::UnseenLife;
+
 /// Prefix of the state keys; the cluster's name follows.
 pub(crate) const KEY: &str = "position/";
 /// The shortest time between two writes of one changed position.
@@ -27,6 +29,8 @@ pub(crate) struct LogRecord {
     pub(crate) rewinds: Rewinds,
     #[serde(default)]
     pub(crate) durability: Durability,
+    #[serde(default)]
+    pub(crate) unseen_life: UnseenLife,
 }
 
 /// The record of a writer's log, and what this process has last stored of it.
@@ -78,6 +82,7 @@ impl Log {
         servers: Option<&Vec<String>>,
     ) -> Self {
         record.log.resume_watch();
+        record.unseen_life.resume(record.log.last());
 
         // An earlier release stored positions without addresses.
         if !record.log.has_addresses()
@@ -98,6 +103,7 @@ impl Log {
     pub(crate) fn record_round(&mut self, config: &Config, round: &Round, now: Now) {
         let group = &config.groups[round.group];
         let servers = addresses(group);
+        let unseen_life = self.record.as_ref().map(|it| it.unseen_life.clone());
         let (previous_log, mut rewinds, mut durability) = match self.record.take() {
             Some(mut record) => {
                 record.log.arrange(&servers);
@@ -120,6 +126,7 @@ impl Log {
             log,
             rewinds,
             durability,
+            unseen_life: unseen_life.unwrap_or_default(),
         });
     }
 

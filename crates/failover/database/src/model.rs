@@ -1,5 +1,6 @@
 //! One database: what its servers have last reported, and what is remembered of earlier rounds.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pointsman_base::{Mono, Now, Timestamp};
@@ -9,11 +10,13 @@ use pointsman_cluster::{
 use pointsman_workflow::{DatabaseOp, Departures, NodeRole, SeenDatabase};
 
 use crate::followers::Followers;
+use crate::guarded::GuardComparison;
 use crate::log::{Log, LogRecord};
 use crate::regions::Regions;
 use crate::restart::{Restarts, WriterRestart};
 use crate::succession::{AcknowledgedWrites, Succession, WriterMove};
 use crate::topology::Topology;
+use crate::unseen::{Testimony, UnseenLife};
 use crate::writer::WriterLocation;
 
 /// What is known about one database. Servers are identified by their position in the configuration.
@@ -39,6 +42,12 @@ pub struct DatabaseModel {
     pub(crate) followers: Option<Followers>,
     pub(crate) succession: Succession,
     pub(crate) restarts: Restarts,
+    /// By region.
+    pub(crate) guard_comparisons: BTreeMap<String, GuardComparison>,
+    /// Other sites see the writer accept writes.
+    pub(crate) site_testimony: Testimony,
+    /// The writer's guard reports that it serves, and the application in its region works.
+    pub(crate) guard_testimony: Testimony,
 }
 
 /// The state of the site that has probed a database.
@@ -73,6 +82,7 @@ impl DatabaseModel {
             log,
             rewinds: Rewinds::default(),
             durability: Durability::default(),
+            unseen_life: UnseenLife::default(),
         });
         database
     }
@@ -216,6 +226,17 @@ impl DatabaseModel {
                 Followers::clues(self.followers.as_ref(), topology, addresses_have_worked)
             }
             _ => WriterClues::default(),
+        }
+    }
+
+    /// Records when a round has shown the writer's position. Like the log, this takes every round.
+    pub(crate) fn note_known_position(&mut self, round: &Round, now: Now) {
+        if let Some(op) = &self.op
+            && let Some(record) = &mut self.log.record
+            && round.views.len() == op.nodes.len()
+        {
+            let topology = Topology::new(op, &round.views);
+            record.unseen_life.record_round(topology, now);
         }
     }
 

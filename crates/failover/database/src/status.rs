@@ -100,6 +100,8 @@ pub enum GuardState {
     NoLease,
     /// Only some servers have a guard.
     Incomplete,
+    /// The guards do not watch the server that commits, so no promotion relies on them.
+    Mismatched,
     /// This site cannot read the guards' keys.
     #[serde(other)]
     Unknown,

@@ -59,6 +59,8 @@ pub struct Guard {
     patroni: PatroniCluster,
     /// The role that the server or its files show.
     observed_role: GuardedRole,
+    /// See [`ServerSighting::is_responsive`].
+    is_responsive: bool,
     /// The server has changed since the last pause ended, so the next pause is skipped.
     has_news: bool,
     /// Set while the host shuts down: when the guard ceases to wait for the server's stop.
@@ -113,6 +115,7 @@ impl Guard {
             restarts: Restarts::default(),
             patroni: PatroniCluster::default(),
             observed_role: role.clone(),
+            is_responsive: false,
             has_news: false,
             shutdown_until: None,
             checked: held.clone(),
@@ -185,6 +188,7 @@ impl Guard {
     pub fn handle_sighting(&mut self, sighting: ServerSighting, now: Mono) {
         self.state.placement = sighting.placement;
         self.state.is_data_unused = sighting.is_data_unused;
+        self.is_responsive = sighting.is_responsive;
 
         if let Some(activity) = sighting.activity {
             self.restart_if_crashed(activity, now);
@@ -318,6 +322,7 @@ impl Guard {
         report.condition = self.restarts.condition(now);
         report.keeps_crashing = self.restarts.keeps_crashing(now);
         report.is_standby = report.condition.is_some() && state.role == GuardedRole::Reader;
+        report.is_responsive = report.condition.is_some() && self.is_responsive;
     }
 
     fn continue_shutdown(&mut self, now: Mono) {

@@ -13,8 +13,8 @@
 //! guard would take a lease when the bar is lifted.
 //!
 //! A guard *vouches* for its server while etcd may have its record, and stops it only then. It
-//! withdraws the record before a clean exit, and while the server runs where systemd would not stop
-//! it ([`ServerPlacement`]). Promotions then ask.
+//! withdraws the record before a clean exit, while the server runs where systemd would not stop it,
+//! and once another server has taken its address ([`ServerPlacement`]). Promotions then ask.
 //!
 //! If etcd is lost completely, no lease can be renewed. A writer then continues for as long as
 //! every site reports to the guard that it cannot reach etcd either, because no site promotes
@@ -30,7 +30,7 @@
 //! guard has said that it may run, so that proof stays true.
 //!
 //! A guard also reports what its server does (`activity`), and restarts it after a crash
-//! (`restarts`). A report only makes the sites wait or hurry. No promotion relies on it.
+//! (`restarts`). A report makes the sites wait, hurry or ask. It never permits a promotion.
 //!
 //! [`Guard`] is a state machine without I/O. `pointsman guard` connects it to etcd and systemd, and
 //! the simulation to their models. The promotion's side is in `pointsman_attempt`.

@@ -3,12 +3,12 @@
 use pointsman_base::Mono;
 use pointsman_etcd_protocol::messages::{Compare, Done, Expected, Operation, Range, Transaction};
 use pointsman_etcd_protocol::{EtcdRequest, EtcdResponse};
-use pointsman_store_protocol::guards::{GuardReport, LEASES, RECORDS, REPORTS};
+use pointsman_store_protocol::guards::{GuardReport, LEASES, RECORDS, REPORTS, UNVERIFIED};
 
 use super::exchange::Sent;
 use super::role::{GuardedRole, ServerPlacement};
 use super::rules::{Held, Stance, stance};
-use super::stored::{BARRED, GuardRecord, PRESENT, STOPPED, StoredGuards, UNVERIFIED};
+use super::stored::{BARRED, GuardRecord, PRESENT, STOPPED, StoredGuards};
 use super::terms::GuardTerms;
 use super::trust::Permission;
 
@@ -202,6 +202,7 @@ impl Renewal {
                 // The report is written only once under a bar, so its condition would get old.
                 let report = GuardReport {
                     condition: None,
+                    is_responsive: false,
                     keeps_crashing: false,
                     ..state.report.clone()
                 };

@@ -13,6 +13,8 @@ pub struct ServerSighting {
     pub placement: ServerPlacement,
     /// `None` if that is unknown, or if Patroni manages the server.
     pub activity: Option<ServerActivity>,
+    /// The server has finished its start, and is not frozen.
+    pub is_responsive: bool,
     /// The server's unit has no process, and no other process uses the server's data.
     pub is_data_unused: bool,
 }

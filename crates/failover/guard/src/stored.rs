@@ -6,11 +6,9 @@ use std::time::Duration;
 use pointsman_base::Timestamp;
 use pointsman_etcd_protocol::below;
 use pointsman_etcd_protocol::messages::{Operation, Pair, Range, Transaction};
-use pointsman_store_protocol::guards::{GuardReport, LEASES, RECORDS, REPORTS};
+use pointsman_store_protocol::guards::{GuardReport, LEASES, RECORDS, REPORTS, UNVERIFIED};
 use serde::{Deserialize, Serialize};
 
-/// Follows a region's prefix in the key that says why a guard does not vouch for its server.
-pub(crate) const UNVERIFIED: &str = "unverified/";
 /// Follows a region's prefix in the key that the guard of a barred server keeps.
 pub(crate) const PRESENT: &str = "present/";
 /// Follows a region's prefix in the key by which a guard confirms that its server accepts no writes

@@ -27,8 +27,19 @@ impl Estimate {
             self.doubt,
             Some(Doubt::NeverFollowed | Doubt::UnfinishedMove | Doubt::Usurped)
         );
-        self.at_least
+        self.stated()
             .filter(|loss| loss.amount() > 0 || !has_other_history)
+    }
+
+    /// The lower bound that a question states. For a writer that has continued unseen, a bound of
+    /// zero would suggest that little is lost.
+    pub fn stated(self) -> Option<KnownLoss> {
+        let has_continued = matches!(
+            self.doubt,
+            Some(Doubt::Outlived(_) | Doubt::StillCommitting)
+        );
+        self.at_least
+            .filter(|loss| loss.amount() > 0 || !has_continued)
     }
 }
 
@@ -52,6 +63,10 @@ pub(super) enum Doubt {
     Unflushed,
     /// Nothing observed the writer for this long before it was found to be lost.
     Unobserved(Duration),
+    /// The writer has lived for at least this long after its last known position.
+    Outlived(Duration),
+    /// The writer works, and no standby that answers gets its log.
+    StillCommitting,
 }
 
 /// Estimates what is lost if `candidate` becomes the writer. `position`: how much of the log is not
@@ -159,8 +174,11 @@ pub(super) fn estimate(
         .chain(by_stream)
         .min()
         .unwrap_or(Duration::MAX);
+    let unseen_life = case.op().context.unseen_life;
     let doubt = if log.was_rewound() {
         Some(Doubt::Rewound)
+    } else if unseen_life > case.op().maximum_lag.time {
+        Some(Doubt::Outlived(unseen_life))
     } else {
         (unobserved > case.op().maximum_lag.time).then_some(Doubt::Unobserved(unobserved))
     };

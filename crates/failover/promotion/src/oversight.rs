@@ -95,6 +95,8 @@ pub enum Problem {
     DivergedStandbys(Vec<usize>),
     /// These standbys have replication slots without a consumer, with these names.
     IdleSlots(Vec<(usize, Vec<String>)>),
+    /// No guard would stop this writer, although its region has guards. The clause says why.
+    UnguardedWriter(usize, String),
 }
 
 /// The result of [`assess`].

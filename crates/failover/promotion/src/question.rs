@@ -34,6 +34,12 @@ pub(super) fn promotion(
             sites.join(", ")
         )
     }));
+    text.extend(unseen.serving_region.map(|region| {
+        format!(
+            "The guard in {region} reports that the writer serves, and the application there \
+             passes its check. Look for a firewall rule or a route that hides the writer."
+        )
+    }));
     text.extend(
         unseen
             .connected
@@ -203,11 +209,19 @@ fn loss(case: Case<'_>, new: &str, estimate: &Estimate) -> Vec<String> {
                  (maximum_lag_time_on_failover is {time})",
                 show_span(whole_seconds(span))
             ),
+            Doubt::Outlived(span) => format!(
+                "the old writer kept working for at least {} after {new} last heard from it \
+                 (maximum_lag_time_on_failover is {time})",
+                show_span(whole_seconds(span))
+            ),
+            Doubt::StillCommitting => {
+                format!("the old writer is still working, and {new} receives nothing from it")
+            }
         };
         text.push(format!("The loss is unknown: {why}."));
     }
 
-    if let Some(loss) = estimate.at_least {
+    if let Some(loss) = estimate.stated() {
         text.push(format!(
             "If {new} is promoted, {}.",
             loss.describe(op.unit(), new, case.snapshot.at)

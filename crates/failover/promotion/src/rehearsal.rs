@@ -18,6 +18,8 @@ pub struct RegionGuards {
     pub lease: Option<Duration>,
     /// They have no lease, and would stop a new writer.
     pub would_stop_writer: bool,
+    /// One of them reports a primary that serves, and the region's application works.
+    pub has_working_writer: bool,
 }
 
 /// The verdicts on a promotion of each region, after the loss of each other region and of the
@@ -132,6 +134,7 @@ fn without(before: &Snapshot, op: &DatabaseOp, lost: &[ServerId], with_provider:
                     denied: false,
                     garbled: false,
                     guarded: false,
+                    serves_clients: false,
                     stuck: None,
                 });
             }

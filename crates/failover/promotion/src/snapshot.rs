@@ -73,6 +73,8 @@ pub struct Absence {
     pub garbled: bool,
     /// Every server of its region has a guard.
     pub guarded: bool,
+    /// A guard in its region reports a primary that serves, and the application there works.
+    pub serves_clients: bool,
     /// It answers, but cannot be fenced.
     pub stuck: Option<Stuck>,
 }
@@ -106,6 +108,7 @@ impl From<Stuck> for Absence {
             denied: false,
             garbled: false,
             guarded: false,
+            serves_clients: false,
             stuck: Some(stuck),
         }
     }

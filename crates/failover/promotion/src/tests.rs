@@ -155,6 +155,7 @@ fn snapshot<const N: usize>(servers: [Option<ReportedState>; N]) -> Snapshot {
         garbled: false,
         stuck: None,
         guarded: false,
+        serves_clients: false,
     };
     Snapshot::new(
         servers

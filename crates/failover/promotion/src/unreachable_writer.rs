@@ -32,6 +32,8 @@ pub(super) struct UnreachableRisks<'a> {
     pub connected: Vec<(ServerId, &'a Stream)>,
     /// The regions of suspects in which other sites see a writer, each with those sites.
     pub sighted: Vec<&'a (String, Vec<String>)>,
+    /// The region of a suspect that serves its clients, according to its guard.
+    pub serving_region: Option<&'a str>,
     /// A writer that cannot be fenced may still work: it only lacks connections, or no check has
     /// noticed its pause.
     pub may_work: bool,
@@ -111,6 +113,10 @@ impl<'a> UnreachableRisks<'a> {
                 .iter()
                 .filter(|(region, _)| is_suspect(region))
                 .collect(),
+            serving_region: elsewhere
+                .iter()
+                .find(|(_, absence)| absence.serves_clients)
+                .map(|(id, _)| case.region(*id)),
             may_work: absent
                 .clone()
                 .filter_map(|(_, absence)| absence.stuck)
@@ -138,6 +144,13 @@ impl<'a> UnreachableRisks<'a> {
                 .any(|(_, stream)| stream.closes_in().is_none())
         {
             unseen.hazards.push(Hazard::StillConnected);
+        }
+
+        // The loss grows while the operator decides, and an approval must still cover it then.
+        if unseen.writer_commits_alone()
+            && let Some(estimate) = &mut unseen.estimate
+        {
+            estimate.doubt.get_or_insert(Doubt::StillCommitting);
         }
 
         match unseen.estimate {
@@ -182,9 +195,19 @@ impl<'a> UnreachableRisks<'a> {
     }
 
     pub fn writer_is_alive(&self) -> bool {
-        self.may_work
-            || !self.sighted.is_empty()
-            || self.connected.iter().any(|(_, stream)| stream.is_alive())
+        self.may_work || self.is_seen_working() || self.has_live_stream()
+    }
+
+    fn writer_commits_alone(&self) -> bool {
+        self.is_seen_working() && !self.has_live_stream()
+    }
+
+    fn is_seen_working(&self) -> bool {
+        !self.sighted.is_empty() || self.serving_region.is_some()
+    }
+
+    fn has_live_stream(&self) -> bool {
+        self.connected.iter().any(|(_, stream)| stream.is_alive())
     }
 
     /// Waits while a message may yet show that the writer is alive.

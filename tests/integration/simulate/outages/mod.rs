@@ -15,6 +15,8 @@ mod rehearsals;
 mod restarts;
 mod scripted;
 mod teams;
+mod unguarded;
+mod unseen_writer;
 
 use std::time::Duration;
 

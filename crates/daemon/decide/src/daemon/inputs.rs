@@ -98,6 +98,11 @@ impl Daemon {
             self.oversight
                 .retry_obligations(&mut self.engine, cluster, &events);
 
+            if let Some(hearsay) = self.oversight.hearsay(situation!(self), cluster, now) {
+                self.databases
+                    .hear(cluster, &hearsay, observer.is_leader, now);
+            }
+
             // This precedes the conclusion, in which a trigger could start a failover.
             if let Some(owed) = self
                 .oversight

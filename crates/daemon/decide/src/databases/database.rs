@@ -5,7 +5,7 @@ mod restore_fences;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pointsman_base::{ClusterId, Mono, ServiceId};
+use pointsman_base::{ClusterId, Mono, ServiceId, Timestamp};
 use pointsman_cluster::NodeView;
 use pointsman_database::{Topology, facts, role};
 use pointsman_routing::Setup;
@@ -37,6 +37,8 @@ pub(crate) struct Database {
     /// For each region, since when only other sites have had any reply from it. A refused
     /// connection counts as a reply, so the time is kept when a server there crashes.
     pub(super) cut_off_since: BTreeMap<String, Mono>,
+    /// When this site has last seen a server accept writes.
+    pub(super) wrote_at: Option<Timestamp>,
     /// For each server, the last obligation that was opened to restore its fence.
     fence_backoffs: BTreeMap<usize, restore_fences::Backoff>,
     /// Since when the only writer has been another server than the promoted one.
@@ -136,6 +138,7 @@ impl Database {
             views: Arc::default(),
             hidden: BTreeMap::new(),
             cut_off_since: BTreeMap::new(),
+            wrote_at: None,
             fence_backoffs: BTreeMap::new(),
             superseded_since: None,
         }

@@ -1,6 +1,7 @@
 //! The texts of alerts and events about databases. Each starts with the impact on clients.
 
 use pointsman_cluster::NodeView;
+use pointsman_database::GuardGap;
 use pointsman_workflow::{NodeRole, Promotion};
 
 use super::database::Database;
@@ -29,6 +30,9 @@ pub(crate) fn impact(database: &Database, problem: &Problem) -> String {
             names(database, servers.iter().copied())
         ),
         Problem::IdleSlots(_) => format!("Disks of `{cluster}` can fill up"),
+        Problem::UnguardedWriter(..) => {
+            format!("Clients are not affected, but a failover of `{cluster}` needs an approval")
+        }
         Problem::LoweredDurability(_) | Problem::Asynchronous(..) => {
             format!("Writes to `{cluster}` can be lost with one server")
         }
@@ -80,6 +84,7 @@ pub(crate) fn cause(
         Problem::DivergedStandbys(_) => {
             "the writer's log went backwards, as after a restore".to_owned()
         }
+        Problem::UnguardedWriter(_, why) => why.clone(),
         Problem::IdleSlots(slots) => format!(
             "unused replication slots on {} keep log files, and may keep VACUUM on the writer from \
              removing rows",
@@ -89,6 +94,23 @@ pub(crate) fn cause(
             "{} commits without a synchronous standby",
             database.name_of(*server)
         ),
+    }
+}
+
+/// Why the guards of a region would not stop its writer, as a clause.
+pub(super) fn unguarded(region: &str, cause: &GuardGap) -> String {
+    match cause {
+        GuardGap::OtherServer => format!(
+            "the guard in {region} reports no running primary while a server there commits, so it \
+             would not stop that server"
+        ),
+        GuardGap::NoLease => format!(
+            "the guard in {region} has no lease while a server there commits, so it does not stop \
+             that server"
+        ),
+        GuardGap::Withdrawn { why } => {
+            format!("the guard in {region} cannot vouch for the primary: {why}")
+        }
     }
 }
 

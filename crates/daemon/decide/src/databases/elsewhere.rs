@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::Mono;
+use pointsman_base::{Mono, Timestamp};
 use pointsman_config::Config;
 use pointsman_failover::HiddenDatabase;
-use pointsman_sites::{DatabaseRoles, RegionRoles, Sites};
+use pointsman_sites::{DatabaseRoles, LastWrites, RegionRoles, Sites};
 use pointsman_workflow::{Engine, NodeRole, Plan};
 
 use super::Oversight;
@@ -22,7 +22,7 @@ const REPORTED_MAX: usize = 5000;
 
 /// How long another site may report a role that a server has lost: until its next round has ended,
 /// or until its lease has expired if it was lost with the server.
-fn report_lifetime(config: &Config, database: &Database) -> Duration {
+pub(super) fn report_lifetime(config: &Config, database: &Database) -> Duration {
     let schedule = config.clusters[database.scope.id].schedule;
     let lease = config
         .store
@@ -132,6 +132,34 @@ impl Oversight {
     /// The roles that this site has seen itself.
     pub(crate) fn reported_roles(&self) -> DatabaseRoles {
         Arc::clone(&self.reported)
+    }
+
+    /// Publishes when this site has last seen the writer, once it no longer does. A site that was
+    /// cut off from both of them meanwhile has no other way to learn how long the writer has lived.
+    pub(super) fn publish_last_write(&mut self, cluster: &str, now: Timestamp) {
+        let Some(database) = self.databases.get_mut(cluster) else {
+            return;
+        };
+        let is_published = self.last_writes.contains_key(cluster);
+
+        let topology = database.topology();
+        if topology
+            .servers()
+            .any(|it| topology.role(it) == NodeRole::Writer)
+        {
+            database.wrote_at = Some(now);
+            if is_published {
+                Arc::make_mut(&mut self.last_writes).remove(cluster);
+            }
+        } else if let Some(at) = database.wrote_at.take()
+            && self.last_writes.len() < REPORTED_MAX
+        {
+            Arc::make_mut(&mut self.last_writes).insert(cluster.to_owned(), at);
+        }
+    }
+
+    pub(crate) fn reported_last_writes(&self) -> LastWrites {
+        Arc::clone(&self.last_writes)
     }
 
     /// The regions in which only other sites see a writer, each with those sites.

@@ -18,6 +18,7 @@ pub(crate) mod describe;
 mod differences;
 mod elsewhere;
 mod guard_stops;
+mod hearsay;
 mod heartbeats;
 mod losses;
 mod notify;
@@ -35,7 +36,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pointsman_base::Timestamp;
-use pointsman_sites::DatabaseRoles;
+use pointsman_sites::{DatabaseRoles, LastWrites};
 use pointsman_store_protocol::{StateChange, Stored};
 use pointsman_workflow::Engine;
 use serde_json::Value;
@@ -83,6 +84,8 @@ pub struct Oversight {
     protection: Protection,
     /// The roles that this site reports to the other sites.
     reported: DatabaseRoles,
+    /// What it reports of the writers that it has ceased to see.
+    last_writes: LastWrites,
     /// Clusters with a region that only other sites have reached for some time.
     partly_hidden: BTreeSet<String>,
 }
@@ -108,6 +111,7 @@ impl Oversight {
             protection: Protection::read(local_state),
             with_new_round: BTreeSet::new(),
             reported: DatabaseRoles::default(),
+            last_writes: LastWrites::default(),
             partly_hidden: BTreeSet::new(),
             losses: Losses::read(state),
             notified_stops: Stored::read(NOTIFIED_STOPS, state),
@@ -147,6 +151,7 @@ impl Oversight {
         self.protection.retain(is_watched);
         self.partly_hidden.retain(|cluster| is_watched(cluster));
         Arc::make_mut(&mut self.reported).retain(|cluster, _| is_watched(cluster));
+        Arc::make_mut(&mut self.last_writes).retain(|cluster, _| is_watched(cluster));
     }
 
     fn take_shared_changes(&mut self) -> Vec<StateChange> {

@@ -5,13 +5,14 @@ use std::time::Duration;
 use pointsman_base::Now;
 use pointsman_config::{Mode, SwitchedBy};
 use pointsman_routing::Setup;
-use pointsman_workflow::{Engine, Gate, Promotion};
+use pointsman_workflow::{Engine, Gate, NodeRole, Promotion};
 
 use super::alerts::AlertChange;
 use super::database::Database;
 use super::differences::{asynchronous_writer, diverged_standbys, idle_slots};
 use super::{
     AlertKind, Assessment, KnownRoles, Oversight, PendingMoves, Problem, Route, Server, assess,
+    describe,
 };
 use crate::incidents::{Condition, Incidents};
 use crate::situation::Situation;
@@ -63,6 +64,9 @@ impl Oversight {
         if situation.is_crashing(cluster) {
             assessment.problems.push(Problem::CrashingWriter);
         }
+        assessment
+            .problems
+            .extend(unguarded_writer(situation, database));
 
         let topology = database.topology();
         if let Some(writer) = topology.only_writer()
@@ -174,6 +178,9 @@ impl Oversight {
             AlertKind::LoweredDurability if op.mysql().is_some() => OUTAGE_GRACE,
             AlertKind::LoweredDurability | AlertKind::DivergedStandbys => Duration::ZERO,
 
+            // The guard of a server that has just been promoted needs a moment to report that.
+            AlertKind::UnguardedWriter => UNFENCED_GRACE,
+
             AlertKind::IdleSlots if engine.holder(&op.cluster).is_some() => MOVE_GRACE,
             AlertKind::IdleSlots => STRANDED_GRACE,
 
@@ -182,6 +189,22 @@ impl Oversight {
             }
         }
     }
+}
+
+/// The problem lasts while the writer is silent, because its failover will ask.
+fn unguarded_writer(situation: Situation<'_>, database: &Database) -> Option<Problem> {
+    let cluster = &database.scope.op.cluster;
+    let region = situation.databases.get(cluster)?.writer_region()?;
+    let cause = situation.databases.unguarded(cluster, region)?;
+
+    let topology = database.topology();
+    let server = topology
+        .in_region(region)
+        .min_by_key(|server| topology.role(*server) == NodeRole::Standby)?;
+    Some(Problem::UnguardedWriter(
+        server,
+        describe::unguarded(region, cause),
+    ))
 }
 
 /// Collects the input of [`assess`].

@@ -10,8 +10,12 @@ impl Situation<'_> {
     pub fn database_statuses(&self) -> Vec<DatabaseStatus> {
         let mut statuses = Vec::new();
         for (cluster, database) in self.databases.iter() {
-            let guards_in =
-                |region: &str, servers| guard_state(self.sites?, cluster, region, servers);
+            let guards_in = |region: &str, servers| {
+                if self.databases.unguarded(cluster, region).is_some() {
+                    return Some(GuardState::Mismatched);
+                }
+                guard_state(self.sites?, cluster, region, servers)
+            };
             statuses.extend(database.status(guards_in));
         }
 

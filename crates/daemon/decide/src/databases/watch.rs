@@ -44,6 +44,7 @@ impl Oversight {
 
         if let Some(sites) = sites {
             self.compare_with_sites(config, sites, cluster, now.mono);
+            self.publish_last_write(cluster, now.wall);
         }
     }
 
@@ -89,9 +90,10 @@ impl Oversight {
             let nodes = &database.scope.op.nodes;
             let servers = nodes.iter().filter(|node| node.region == region).count();
 
-            clues.is_stopped = situation
-                .sites
-                .is_some_and(|sites| sites.guards_have_stopped(cluster, region, servers));
+            clues.is_stopped = situation.databases.unguarded(cluster, region).is_none()
+                && situation
+                    .sites
+                    .is_some_and(|sites| sites.guards_have_stopped(cluster, region, servers));
             clues.is_doubtful = database.writes_for_other_sites();
 
             if let Some(heard) = situation.writer_report(cluster) {

@@ -29,6 +29,8 @@ pub enum AlertKind {
     DivergedStandbys,
     /// Standbys have replication slots without a consumer.
     IdleSlots,
+    /// The guards of the writer's region would not stop the writer.
+    UnguardedWriter,
     /// A kind that a later release has introduced.
     #[serde(other)]
     Other,
@@ -36,7 +38,7 @@ pub enum AlertKind {
 
 impl AlertKind {
     /// All kinds that this release raises.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::NoWriter,
         Self::UnreachableWriter,
         Self::CrashingWriter,
@@ -48,6 +50,7 @@ impl AlertKind {
         Self::LoweredDurability,
         Self::DivergedStandbys,
         Self::IdleSlots,
+        Self::UnguardedWriter,
     ];
 
     /// Its name in metrics, logs and JSON.
@@ -64,6 +67,7 @@ impl AlertKind {
             Self::LoweredDurability => "lowered_durability",
             Self::DivergedStandbys => "diverged_standbys",
             Self::IdleSlots => "idle_slots",
+            Self::UnguardedWriter => "unguarded_writer",
             Self::Other => "other",
         }
     }
@@ -94,6 +98,7 @@ impl AlertKind {
             Problem::LoweredDurability(_) | Problem::Asynchronous(..) => Self::LoweredDurability,
             Problem::DivergedStandbys(_) => Self::DivergedStandbys,
             Problem::IdleSlots(_) => Self::IdleSlots,
+            Problem::UnguardedWriter(..) => Self::UnguardedWriter,
         }
     }
 }

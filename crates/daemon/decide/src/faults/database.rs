@@ -367,8 +367,13 @@ impl<'a> DatabaseFault<'a> {
 
     fn is_barred(&self) -> bool {
         let region = self.database.region_of(self.servers[0]);
-        let sites = self.planner.situation.sites;
-        sites.is_some_and(|sites| sites.guards_in(self.name(), region).is_barred)
+        let Situation {
+            sites, databases, ..
+        } = self.planner.situation;
+
+        // A guard that watches another server keeps nothing from starting.
+        databases.unguarded(self.name(), region).is_none()
+            && sites.is_some_and(|sites| sites.guards_in(self.name(), region).is_barred)
     }
 }
 

@@ -15,6 +15,9 @@ impl<'a> Situation<'a> {
         let topology = model.topology()?;
         let writer = model.writer_clues(true).writer?;
         let region = topology.region(writer);
+        if self.databases.unguarded(cluster, region).is_some() {
+            return None;
+        }
         let reports = self.sites?.guard_reports(cluster, region);
 
         // MySQL's guards are named after their servers' addresses. PostgreSQL's may have any name,

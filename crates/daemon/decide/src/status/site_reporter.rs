@@ -72,6 +72,7 @@ impl SiteReporter<'_> {
             regions,
             databases: self.oversight.reported_roles(),
             lost_writers: self.situation.lost_writers(),
+            last_writes: self.oversight.reported_last_writes(),
             first_passes: health_tracker.first_passes(),
             misses_target: self.misses_target(),
             answers,

@@ -288,6 +288,7 @@ fn databases(status: &Status) -> Vec<Problem> {
             AlertKind::LoweredDurability => "commits without a synchronous standby",
             AlertKind::DivergedStandbys => "has standbys that may have other data",
             AlertKind::IdleSlots => "has unused replication slots",
+            AlertKind::UnguardedWriter => "has a writer that its guard would not stop",
             AlertKind::Other => "has an alert",
         };
 
@@ -300,6 +301,7 @@ fn databases(status: &Status) -> Vec<Problem> {
                 | AlertKind::LoweredDurability
                 | AlertKind::DivergedStandbys
                 | AlertKind::IdleSlots
+                | AlertKind::UnguardedWriter
         );
         let problem = Problem::new(
             Kind::DatabaseAlert,

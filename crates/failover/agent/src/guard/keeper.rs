@@ -59,7 +59,7 @@ impl GuardSettings {
 
         let seen = self.server.clone().watch().await;
         let mut sight = Sight::watch(
-            self.server.clone(),
+            &self,
             seen.clone(),
             Arc::clone(&supervisor),
             &terms,

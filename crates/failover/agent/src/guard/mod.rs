@@ -1,8 +1,10 @@
 //! The I/O of guards. [`pointsman_guard`] explains them, and has their rules.
 
 mod keeper;
+mod listeners;
 mod note;
 mod placement;
+mod postgres_role;
 mod process;
 mod server;
 mod settings;

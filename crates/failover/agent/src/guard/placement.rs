@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::Mono;
+use pointsman_config::HostPort;
 use pointsman_guard::ServerPlacement;
 
+use super::listeners::AddressWatch;
 use super::now;
 use super::process::ServerProcess;
 use super::server::{GuardedServer, Observation};
@@ -48,6 +50,7 @@ impl Location {
 /// Finds the server's process, and asks the service manager whether it would stop that process.
 pub(super) struct Search {
     server: GuardedServer,
+    address: Option<AddressWatch>,
     supervisor: Arc<dyn Supervisor>,
     beat: Duration,
     /// Since when no process has been found.
@@ -60,9 +63,15 @@ pub(super) struct Search {
 
 impl Search {
     /// `beat`: how often the service manager is asked about an unchanged process.
-    pub fn new(server: GuardedServer, supervisor: Arc<dyn Supervisor>, beat: Duration) -> Self {
+    pub fn new(
+        server: GuardedServer,
+        address: Option<HostPort>,
+        supervisor: Arc<dyn Supervisor>,
+        beat: Duration,
+    ) -> Self {
         Self {
             server,
+            address: address.map(AddressWatch::new),
             supervisor,
             beat,
             missing_since: None,
@@ -91,6 +100,14 @@ impl Search {
                 return Some(Location::Unverified(None, why));
             }
         };
+
+        // MySQL is asked at its address, so the process that was found is the one that serves there.
+        if let (GuardedServer::Postgres(data), Some(address)) = (&self.server, &mut self.address)
+            && let Some(why) = address.displacement(data, process)
+        {
+            self.asked = None;
+            return Some(Location::Unverified(process, why));
+        }
 
         let is_known = self.asked.is_some_and(|(known, _)| known == process);
         if is_known && self.asked.is_some_and(|(_, at)| now() < at + self.beat) {

@@ -2,10 +2,16 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{fs, io};
 
 use pointsman_guard::ProcessPhase;
 use rustix::process::{Pid, Signal, getuid, kill_process};
+
+use super::now;
+
+/// The unit of the times in /proc, on every architecture that Pointsman supports.
+const TICK_MILLIS: u64 = 10;
 
 /// The programs of a database system.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -113,10 +119,9 @@ impl ServerProcess {
         // The file is left from a crash, or has a number from the namespace of a container.
         let servers: Vec<_> = ServerProgram::Postgres.servers().collect();
         let found = servers.iter().find(|it| it.works_in(data) == Some(true));
-        let own_user = Some(getuid().as_raw().to_string());
         match servers
             .iter()
-            .find(|it| it.directory().is_none() && it.user() == own_user && it.is_alive())
+            .find(|it| it.directory().is_none() && it.is_of_own_user() && it.is_alive())
         {
             Some(hidden) if found.is_none() => Err(format!(
                 "process {} cannot be inspected. Run the guard with the server's group",
@@ -142,6 +147,47 @@ impl ServerProcess {
     /// The number of its user.
     pub fn user(self) -> Option<String> {
         self.status("Uid")
+    }
+
+    pub(super) fn is_of_own_user(self) -> bool {
+        self.user() == Some(getuid().as_raw().to_string())
+    }
+
+    pub(super) fn is_named_by_pid_file(self, data: &Path) -> bool {
+        first_line(&data.join("postmaster.pid")) == Ok(Some(self.id().to_string()))
+    }
+
+    /// How long ago it has started; `None` if it has ended.
+    pub(super) fn age(self) -> Option<Duration> {
+        // The start is the 22nd field. The second one is the name, which may contain anything.
+        let text = fs::read_to_string(self.file("stat")).ok()?;
+        let (_, after_name) = text.rsplit_once(')')?;
+        let ticks: u64 = after_name.split_whitespace().nth(19)?.parse().ok()?;
+
+        let started = Duration::from_millis(ticks * TICK_MILLIS);
+        Some(now().0.saturating_sub(started))
+    }
+
+    /// Whether it cannot run now: it is stopped by a signal, a debugger or its control group, or it
+    /// waits for a disk.
+    pub(super) fn is_blocked(self) -> bool {
+        let is_group_frozen = || {
+            let group = self.control_group()?;
+            let events = format!("/sys/fs/cgroup{}/cgroup.events", group.display());
+            Some(fs::read_to_string(events).ok()?.contains("frozen 1"))
+        };
+
+        matches!(self.status("State").as_deref(), Some("T" | "t" | "D"))
+            || is_group_frozen() == Some(true)
+    }
+
+    pub(super) fn has_socket(self, inode: u64) -> bool {
+        let socket = PathBuf::from(format!("socket:[{inode}]"));
+        let mut files = fs::read_dir(self.file("fd"))
+            .into_iter()
+            .flatten()
+            .flatten();
+        files.any(|file| fs::read_link(file.path()).is_ok_and(|target| target == socket))
     }
 
     /// Its working directory, which is the data directory.
@@ -187,7 +233,7 @@ impl ServerProcess {
         let _ = kill_process(self.id, signal);
     }
 
-    fn works_in(self, directory: &Path) -> Option<bool> {
+    pub(super) fn works_in(self, directory: &Path) -> Option<bool> {
         let identity = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
         Some(identity(&self.file("cwd"))? == identity(directory)?)
     }

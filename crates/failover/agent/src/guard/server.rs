@@ -10,6 +10,7 @@ use pointsman_io::{Contact, FailureClass, Net, TrustFiles};
 use tokio::sync::watch;
 
 use super::now;
+use super::postgres_role::postgres_role;
 use super::process::ServerProgram;
 
 /// The server that a guard protects.
@@ -61,9 +62,7 @@ impl GuardedServer {
         let mut data = None;
         let mut failure = None;
         let role = match self {
-            // PostgreSQL removes the file when it is promoted, before it accepts any write.
-            Self::Postgres(data) if data.join("standby.signal").exists() => GuardedRole::Reader,
-            Self::Postgres(_) => GuardedRole::Writer,
+            Self::Postgres(data) => postgres_role(data),
             Self::Mysql(address, login) => {
                 let asked = now();
                 let read_only = match ask(net, address, login, session).await {

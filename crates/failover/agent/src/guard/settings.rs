@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use pointsman_config::EtcdStore;
+use pointsman_config::{EtcdStore, HostPort};
 use pointsman_guard::{
     ALLOWED_FOR, ASK_MAX, GuardRecord, GuardSetup, GuardTerms, StoredGuards, forgetting,
 };
@@ -29,6 +29,8 @@ pub struct GuardSettings {
     pub name: String,
     /// The server, and how its role is found.
     pub server: GuardedServer,
+    /// Where the sites reach the server; `None` if it may be any of several in its region.
+    pub address: Option<HostPort>,
     /// Length of the lease.
     pub lease: Duration,
     /// How long systemd may take to stop the server.

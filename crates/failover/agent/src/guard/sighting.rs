@@ -10,20 +10,25 @@ use tokio::sync::watch;
 
 use super::now;
 use super::placement::{Location, Search};
-use super::process::{ServerProgram, postgres_phase};
+use super::process::{ServerProcess, ServerProgram, postgres_phase};
 use super::server::{GuardedServer, Observation};
+use super::settings::GuardSettings;
 use super::supervisor::{Reach, Supervisor};
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// Each question to systemd starts a process. A server that has not changed for this long, such as
 /// one that is barred for months, is asked about less often.
 const SETTLED_AFTER: Duration = Duration::from_secs(60);
+/// A process that has been blocked at every look for this long is frozen. A working one also waits
+/// for its disk now and then.
+const FROZEN_AFTER: Duration = Duration::from_secs(1);
 
 /// A [`ServerSighting`], with the process that the guard may have to kill.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Sight {
     pub location: Location,
     activity: Option<ServerActivity>,
+    is_responsive: bool,
     is_data_unused: bool,
 }
 
@@ -31,7 +36,7 @@ impl Sight {
     /// Keeps the sight current for as long as a receiver exists. `data`: MySQL's data directory, if
     /// an earlier process has known it.
     pub fn watch(
-        server: GuardedServer,
+        settings: &GuardSettings,
         seen: watch::Receiver<Observation>,
         supervisor: Arc<dyn Supervisor>,
         terms: &GuardTerms,
@@ -40,10 +45,17 @@ impl Sight {
         let (report, sight) = watch::channel(Self {
             location: Location::Unknown,
             activity: None,
+            is_responsive: false,
             is_data_unused: false,
         });
+        let server = settings.server.clone();
         let mut watcher = Watcher {
-            search: Search::new(server.clone(), Arc::clone(&supervisor), terms.idle_beat()),
+            search: Search::new(
+                server.clone(),
+                settings.address.clone(),
+                Arc::clone(&supervisor),
+                terms.idle_beat(),
+            ),
             server,
             supervisor,
             terms: terms.clone(),
@@ -51,6 +63,7 @@ impl Sight {
             began: now(),
             asked_at: Mono::default(),
             changed_at: now(),
+            blocked_since: None,
         };
 
         std::thread::spawn(move || {
@@ -72,6 +85,7 @@ impl Sight {
         ServerSighting {
             placement: self.location.into_placement(),
             activity: self.activity,
+            is_responsive: self.is_responsive,
             is_data_unused: self.is_data_unused,
         }
     }
@@ -87,6 +101,8 @@ struct Watcher {
     /// When systemd was last asked for the unit's state.
     asked_at: Mono,
     changed_at: Mono,
+    /// Since when the server's process has been blocked at every look.
+    blocked_since: Option<Mono>,
 }
 
 impl Watcher {
@@ -104,6 +120,7 @@ impl Watcher {
             activity: self
                 .activity(seen, &location, is_same_place, before)
                 .or(before.activity),
+            is_responsive: self.is_responsive(seen, &location),
             is_data_unused: may_confirm && self.is_data_unused(),
             location,
         }
@@ -133,6 +150,19 @@ impl Watcher {
 
         self.asked_at = now();
         ServerActivity::of(process, self.supervisor.unit_status()?)
+    }
+
+    /// PostgreSQL is not asked, because each question would start a process and could be logged.
+    /// Its sessions continue during a smart shutdown.
+    fn is_responsive(&mut self, seen: &Observation, location: &Location) -> bool {
+        let is_blocked = location.process().is_some_and(ServerProcess::is_blocked);
+        self.blocked_since = is_blocked.then(|| self.blocked_since.unwrap_or_else(now));
+        let is_frozen = self
+            .blocked_since
+            .is_some_and(|since| now().since(since) >= FROZEN_AFTER);
+
+        let phase = self.process_phase(seen, location);
+        matches!(phase, ProcessPhase::Ready | ProcessPhase::Stopping) && !is_frozen
     }
 
     fn process_phase(&self, seen: &Observation, location: &Location) -> ProcessPhase {

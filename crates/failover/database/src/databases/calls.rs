@@ -36,8 +36,8 @@ impl Databases {
         op.writer_log = Some(Box::new(log));
     }
 
-    /// Adds the database's branches, cascades, semi-synchronous settings and timeout to the
-    /// operation of a call or a readiness test.
+    /// Adds the database's branches, cascades, semi-synchronous settings and timeout, and what
+    /// others say about its writer, to the operation of a call or a readiness test.
     pub fn add_context(&self, config: &Config, op: &mut DatabaseOp) {
         let database = self.get(&op.cluster);
         let branches = database.and_then(DatabaseModel::branches);
@@ -51,6 +51,8 @@ impl Databases {
         let cluster = config.clusters.get(&op.cluster);
         op.context.timeout = cluster.map(|it| it.schedule.timeout).unwrap_or_default();
         op.context.failover_after = cluster.and_then(|it| Some(it.failover_after?.get()));
+
+        self.add_hearsay(op);
     }
 
     /// Adds the token of the database's last promotion to an operation.

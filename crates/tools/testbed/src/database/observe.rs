@@ -54,6 +54,7 @@ impl Cluster {
             garbled: false,
             stuck: None,
             guarded: self.has_guards,
+            serves_clients: false,
         })
     }
 

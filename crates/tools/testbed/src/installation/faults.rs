@@ -40,6 +40,9 @@ pub enum Fault {
     GuardFreeze(usize),
     /// An operator restarts the guard once.
     GuardRestart(usize),
+    /// The server runs in another unit than the one that its guard watches and stops, and the guard
+    /// does not notice, like that of 0.3.0.
+    GuardMisplaced(usize),
     /// Every host of the region loses power.
     RegionPowerCut(usize),
     /// The application answers with errors.
@@ -219,6 +222,7 @@ impl fmt::Display for Fault {
             Self::GuardKill(region) => ("a kill of the guard in", REGIONS[region]),
             Self::GuardFreeze(region) => ("a freeze of the guard in", REGIONS[region]),
             Self::GuardRestart(region) => ("a restart of the guard in", REGIONS[region]),
+            Self::GuardMisplaced(region) => ("a guard of the wrong server in", REGIONS[region]),
             Self::RegionPowerCut(region) => ("a power cut of all of", REGIONS[region]),
             Self::ApplicationFails(region) => ("errors of the application in", REGIONS[region]),
             Self::Throttled(region) => ("throttled checks in", REGIONS[region]),
@@ -288,6 +292,9 @@ impl Installation {
             Fault::GuardRestart(region) => self.stop_guard(region),
             Fault::CrashLoop(region) => self.loop_crashes(region, self.now),
             Fault::Mistyped(region) => self.edit(&check(region, "/"), &check(region, "/missing")),
+            Fault::ServerFreeze(region) | Fault::GuardMisplaced(region) => {
+                self.report_placement_soon(region);
+            }
             Fault::EtcdRestore => self.take_snapshot(),
             _ => {}
         }
@@ -311,6 +318,9 @@ impl Installation {
                 self.request_start(region);
             }
             Fault::Mistyped(region) => self.edit(&check(region, "/missing"), &check(region, "/")),
+            Fault::ServerFreeze(region) | Fault::GuardMisplaced(region) => {
+                self.report_placement_soon(region);
+            }
             Fault::EtcdRestore => self.restore_snapshot(),
             _ => {}
         }

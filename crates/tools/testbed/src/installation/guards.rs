@@ -7,7 +7,7 @@ use pointsman_base::{Failure, Mono, TimeLimit};
 use pointsman_etcd_protocol::{EtcdAnswer, EtcdError};
 use pointsman_guard::{
     ASK_MAX, Guard, GuardOutput, GuardPredecessor, GuardRequestId, GuardTerms, GuardedRole,
-    ServerPlacement, ServerSighting,
+    ServerActivity, ServerEnding, ServerPlacement, ServerSighting,
 };
 use pointsman_store_protocol::guards::{GuardStop, of_region};
 
@@ -30,6 +30,8 @@ const START_REQUEST_TAKES: Duration = Duration::from_millis(300);
 const ACTS_AHEAD: Duration = Duration::from_millis(300);
 /// How long before its guard must act a writer is about to be stopped.
 const JUST_BEFORE: Duration = Duration::from_millis(20);
+/// How long a guard takes to find that its server is frozen.
+const NOTICES_FREEZE_AFTER: Duration = Duration::from_millis(1500);
 /// The round trips of a question to a site.
 const QUESTION_ROUND_TRIPS: u32 = 3;
 
@@ -140,7 +142,7 @@ impl Installation {
         self.report_placement(region);
     }
 
-    /// MariaDB's guard asks its server. PostgreSQL's only looks for the file `standby.signal`.
+    /// MariaDB's guard asks its server. PostgreSQL's reads its files.
     fn role(&self, region: usize, before: Option<GuardedRole>, now: Mono) -> GuardedRole {
         let server = &self.cluster.servers[region];
         if self.conditions.is_mariadb {
@@ -163,19 +165,34 @@ impl Installation {
 
     /// Lets the guard see its server as it is now.
     pub(super) fn report_placement(&mut self, region: usize) {
-        let is_running = self.cluster.servers[region].is_running();
+        let is_misplaced = self.has(Fault::GuardMisplaced(region));
+        let is_running = self.cluster.servers[region].is_running() && !is_misplaced;
         let host = &self.hosts[region];
+        let activity = if is_misplaced {
+            ServerActivity::Down(ServerEnding::Deliberate)
+        } else {
+            host.activity()
+        };
+
         let sighting = ServerSighting {
             placement: if is_running {
                 ServerPlacement::Inside
             } else {
                 ServerPlacement::Stopped
             },
-            activity: (!self.conditions.has_released_units).then(|| host.activity()),
-            is_data_unused: host.has_no_process(),
+            activity: (!self.conditions.has_released_units).then_some(activity),
+            is_responsive: is_running && !self.has(Fault::ServerFreeze(region)),
+            is_data_unused: host.has_no_process() || is_misplaced,
         };
         self.give_to_guard(region, move |guard, now| {
             guard.handle_sighting(sighting, now);
+        });
+    }
+
+    /// The same for a change that the guard notices only after several looks.
+    pub(super) fn report_placement_soon(&mut self, region: usize) {
+        self.on_host(region, NOTICES_FREEZE_AFTER, move |it| {
+            it.report_placement(region)
         });
     }
 
@@ -438,7 +455,7 @@ impl Installation {
         let Some(running) = self.hosts[region].guard.running.take() else {
             return;
         };
-        if !self.hosts[region].guard.is_disarmed {
+        if !self.hosts[region].guard.is_disarmed && !self.has(Fault::GuardMisplaced(region)) {
             if self.cluster.servers[region].is_running() {
                 self.hosts[region].guard.last_stop = Some(GuardStop {
                     at: running.process.drift.read(self.now).wall,

@@ -80,6 +80,7 @@ impl Adviser<'_> {
             ),
             Problem::StrandedStandbys(servers) => self.rejoin_standby(servers[0]),
             Problem::DivergedStandbys(servers) => self.rebuild_standby(servers[0]),
+            Problem::UnguardedWriter(server, _) => self.move_guard(*server),
             Problem::IdleSlots(slots) => self.drop_slots(slots),
             Problem::Asynchronous(server, statements) => self.enable_semi_sync(*server, statements),
             Problem::LoweredDurability(_) => Remedy::advice_only(
@@ -87,6 +88,19 @@ impl Adviser<'_> {
             ),
             Problem::UnfencedServers(servers) => self.resolve_fence(servers),
         }
+    }
+
+    fn move_guard(&self, server: usize) -> Remedy {
+        let op = &self.database.scope.op;
+        let node = &op.nodes[server];
+
+        Remedy::advice_only(format!(
+            "If the database has moved to another unit or data directory, as after a major \
+             upgrade, run `pointsman install` on {} again; without bundles, run `pointsman guard \
+             {} {} --install` there. Otherwise `systemctl status 'pointsman-guard-*'` on that host \
+             shows what the guard sees.",
+            node.target.address.host, op.cluster, node.region
+        ))
     }
 
     fn promote_next_writer(&self) -> Remedy {

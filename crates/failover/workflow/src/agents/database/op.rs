@@ -1,6 +1,6 @@
 //! The operation that gives the writer role to a region, or takes it away.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -107,6 +107,16 @@ pub struct DatabaseContext {
     /// The database's `failover_after`, if it has that setting.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failover_after: Option<Duration>,
+    /// The regions whose guards do not protect the server that has committed there.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unguarded_regions: BTreeSet<String>,
+    /// For how long the writer is known to have lived after the last position that the daemon has.
+    #[serde(skip_serializing_if = "Duration::is_zero")]
+    pub unseen_life: Duration,
+    /// The writer's region, if its application passes its checks, and its guard reports that the
+    /// writer serves. The guard may have died since.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub working_region: Option<String>,
     /// The regions to which an operator could not run the workflow instead.
     pub closed_regions: Vec<String>,
     /// Asks a readiness test to report [`Takeovers`](crate::Takeovers). An agent sends them only on

@@ -10,10 +10,10 @@ use pointsman_base::stable_hash;
 use pointsman_io::Deadline;
 use pointsman_promotion::{CopyNote, Unique};
 
-use super::control;
 use super::directory::{self, Directory, at};
 use super::inventory::{entries, gap, unarchived, unlogged_tables};
 use crate::database::host::command;
+use crate::pg_control;
 
 /// The disk space that [`keep`] would need after a clean shutdown. Fails if it could not read what
 /// it has to copy.
@@ -69,12 +69,12 @@ pub(super) async fn keep(
     }
 
     // After a crash, unlogged tables are empty however the server starts.
-    let tables = if control::last_record(&control).is_some() {
+    let tables = if pg_control::last_record(&control).is_some() {
         unlogged_tables(data)?
     } else {
         0
     };
-    let is_standby = control::is_of_standby(&control);
+    let is_standby = pg_control::is_of_standby(&control);
     let log = if is_standby {
         log_at_risk(directory)?
     } else {

@@ -3,7 +3,6 @@
 mod analyze;
 mod aside;
 mod attempt;
-mod control;
 pub(in crate::database) mod directory;
 mod facts;
 mod inventory;

@@ -9,13 +9,14 @@ use pointsman_promotion::Timelines;
 use pointsman_promotion::rejoin::Method;
 use serde::{Deserialize, Serialize};
 
+use super::Host;
 use super::directory::{self, Directory, at};
 use super::facts::{Settings, WriterFiles, own_timelines};
 use super::tools::Source;
-use super::{Host, control};
 use crate::database::host::command;
 use crate::database::host::progress::{SILENT_MAX, while_writing};
 use crate::database::postgres::profile;
+use crate::pg_control;
 
 /// How the server connects to its source. This is kept in the work directory, because a detached
 /// server has no source.
@@ -184,8 +185,8 @@ pub(super) fn stay_if_diverged(directory: Directory<'_>) -> io::Result<()> {
 pub(super) fn foreign_history(directory: Directory<'_>) -> io::Result<Option<PathBuf>> {
     let data = directory.data;
     let control = directory.control_file()?;
-    let end = if control::is_of_standby(&control) {
-        control::recovery_end(&control)
+    let end = if pg_control::is_of_standby(&control) {
+        pg_control::recovery_end(&control)
     } else {
         None
     };

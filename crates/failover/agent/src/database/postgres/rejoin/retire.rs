@@ -26,11 +26,12 @@ use super::attempt::start_as_standby;
 use super::directory::{self, Directory, at};
 use super::replace::{self, Connection};
 use super::tools::Source;
-use super::{Host, aside, blockers, control, facts, is_local, local_server};
+use super::{Host, aside, blockers, facts, is_local, local_server};
 use crate::Agents;
 use crate::database::host;
 use crate::database::postgres::node::Node;
 use crate::database::task::{Task, inspection, pause};
+use crate::pg_control;
 use pointsman_attempt::ServerSession;
 use pointsman_attempt::Survey;
 use pointsman_attempt::{Description, HostAnswer, HostFailure, HostOrder, HostRequest};
@@ -213,7 +214,7 @@ async fn retire(
     directory::forbid_primary(&host.data).map_err(changed)?;
     let stopped = host::stop(host, directory, &name, Clock.deadline(CHANGE_TIME_MAX)).await;
     stopped.map_err(|outcome| failure(&text(&outcome), true))?;
-    let last_record = control::last_record(&directory.control_file().map_err(changed)?);
+    let last_record = pg_control::last_record(&directory.control_file().map_err(changed)?);
     last_record.ok_or_else(|| failure(&"its `stop` command does not shut it down cleanly", true))
 }
 

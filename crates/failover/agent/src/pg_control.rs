@@ -23,7 +23,7 @@ fn large(control: &[u8], at: usize) -> Option<u64> {
 }
 
 /// The position of the last record of a primary that has shut down cleanly.
-pub(super) fn last_record(control: &[u8]) -> Option<u64> {
+pub(crate) fn last_record(control: &[u8]) -> Option<u64> {
     const SHUT_DOWN: u32 = 1;
     if small(control, STATE) == Some(SHUT_DOWN) {
         large(control, CHECKPOINT)
@@ -33,7 +33,7 @@ pub(super) fn last_record(control: &[u8]) -> Option<u64> {
 }
 
 /// Whether the server last ran as a standby.
-pub(super) fn is_of_standby(control: &[u8]) -> bool {
+pub(crate) fn is_of_standby(control: &[u8]) -> bool {
     const SHUT_DOWN_IN_RECOVERY: u32 = 2;
     const IN_ARCHIVE_RECOVERY: u32 = 5;
     matches!(
@@ -42,8 +42,14 @@ pub(super) fn is_of_standby(control: &[u8]) -> bool {
     )
 }
 
+/// Whether the server is a running primary, or was one when it crashed.
+pub(crate) fn is_in_production(control: &[u8]) -> bool {
+    const IN_PRODUCTION: u32 = 6;
+    small(control, STATE) == Some(IN_PRODUCTION)
+}
+
 /// The timeline and the position up to which a standby must replay before its data is consistent.
-pub(super) fn recovery_end(control: &[u8]) -> Option<(u32, u64)> {
+pub(crate) fn recovery_end(control: &[u8]) -> Option<(u32, u64)> {
     let checkpoint = (
         small(control, CHECKPOINT_TIMELINE)?,
         large(control, CHECKPOINT)?.saturating_add(1),

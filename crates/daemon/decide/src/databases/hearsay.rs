@@ -1,0 +1,64 @@
+//! Collects what the guards and the other sites say about the writer of a database.
+
+use pointsman_base::{ClusterId, Now};
+use pointsman_check::Verdict;
+use pointsman_config::Layer;
+use pointsman_database::Hearsay;
+use pointsman_region::Tally;
+use pointsman_workflow::NodeRole;
+
+use super::Oversight;
+use super::elsewhere::report_lifetime;
+use crate::situation::Situation;
+
+impl Oversight {
+    /// `None` if no workflow moves the database, or if this site shares no store.
+    pub(crate) fn hearsay(
+        &self,
+        situation: Situation<'_>,
+        cluster: &str,
+        now: Now,
+    ) -> Option<Hearsay<'_>> {
+        let database = self.databases.get(cluster)?;
+        let sites = situation.sites?;
+
+        let mut hearsay = Hearsay {
+            report_lifetime: report_lifetime(&situation.setup.config, database),
+            last_write: sites.last_write_seen_elsewhere(cluster, now),
+            does_application_work: situation.does_application_work(database.scope.id),
+            ..Hearsay::default()
+        };
+        for node in &database.scope.op.nodes {
+            let region = node.region.as_str();
+            let Some(roster) = sites.guard_roster(cluster, region) else {
+                continue;
+            };
+            hearsay.guards.insert(region, roster);
+
+            let witnesses = sites.other_sites_seeing(cluster, region, |it| it == NodeRole::Writer);
+            if !witnesses.is_empty() {
+                hearsay.writer_regions.insert(region);
+            }
+        }
+
+        Some(hearsay)
+    }
+}
+
+impl Situation<'_> {
+    /// Whether the region of a database's writer has checks of its application, and they pass.
+    fn does_application_work(&self, cluster: ClusterId) -> bool {
+        let Some(region) = self.writer_of(cluster) else {
+            return false;
+        };
+        let Some(checks) = self.setup.config.regions[region]
+            .layers
+            .get(&Layer::Service)
+        else {
+            return false;
+        };
+
+        let tally = Tally::of(checks, |check| self.health_tracker.checks[check].verdict());
+        !checks.votes.is_empty() && tally.verdict() == Verdict::Pass
+    }
+}
